@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use quorate::flags;
 use quorate_server::fuzzing::{TARGETS, Target};
 
-#[path = "../../crates/quorate/src"]
+#[path = "../../store/quorate/src"]
 mod quorate {
     // The binary uses all of it.
     #[allow(dead_code, unused_imports)]

@@ -1,4 +1,4 @@
-// The simulator as WebAssembly: a request as text goes in, lines of a trace come out. `crates/web/src/lib.rs` lists the
+// The simulator as WebAssembly: a request as text goes in, lines of a trace come out. `proof/web/src/lib.rs` lists the
 // requests, `docs/trace.md` the events. Each world is an instance of its own, so a panic ends one world only.
 
 /**

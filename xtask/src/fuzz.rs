@@ -11,7 +11,7 @@ use crate::cargo;
 use crate::tree::root;
 
 /// Each file here is a target, apart from the tests.
-const TARGETS: &str = "crates/server/src/fuzzing";
+const TARGETS: &str = "store/server/src/fuzzing";
 
 /// The target in `fuzz/src/options.rs`.
 const OPTIONS: &str = "options";

@@ -1,6 +1,6 @@
 //! `cargo xtask lab`: the laboratory as a web page, in a folder that any web server can serve, and a server for this machine.
 //!
-//! The page is hand-written (`web/lab`); the module in it is the simulator (`crates/web`), with the cores that serve in production.
+//! The page is hand-written (`web/lab`); the module in it is the simulator (`proof/web`), with the cores that serve in production.
 
 mod serve;
 

@@ -3,8 +3,8 @@
 //! The table is `xtask/ratchet.txt`, one exception a line:
 //!
 //! ```text
-//! file 514 crates/golden/src/script.rs
-//! function 71 crates/quorate/src/bench/run.rs run
+//! file 514 proof/golden/src/script.rs
+//! function 71 store/quorate/src/bench/run.rs run
 //! ```
 //!
 //! `verify` demands that what is past a limit stands in the table with exactly its size. Something new that is

@@ -10,8 +10,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Not ours to judge: build output, history, and what a generator or a tool wrote.
-const UNREAD: [&str; 5] =
-    ["target", ".git", "compute/target", "crates/api/src/generated", "web/node_modules"];
+const UNREAD: [&str; 5] = ["target", ".git", "compute/target", "store/api/src/generated", "web/node_modules"];
+
+/// The folders that hold the workspace's crates.
+pub const CRATE_FOLDERS: [&str; 3] = ["protocols/", "store/", "proof/"];
 
 const LOCKS: &str = "Cargo.lock";
 
@@ -88,9 +90,10 @@ impl Tree {
         self.texts().filter(move |(path, _)| path.ends_with(end))
     }
 
-    /// The names of the folders under `crates/` that hold a package.
-    pub fn packages(&self) -> Vec<&str> {
-        self.packages_of("crates/")
+    /// The packages of [`CRATE_FOLDERS`]: folder and name.
+    pub fn packages(&self) -> Vec<(&'static str, &str)> {
+        let of = |folder| self.packages_of(folder).into_iter().map(move |name| (folder, name));
+        CRATE_FOLDERS.into_iter().flat_map(of).collect()
     }
 
     /// The names of the folders of a workspace that hold a package.

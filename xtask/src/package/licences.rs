@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_tree_names_libraries_once_and_our_crates_not_at_all() {
-        let tree = "quorate v0.1.0 (/a/crates/quorate)|MIT|\nb v1.0.0|ISC|https://example.org/b\n\
+        let tree = "quorate v0.1.0 (/a/store/quorate)|MIT|\nb v1.0.0|ISC|https://example.org/b\n\
                     a v2.0.0|MIT|\nb v1.0.0|ISC|https://example.org/b\n";
         let found = libraries(tree);
         let names: Vec<&str> = found.iter().map(|[name, ..]| name.as_str()).collect();

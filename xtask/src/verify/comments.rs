@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     fn found(text: &str) -> usize {
-        check(&Tree::planted(&[("crates/a/src/b.rs", text)])).len()
+        check(&Tree::planted(&[("store/a/src/b.rs", text)])).len()
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
-use crate::tree::Tree;
+use crate::tree::{CRATE_FOLDERS, Tree};
 
 /// What each crate may depend on. `golden` and `harness` are test support: no part of the product lists them.
 const EDGES: [(&str, &[&str]); 27] = [
@@ -18,7 +18,7 @@ const EDGES: [(&str, &[&str]); 27] = [
     ("chord", &["protocol"]),
     ("commit", &["protocol"]),
     ("kv", &[]),
-    ("replica", &["protocol", "kv"]),
+    ("group", &["protocol", "kv"]),
     ("wal", &["protocol"]),
     ("storage", &["protocol", "kv"]),
     ("wire", &["protocol", "kv"]),
@@ -32,15 +32,15 @@ const EDGES: [(&str, &[&str]); 27] = [
     (
         "server",
         &[
-            "protocol", "raft", "paxos", "zab", "kv", "replica", "wal", "storage", "wire", "api", "snapshot",
+            "protocol", "raft", "paxos", "zab", "kv", "group", "wal", "storage", "wire", "api", "snapshot",
             "tls", "commit", "keyspace",
         ],
     ),
     (
         "sim",
         &[
-            "protocol", "synod", "raft", "paxos", "zab", "commit", "chord", "kv", "replica", "wal",
-            "storage", "wire", "checker",
+            "protocol", "synod", "raft", "paxos", "zab", "commit", "chord", "kv", "group", "wal", "storage",
+            "wire", "checker",
         ],
     ),
     ("web", &["sim"]),
@@ -52,7 +52,7 @@ const EDGES: [(&str, &[&str]); 27] = [
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
 const PURE: [&str; 11] =
-    ["protocol", "synod", "raft", "paxos", "zab", "ring", "chord", "commit", "kv", "keyspace", "replica"];
+    ["protocol", "synod", "raft", "paxos", "zab", "ring", "chord", "commit", "kv", "keyspace", "group"];
 
 /// JavaScript finds functions by their names, and an attribute that keeps a name counts as unsafe code. So this crate has `deny`,
 /// with one exception for the file that has them.
@@ -66,42 +66,42 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
     (
         "raft",
         &[
-            "crates/server/src/start/protocols.rs",
-            "crates/server/src/fuzzing/cores.rs",
-            "crates/sim/src/plant/raft.rs",
-            "crates/sim/src/label/raft.rs",
-            "crates/figures/src/core.rs",
-            "crates/search/src/core/raft.rs",
+            "store/server/src/start/protocols.rs",
+            "store/server/src/fuzzing/cores.rs",
+            "proof/sim/src/plant/raft.rs",
+            "proof/sim/src/label/raft.rs",
+            "proof/figures/src/core.rs",
+            "proof/search/src/core/raft.rs",
         ],
     ),
     (
         "paxos",
         &[
-            "crates/server/src/start/protocols.rs",
-            "crates/server/src/fuzzing/cores.rs",
-            "crates/sim/src/plant/paxos.rs",
-            "crates/sim/src/label/paxos.rs",
-            "crates/figures/src/core.rs",
-            "crates/search/src/core/paxos.rs",
+            "store/server/src/start/protocols.rs",
+            "store/server/src/fuzzing/cores.rs",
+            "proof/sim/src/plant/paxos.rs",
+            "proof/sim/src/label/paxos.rs",
+            "proof/figures/src/core.rs",
+            "proof/search/src/core/paxos.rs",
         ],
     ),
     (
         "zab",
         &[
-            "crates/server/src/start/protocols.rs",
-            "crates/server/src/fuzzing/cores.rs",
-            "crates/sim/src/plant/zab.rs",
-            "crates/sim/src/label/zab.rs",
-            "crates/figures/src/core.rs",
-            "crates/search/src/core/zab.rs",
+            "store/server/src/start/protocols.rs",
+            "store/server/src/fuzzing/cores.rs",
+            "proof/sim/src/plant/zab.rs",
+            "proof/sim/src/label/zab.rs",
+            "proof/figures/src/core.rs",
+            "proof/search/src/core/zab.rs",
         ],
     ),
 ];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for package in tree.packages() {
-        let manifest = format!("crates/{package}/Cargo.toml");
+    for (folder, package) in tree.packages() {
+        let manifest = format!("{folder}{package}/Cargo.toml");
         let Some((_, allowed)) = EDGES.iter().find(|(name, _)| *name == package) else {
             let remedy = "say in EDGES of xtask/src/verify/dependencies.rs what it may depend on";
             findings.push(Finding::new(
@@ -140,7 +140,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                 _ => {}
             }
         });
-        findings.extend(attributes(tree, package));
+        findings.extend(attributes(tree, folder, package));
     }
     findings.extend(protocols(tree));
     findings
@@ -162,8 +162,8 @@ fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &str, &str)) {
 }
 
 /// The attributes that a crate's root must have.
-fn attributes(tree: &Tree, package: &str) -> Vec<Finding> {
-    let library = format!("crates/{package}/src/lib.rs");
+fn attributes(tree: &Tree, folder: &str, package: &str) -> Vec<Finding> {
+    let library = format!("{folder}{package}/src/lib.rs");
     let Some(text) = tree.text(&library) else { return Vec::new() };
     let code = Source::new(text).code;
     let mut wanted =
@@ -184,8 +184,9 @@ fn protocols(tree: &Tree) -> Vec<Finding> {
     for (protocol, allowed) in PROTOCOLS {
         let name = format!("quorate_{protocol}");
         for (path, text) in tree.ending(".rs") {
-            let own = path.starts_with(&format!("crates/{protocol}/"));
-            let product = path.starts_with("crates/") && path.contains("/src/");
+            let own = path.starts_with(&format!("protocols/{protocol}/"));
+            let product =
+                CRATE_FOLDERS.iter().any(|folder| path.starts_with(folder)) && path.contains("/src/");
             if own || !product || allowed.contains(&path) {
                 continue;
             }
@@ -212,8 +213,7 @@ mod tests {
     /// What is found when the crate's manifest has this under this table.
     fn with(package: &str, table: &str, line: &str) -> Vec<String> {
         let manifest = format!("[package]\nversion = \"1\"\n\n[{table}]\n{line}\n");
-        let (path, library) =
-            (format!("crates/{package}/Cargo.toml"), format!("crates/{package}/src/lib.rs"));
+        let (path, library) = (format!("store/{package}/Cargo.toml"), format!("store/{package}/src/lib.rs"));
         found(&[(&path, &manifest), (&library, PURE_LIB)])
     }
 
@@ -227,10 +227,10 @@ mod tests {
 
     #[test]
     fn an_edge_the_wrong_way_is_found() {
-        let found = with("replica", "dependencies", "quorate-raft = { workspace = true }");
+        let found = with("group", "dependencies", "quorate-raft = { workspace = true }");
         assert_eq!(found.len(), 1);
         assert!(
-            found[0].starts_with("crates/replica/Cargo.toml:5: replica may not depend on raft"),
+            found[0].starts_with("store/group/Cargo.toml:5: replica may not depend on raft"),
             "{found:?}"
         );
         assert_eq!(with("kv", "dependencies", "quorate-protocol.workspace = true").len(), 1);
@@ -254,22 +254,22 @@ mod tests {
 
     #[test]
     fn a_crate_that_does_not_say_it_is_pure_is_found() {
-        let manifest = ("crates/kv/Cargo.toml", "[dependencies]\n");
+        let manifest = ("store/kv/Cargo.toml", "[dependencies]\n");
         let without = |attribute: &str| PURE_LIB.replace(attribute, "");
         for attribute in ["#![no_std]", "#![forbid(unsafe_code)]"] {
-            let found = found(&[manifest, ("crates/kv/src/lib.rs", &without(attribute))]);
+            let found = found(&[manifest, ("store/kv/src/lib.rs", &without(attribute))]);
             assert!(found.len() == 1 && found[0].contains(attribute), "{found:?}");
         }
         let commented = without("#![no_std]") + "// #![no_std]\n";
-        assert_eq!(found(&[manifest, ("crates/kv/src/lib.rs", &commented)]).len(), 1);
+        assert_eq!(found(&[manifest, ("store/kv/src/lib.rs", &commented)]).len(), 1);
     }
 
     #[test]
     fn a_protocol_named_outside_its_place_is_found() {
         let names = "//! Essay.\nuse quorate_raft::Raft;\n";
-        assert_eq!(found(&[("crates/server/src/group/consensus.rs", names)]).len(), 1);
-        assert_eq!(found(&[("crates/server/src/start/protocols.rs", names)]).len(), 0);
-        assert_eq!(found(&[("crates/raft/src/core.rs", names)]).len(), 0);
-        assert_eq!(found(&[("crates/wal/src/lib.rs", "//! Not `quorate_raft`.\n")]).len(), 0);
+        assert_eq!(found(&[("store/server/src/group/consensus.rs", names)]).len(), 1);
+        assert_eq!(found(&[("store/server/src/start/protocols.rs", names)]).len(), 0);
+        assert_eq!(found(&[("protocols/raft/src/core.rs", names)]).len(), 0);
+        assert_eq!(found(&[("store/wal/src/lib.rs", "//! Not `quorate_raft`.\n")]).len(), 0);
     }
 }

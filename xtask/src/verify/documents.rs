@@ -13,12 +13,13 @@ use crate::scan::Source;
 use crate::tree::Tree;
 
 /// A word in backticks that starts with one of these is a path.
-const FOLDERS: [&str; 7] = ["crates/", "compute/", "docs/", "xtask/", "tools/", ".ci/", ".cargo/"];
+const FOLDERS: [&str; 9] =
+    ["protocols/", "store/", "proof/", "compute/", "docs/", "xtask/", "tools/", ".ci/", ".cargo/"];
 
 /// The binaries, and the files that declare their commands.
 const BINARIES: [(&str, &[&str]); 3] = [
-    ("quorate", &["crates/quorate/src/cli.rs", "crates/quorate/src/verbs.rs"]),
-    ("quorate-lab", &["crates/lab/src/cli.rs"]),
+    ("quorate", &["store/quorate/src/cli.rs", "store/quorate/src/verbs.rs"]),
+    ("quorate-lab", &["proof/lab/src/cli.rs"]),
     ("quorate-compute", &["compute/cli/src/main.rs", "compute/cluster/src/command.rs"]),
 ];
 
@@ -50,12 +51,13 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         findings.extend(spans.filter_map(|part| named_path(tree, path, part)));
     }
     let map = tree.text(MAP).unwrap_or("");
-    let absent = tree.packages().into_iter().filter(|name| !map.contains(&format!("`crates/{name}`")));
+    let absent = tree.packages().into_iter().map(|(folder, name)| format!("`{folder}{name}`"));
+    let absent = absent.filter(|name| !map.contains(name));
     findings.extend(absent.map(|name| {
         Finding::new(
             MAP,
             1,
-            format!("`crates/{name}` is not listed"),
+            format!("{name} is not listed"),
             "add it to the table of crates, with its invariants",
         )
     }));
@@ -247,9 +249,9 @@ mod tests {
             (path, text),
             (BINARIES[0].1[0], VERBS),
             (BINARIES[1].1[0], "enum Verb {\n    Sim(SimArgs),\n}\n"),
-            ("crates/quorate/Cargo.toml", ""),
+            ("store/quorate/Cargo.toml", ""),
             ("docs/raft.md", "# Raft\n\n## What it's for\n"),
-            (MAP, "`crates/quorate`"),
+            (MAP, "`store/quorate`"),
         ];
         check(&Tree::planted(&tree)).iter().map(ToString::to_string).collect()
     }
@@ -277,12 +279,12 @@ mod tests {
     #[test]
     fn paths_that_do_not_exist_are_found() {
         assert_eq!(
-            found("README.md", "`crates/quorate/src/cli.rs`, `docs/`, `docs/raft.md:2`, `a/b`").len(),
+            found("README.md", "`store/quorate/src/cli.rs`, `docs/`, `docs/raft.md:2`, `a/b`").len(),
             0
         );
-        assert_eq!(found("README.md", "`crates/none/`, `docs/raft.md:x`").len(), 2);
+        assert_eq!(found("README.md", "`store/none/`, `docs/raft.md:x`").len(), 2);
         assert_eq!(
-            found("crates/quorate/src/a.rs", "// see `docs/none.md`\nlet a = \"`docs/none.md`\";").len(),
+            found("store/quorate/src/a.rs", "// see `docs/none.md`\nlet a = \"`docs/none.md`\";").len(),
             1
         );
     }
@@ -307,6 +309,6 @@ mod tests {
 
     #[test]
     fn a_crate_that_is_not_listed_is_found() {
-        assert_eq!(found("crates/attic/Cargo.toml", "").len(), 1);
+        assert_eq!(found("store/attic/Cargo.toml", "").len(), 1);
     }
 }

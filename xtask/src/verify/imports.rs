@@ -30,10 +30,8 @@ type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let all = ["crates/", "compute/"].map(|workspace| (workspace, tree.packages_of(workspace)));
-    for (workspace, package) in
-        all.iter().flat_map(|(path, names)| names.iter().map(move |name| (*path, *name)))
-    {
+    let compute = tree.packages_of("compute/").into_iter().map(|name| ("compute/", name));
+    for (workspace, package) in tree.packages().into_iter().chain(compute) {
         let source = format!("{workspace}{package}/src/");
         let modules = Modules::read(tree, &source);
         let imports = modules.imports();
@@ -146,9 +144,9 @@ mod tests {
 
     fn found(files: &[(&str, &str)]) -> Vec<String> {
         let files: Vec<(String, &str)> =
-            files.iter().map(|(path, text)| (format!("crates/server/{path}"), *text)).collect();
+            files.iter().map(|(path, text)| (format!("store/server/{path}"), *text)).collect();
         let mut files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), *text)).collect();
-        files.push(("crates/server/Cargo.toml", ""));
+        files.push(("store/server/Cargo.toml", ""));
         check(&Tree::planted(&files)).iter().map(ToString::to_string).collect()
     }
 
@@ -175,7 +173,7 @@ mod tests {
             [("src/a/x.rs", "use crate::b::y;"), ("src/b/y.rs", "use crate::a::z;"), ("src/a/z.rs", "")];
         let both = found(&files);
         assert_eq!(both.len(), 2, "{both:?}");
-        assert!(both[0].starts_with("crates/server/src/a/x.rs:1: the folders a, b"), "{both:?}");
+        assert!(both[0].starts_with("store/server/src/a/x.rs:1: the folders a, b"), "{both:?}");
         assert_eq!(found(&files[..2]).len(), 0);
     }
 
@@ -190,10 +188,7 @@ mod tests {
             ("src/group/apply.rs", ""),
         ];
         let upward = found(&files);
-        assert!(
-            upward.len() == 1 && upward[0].starts_with("crates/server/src/node/log.rs:2: "),
-            "{upward:?}"
-        );
+        assert!(upward.len() == 1 && upward[0].starts_with("store/server/src/node/log.rs:2: "), "{upward:?}");
         files.remove(4);
         assert_eq!(found(&files), [""; 0]);
     }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     fn lines(text: &str) -> Vec<usize> {
-        check(&Tree::planted(&[("crates/a/src/b.rs", text)])).iter().map(|finding| finding.line).collect()
+        check(&Tree::planted(&[("store/a/src/b.rs", text)])).iter().map(|finding| finding.line).collect()
     }
 
     #[test]

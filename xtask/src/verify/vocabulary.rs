@@ -103,15 +103,15 @@ mod tests {
     #[test]
     fn every_identifier_is_found() {
         for (old, _) in IDENTIFIERS {
-            assert_eq!(found("crates/a/src/b.rs", &format!("//! Essay.\n{old}(x);\n")), [2], "{old}");
+            assert_eq!(found("store/a/src/b.rs", &format!("//! Essay.\n{old}(x);\n")), [2], "{old}");
         }
-        assert_eq!(found("crates/a/src/b.rs", "// Ear\nlet heed = \"LetGo\"; Early; void();"), []);
+        assert_eq!(found("store/a/src/b.rs", "// Ear\nlet heed = \"LetGo\"; Early; void();"), []);
     }
 
     #[test]
     fn every_phrase_is_found() {
         for (phrase, _) in PHRASES {
-            for path in ["docs/a.md", "crates/a/src/b.rs"] {
+            for path in ["docs/a.md", "store/a/src/b.rs"] {
                 assert_eq!(found(path, &format!("// See {phrase}.\n")), [1], "{phrase}");
             }
             assert_eq!(found("CHANGELOG.md", phrase), []);

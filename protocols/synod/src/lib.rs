@@ -1,0 +1,81 @@
+//! Single-decree Paxos: several proposers, one value, chosen permanently.
+//!
+//! Source: Lamport, "Paxos Made Simple" (2001), cited as PMS §n; its ancestor is "The Part-Time Parliament" (1998),
+//! whose synod decides one decree. Quorums of two kinds: Howard, Malkhi and Spiegelman, "Flexible Paxos" (2016).
+//!
+//! The three roles are three types, each a value that takes a message and returns one. They are small enough for an
+//! exhaustive search of small worlds (`tests/search.rs`), which is the purpose of this crate: `protocols/paxos` runs an
+//! instance of this algorithm for each slot of its log, under the same rules.
+//!
+//! # Durability
+//!
+//! An acceptor's whole state must be durable, and the last round that a proposer has begun. Messages that must not be
+//! sent before that is on disk are wrapped in [`AfterSave`].
+//!
+//! | role | durable | volatile |
+//! |---|---|---|
+//! | [`Acceptor`] | all of it: what it has promised, what it has accepted | nothing |
+//! | [`Proposer`] | the last round begun | the promises received, the value proposed |
+//! | [`Learner`] | nothing | the acceptances received |
+//!
+//! # Invariants
+//!
+//! 1. Only a proposed value is chosen, and at most one is (PMS §2.1).
+//! 2. Under one ballot one value is proposed, at most (P2 depends on it).
+//! 3. Once a value is chosen under a ballot, every greater ballot proposes the same (P2b).
+//! 4. An acceptor's promised ballot never decreases, and it accepts nothing below (P1a).
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod acceptor;
+mod learner;
+mod proposer;
+mod quorums;
+mod rules;
+
+pub use acceptor::Acceptor;
+pub use learner::Learner;
+pub use proposer::Proposer;
+pub use quorums::Quorums;
+pub use rules::{Paper, Rules};
+
+use quorate_protocol::Ballot;
+
+/// A value under a ballot.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Proposal<V> {
+    pub ballot: Ballot,
+    pub value: V,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Message<V> {
+    /// Phase 1a, from a proposer to the acceptors.
+    Prepare(Ballot),
+    /// Phase 1b, from an acceptor to the proposer.
+    Promise {
+        ballot: Ballot,
+        /// The proposal accepted under the greatest ballot, if any.
+        accepted: Option<Proposal<V>>,
+    },
+    /// Phase 2a, from a proposer to the acceptors.
+    Accept(Proposal<V>),
+    /// Phase 2b, from an acceptor to the learners.
+    Accepted(Proposal<V>),
+    /// From an acceptor to a proposer: a greater ballot is promised.
+    Refused { promised: Ballot },
+}
+
+/// A message that may be sent only when its sender's state is durable.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[must_use = "save the state, then send what is in here"]
+pub struct AfterSave<V>(Message<V>);
+
+impl<V> AfterSave<V> {
+    /// To be called when the state has been saved.
+    pub fn saved(self) -> Message<V> {
+        self.0
+    }
+}

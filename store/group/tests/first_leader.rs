@@ -1,0 +1,57 @@
+//! A replica that should lead a new group first does, at once on a fast network, and also where a message takes longer than a
+//! tick. (Under Zab, on a machine whose processors were all busy, it began one election after the other, and none could end.)
+
+use std::collections::VecDeque;
+
+use quorate_group::{Input, Limits, Output, Replica};
+use quorate_paxos::Paxos;
+use quorate_protocol::{Config, Consensus, NodeId, Random, Recovered, Role};
+use quorate_zab::Zab;
+
+const FIRST: usize = 1;
+
+/// The ticks until the first leader of a new group of three knows itself to lead, if each message takes `delay` ticks.
+fn election_ticks<C: Consensus>(delay: usize) -> usize {
+    let voters: Vec<NodeId> = (1..=3).map(NodeId).collect();
+    let mut replicas: Vec<Replica<C>> = (0..3)
+        .map(|at| {
+            let config = Config::new(voters[at], voters.clone());
+            let first_leader_ticks = if at == FIRST { 2 * config.election_ticks } else { 0 };
+            let core = C::recover(config, Recovered::default(), Random::new(at as u64));
+            Replica::new(core, Limits { first_leader_ticks, ..Limits::default() })
+        })
+        .collect();
+    let mut sent: VecDeque<Vec<(usize, Input<C::Message>)>> = (0..=delay).map(|_| Vec::new()).collect();
+    for ticks in 0..1_000 {
+        let mut inputs = sent.pop_front().expect("one for each tick of the delay");
+        sent.push_back(Vec::new());
+        inputs.extend((0..3).map(|at| (at, Input::Tick)));
+        while let Some((at, input)) = inputs.pop() {
+            let mut out = Vec::new();
+            replicas[at].step(input, &mut out);
+            for output in out {
+                match output {
+                    Output::Write { seq, .. } => inputs.push((at, Input::Durable(seq))),
+                    Output::Send { to, message, .. } => {
+                        let receive = Input::Receive { from: voters[at], message };
+                        sent[delay - 1].push((to.0 as usize - 1, receive));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        if replicas[FIRST].status().role == Role::Leader {
+            return ticks;
+        }
+    }
+    panic!("the first leader was not elected")
+}
+
+#[test]
+fn the_first_leader_is_elected_at_any_speed() {
+    for (delay, limit) in [(1, 10), (4, 70), (10, 150)] {
+        for ticks in [election_ticks::<Paxos>(delay), election_ticks::<Zab>(delay)] {
+            assert!(ticks <= limit, "{ticks} ticks with messages that take {delay}");
+        }
+    }
+}

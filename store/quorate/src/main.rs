@@ -1,0 +1,28 @@
+//! The quorate binary: a node, a cluster for trying things out, a client, and a load tool.
+//!
+//! | command | module |
+//! |---|---|
+//! | `serve` | [`serve`], with etcd's flags in [`flags`] |
+//! | `dev` | [`dev`]: a whole cluster in one process |
+//! | `get`, `put`, `lock`, `member` and all others of a client | [`verbs`], over [`client`] |
+//! | `snapshot restore` | [`restore`] |
+//! | `bench` | [`bench`] |
+//! | `manual`, hidden | [`manual`]: man pages and `docs/flags.md` |
+//!
+//! The simulator, the search and all measurements are in the binary `quorate-lab`, in `proof/lab`.
+
+mod bench;
+mod cli;
+mod client;
+mod dev;
+mod ending;
+mod flags;
+mod logging;
+mod manual;
+mod restore;
+mod serve;
+mod verbs;
+
+fn main() -> std::process::ExitCode {
+    cli::main()
+}

@@ -1,0 +1,44 @@
+//! The decoders that a stranger's bytes reach, as functions of these bytes.
+//!
+//! Compiled only for this crate's tests, which repeat everything that was ever found, and with the feature `fuzzing` for the
+//! fuzzer in `fuzz/`. `docs/checking.md` says how to run it and how to add a target.
+//!
+//! An input is as close to what is sent as possible. Where a checksum or a signature stands before a decoder, the target
+//! makes it, since a fuzzer cannot.
+//!
+//! What the log and the state read when a node starts is not among the targets: the simulator and the tests of `store/wal`
+//! and `store/storage` damage it in every way, and the state's library may panic on a damaged file, which the store reports
+//! as damage.
+
+mod client;
+mod cores;
+mod image;
+mod json;
+mod peer;
+mod requests;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod tokens;
+
+/// A decoder to be fuzzed.
+pub struct Target {
+    pub name: &'static str,
+    /// Panics if the decoder does, or if it breaks a promise. A small input takes far less than a second.
+    pub run: fn(&[u8]),
+    /// Valid inputs, from which the fuzzer starts.
+    pub seeds: fn() -> Vec<Vec<u8>>,
+}
+
+pub const TARGETS: [Target; 9] = [
+    Target { name: "client", run: client::run, seeds: client::seeds },
+    Target { name: "cores", run: cores::run, seeds: cores::seeds },
+    Target { name: "image", run: image::run, seeds: image::seeds },
+    Target { name: "json", run: json::run, seeds: json::seeds },
+    Target { name: "peer", run: peer::run, seeds: peer::seeds },
+    Target { name: "requests", run: requests::run, seeds: requests::seeds },
+    Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds },
+    Target { name: "tls", run: tls::run, seeds: tls::seeds },
+    Target { name: "tokens", run: tokens::run, seeds: tokens::seeds },
+];

@@ -1,0 +1,154 @@
+//! Leases: the leader keeps their time, and revokes them when it is up.
+//!
+//! Only the leader has the deadlines (see [`Lessor`](quorate_group::Lessor)). The other nodes forward keep-alives and
+//! questions to it. The leader revokes expired leases by commands through the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_kv::{Command, LeaseId};
+use quorate_protocol::NodeId;
+use quorate_wire::{PeerRequest, PeerResponse, encode_request_by};
+
+use super::Group;
+use super::requests::Deadline;
+
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Leases revoked in one interval, at most.
+const MAX_REVOKED: usize = 1000;
+
+/// How long one question to the leader may take before it is repeated, perhaps to another leader.
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Between two questions.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Group {
+    /// The leader's answer to [`PeerRequest::LeaseRenew`].
+    pub fn renew_here(&self, id: LeaseId) -> PeerResponse {
+        let mut lessor = self.lessor.lock();
+        if !lessor.is_leading() {
+            return PeerResponse::NotLeader;
+        }
+        match lessor.renew(id, self.node.now_ms()) {
+            Some(ttl) => {
+                self.node.metrics.leases_renewed.inc();
+                PeerResponse::Renewed { ttl }
+            }
+            None => PeerResponse::NotFound,
+        }
+    }
+
+    /// The leader's answer to [`PeerRequest::LeaseRemaining`].
+    pub fn remaining_here(&self, id: LeaseId) -> PeerResponse {
+        let lessor = self.lessor.lock();
+        if !lessor.is_leading() {
+            return PeerResponse::NotLeader;
+        }
+        match lessor.remaining(id, self.node.now_ms()) {
+            Some((remaining, granted)) => PeerResponse::Remaining { remaining, granted },
+            None => PeerResponse::NotFound,
+        }
+    }
+
+    /// Renew a lease. Returns its time to live in seconds, or `None` if there is no such lease.
+    ///
+    /// # Errors
+    /// There was no leader for as long as a request may take.
+    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, ApiError> {
+        let (ask, deadline) = (PeerRequest::LeaseRenew { id }, self.deadline(None));
+        match self.ask_lessor(id, &ask, |group| group.renew_here(id), deadline).await? {
+            PeerResponse::Renewed { ttl } => Ok(Some(ttl)),
+            _ => Ok(None),
+        }
+    }
+
+    /// The seconds that a lease has left and those it was granted, or `None` if there is no such lease.
+    ///
+    /// # Errors
+    /// There was no leader until the deadline.
+    pub async fn remaining(&self, id: LeaseId, deadline: Deadline) -> Result<Option<(i64, i64)>, ApiError> {
+        let ask = PeerRequest::LeaseRemaining { id };
+        match self.ask_lessor(id, &ask, |group| group.remaining_here(id), deadline).await? {
+            PeerResponse::Remaining { remaining, granted } => Ok(Some((remaining, granted))),
+            _ => Ok(None),
+        }
+    }
+
+    /// Ask the leader about a lease, and confirm that it was still the leader when it answered: a deposed leader would renew
+    /// what its successor lets expire. A lease that the leader does not have may be one whose grant it has not applied yet;
+    /// that answer counts only once the lease is gone here too.
+    async fn ask_lessor(
+        &self,
+        id: LeaseId,
+        ask: &PeerRequest,
+        here: impl Fn(&Group) -> PeerResponse,
+        deadline: Deadline,
+    ) -> Result<PeerResponse, ApiError> {
+        loop {
+            let leadership = (self.leadership.round(), self.leadership.leader());
+            let answer = self.ask_leader(ask, &here, deadline).await?;
+            self.confirm_read_by(deadline).await?;
+            let is_same_leader = leadership == (self.leadership.round(), self.leadership.leader());
+            let is_uncertain = answer == PeerResponse::NotFound && self.state.read().lease_ttl(id).is_some();
+            if is_same_leader && !is_uncertain {
+                return Ok(answer);
+            }
+            self.pause(RETRY_INTERVAL, deadline).await?;
+        }
+    }
+
+    /// Put a question to the leader, which may be this node: then `here` answers it.
+    ///
+    /// # Errors
+    /// There was no leader until the deadline.
+    pub async fn ask_leader(
+        &self,
+        ask: &PeerRequest,
+        here: impl Fn(&Group) -> PeerResponse,
+        deadline: Deadline,
+    ) -> Result<PeerResponse, ApiError> {
+        loop {
+            let answer = match self.leadership.leader() {
+                Some(leader) if leader == self.member() => Some(here(self)),
+                Some(leader) => self.node.peers.ask(self.id, NodeId(leader), ask, QUESTION_TIMEOUT).await,
+                None => None,
+            };
+            match answer {
+                Some(PeerResponse::NotLeader | PeerResponse::Unsupported) | None => {}
+                Some(answer) => return Ok(answer),
+            }
+            self.pause(RETRY_INTERVAL, deadline).await?;
+        }
+    }
+}
+
+/// Revoke expired leases for as long as the node runs.
+pub async fn run_expiry(group: Arc<Group>) {
+    let mut interval = tokio::time::interval(EXPIRY_INTERVAL);
+    loop {
+        if !group.lessor.lock().has_leases() {
+            group.leases_due.notified().await;
+        }
+        interval.tick().await;
+        if group.capacity.is_corrupt() {
+            continue;
+        }
+        // Read first: if another round begins meanwhile, the commands below are dropped. A leader that was suspended finds
+        // leases expired that its successor has renewed since.
+        let round = group.leadership.round();
+        let expired = group.lessor.lock().expired(group.node.now_ms(), MAX_REVOKED);
+        for id in expired {
+            group.node.metrics.leases_expired.inc();
+            let number = group.proposals.skip();
+            let (own, command) = (group.authenticator.own_principal(), Command::LeaseRevoke { id });
+            if let Ok(data) =
+                encode_request_by(group.node.level.get(), &own, group.member(), number, &command)
+            {
+                group.consensus().propose_as_leader(round, vec![data]);
+            }
+        }
+    }
+}
