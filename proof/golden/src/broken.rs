@@ -1,9 +1,40 @@
 //! Bugs in a core's rules, for tests that demand that the checks catch them.
 
+use crate::chaos::chaos;
+use crate::{CoreAdapter, Detail, Planted, Script};
+
+/// Seeds within which a bug must be caught.
+const SEEDS: u64 = 1_000;
+
+/// Asserts that a random run violates one of these properties, before any other is.
+#[track_caller]
+pub fn assert_chaos_fails<D: CoreAdapter>(planted: Option<Planted>, properties: &[&str]) {
+    assert_names((0..SEEDS).find_map(|seed| chaos::<D>(seed, Detail::Silent, planted).err()), properties);
+}
+
+/// Asserts that a script ends with a violation of one of these properties.
+#[track_caller]
+pub fn assert_script_fails<D: CoreAdapter>(script: &str, properties: &[&str]) {
+    let result = goldenscript::generate(&mut Script::<D>::new(Detail::Full), script);
+    assert_names(result.err().map(|error| error.to_string()), properties);
+}
+
+#[track_caller]
+fn assert_names(violation: Option<String>, properties: &[&str]) {
+    let what = violation.expect("the bug is caught");
+    println!("{what}");
+    assert!(properties.iter().any(|property| what.contains(property)), "caught, but as: {what}");
+}
+
+/// A script of the crate under test.
+pub fn read_script(name: &str) -> String {
+    std::fs::read_to_string(format!("tests/scripts/{name}")).expect("the script is there")
+}
+
 /// Defines the enum `Bug` and the type `Broken`: the published rules, except for the one that the bug on this thread breaks.
 ///
 /// The bug is chosen at run time, with `BUG.set(…)`. A type for each bug would compile the whole core once more for each.
-/// Needs the core's `Rules` and `Paper` in scope.
+/// Needs the core's `Rules`, `Paper` and `Adapter` in scope.
 #[macro_export]
 macro_rules! broken_rules {
     ($(fn $rule:ident($($argument:ident: $type:ty),*) -> $answer:ty {
@@ -17,6 +48,20 @@ macro_rules! broken_rules {
 
         ::std::thread_local! {
             static BUG: ::std::cell::Cell<Bug> = const { ::std::cell::Cell::new(Bug::None) };
+        }
+
+        impl Bug {
+            #[track_caller]
+            fn fails_chaos(self, properties: &[&str]) {
+                BUG.set(self);
+                $crate::broken::assert_chaos_fails::<Adapter<Broken>>(None, properties);
+            }
+
+            #[track_caller]
+            fn fails_script(self, name: &str, properties: &[&str]) {
+                BUG.set(self);
+                $crate::broken::assert_script_fails::<Adapter<Broken>>(&$crate::broken::read_script(name), properties);
+            }
         }
 
         struct Broken;

@@ -14,6 +14,9 @@ use crate::cluster::{Cluster, Planted, Settings};
 use crate::node::ReadState;
 use crate::{CoreAdapter, Detail};
 
+/// Steps of a run with faults.
+const STEPS: usize = 2_000;
+
 /// Ticks within which the cluster must recover.
 const RECOVERY_TICKS: usize = 400;
 
@@ -22,7 +25,7 @@ const SHOWN_LINES: usize = 60;
 
 /// How much happened in a run, so that a test can assert that it was not idle.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Stats {
+pub(crate) struct Stats {
     pub leaders: usize,
     pub committed: u64,
     pub snapshots: usize,
@@ -31,18 +34,6 @@ pub struct Stats {
     /// Transfers of leadership that began.
     pub transfers: usize,
     pub damaged: usize,
-}
-
-impl Stats {
-    pub fn add(&mut self, other: Stats) {
-        self.leaders += other.leaders;
-        self.committed += other.committed;
-        self.snapshots += other.snapshots;
-        self.served += other.served;
-        self.changes += other.changes;
-        self.transfers += other.transfers;
-        self.damaged += other.damaged;
-    }
 }
 
 /// The faults of a run, drawn from its seed; in percent unless something else is said.
@@ -76,15 +67,36 @@ struct Run<D: CoreAdapter> {
     transfers: usize,
 }
 
-/// Runs `steps` with faults, then recovers. The error names the seed and the violated property.
-pub fn chaos<D: CoreAdapter>(seed: u64, steps: usize, detail: Detail) -> Result<Stats, String> {
-    chaos_with::<D>(seed, steps, detail, None)
+/// Runs so many seeds. For Raft, `RAFT_SEEDS=n` overrides their number, and `RAFT_SEED=n` runs one with a transcript.
+///
+/// # Panics
+/// A property is violated, or too little happened for the result to mean something.
+pub fn check_seeds<D: CoreAdapter>(seeds: u64) {
+    let given = |name| std::env::var(format!("{}_{name}", D::Core::NAME.to_uppercase())).ok()?.parse().ok();
+    let run = |seed, detail| chaos::<D>(seed, detail, None).unwrap_or_else(|what| panic!("{what}"));
+    if let Some(seed) = given("SEED") {
+        run(seed, Detail::Full);
+        return;
+    }
+    let runs: Vec<Stats> =
+        (0..given("SEEDS").unwrap_or(seeds)).map(|seed| run(seed, Detail::Silent)).collect();
+    let exceeds = |name, per_run: f64, count: fn(&Stats) -> usize| {
+        let total: usize = runs.iter().map(count).sum();
+        println!("{name}: {total}");
+        assert!(total as f64 > per_run * runs.len() as f64, "{name}: only {total}");
+    };
+    exceeds("leaders", 1.5, |run| run.leaders);
+    exceeds("committed", 40.0, |run| run.committed as usize);
+    exceeds("snapshots", 1.0, |run| run.snapshots);
+    exceeds("served", 8.0, |run| run.served);
+    exceeds("changes", 1.0, |run| run.changes);
+    exceeds("transfers", 0.5, |run| run.transfers);
+    exceeds("damaged", 0.5, |run| run.damaged);
 }
 
-/// The same, with a bug planted in the hosts.
-pub fn chaos_with<D: CoreAdapter>(
+/// Runs with faults, then recovers. The error names the seed and the violated property.
+pub(crate) fn chaos<D: CoreAdapter>(
     seed: u64,
-    steps: usize,
     detail: Detail,
     planted: Option<Planted>,
 ) -> Result<Stats, String> {
@@ -118,7 +130,7 @@ pub fn chaos_with<D: CoreAdapter>(
     }
     let cluster = Cluster::new(settings);
     let mut run = Run::<D> { cluster, random, faults, asked: 0, damaged: None, damages: 0, transfers: 0 };
-    let done = run.inject_faults(steps).and_then(|()| run.recover());
+    let done = run.inject_faults().and_then(|()| run.recover());
     done.map_err(|what| {
         let mut lines = run.cluster.take_lines();
         lines.retain(|line| !line.contains(" Heartbeat"));
@@ -142,13 +154,13 @@ impl<D: CoreAdapter> Run<D> {
         self.cluster.violation.clone().map_or(Ok(()), Err)
     }
 
-    fn inject_faults(&mut self, steps: usize) -> Result<(), String> {
+    fn inject_faults(&mut self) -> Result<(), String> {
         for id in self.cluster.ids() {
             let (sync, image) = (!self.random.percent(self.faults.unsynced), self.random.percent(50));
-            let node = self.cluster.nodes.get_mut(&id).expect("the cluster has this node");
+            let node = self.cluster.node(id);
             (node.autosync, node.autoimage) = (sync, image);
         }
-        for _ in 0..steps {
+        for _ in 0..STEPS {
             let before = (self.cluster.leaders(), self.cluster.observer.commit());
             match self.random.below(104) {
                 0..58 => {
@@ -186,15 +198,8 @@ impl<D: CoreAdapter> Run<D> {
             true => self.cluster.crash(leader),
             false => {
                 self.faults.slow = (leader, 90);
-                self.cut_off(leader);
+                self.cluster.isolate(leader);
             }
-        }
-    }
-
-    fn cut_off(&mut self, id: NodeId) {
-        for other in self.cluster.ids() {
-            self.cluster.network.cut(id, other);
-            self.cluster.network.cut(other, id);
         }
     }
 
@@ -282,7 +287,7 @@ impl<D: CoreAdapter> Run<D> {
         let (Some(a), Some(b)) = (self.pick(&ids), self.pick(&ids)) else { return };
         match self.random.below(10) {
             0..4 => self.cluster.network.cut(a, b),
-            4 => self.cut_off(a),
+            4 => self.cluster.isolate(a),
             5 if a != b => self.cluster.reset_link(a, b),
             6..8 => self.cluster.network.heal(|from, to| from == a || to == a),
             _ => self.cluster.network.heal(|_, _| true),
@@ -355,7 +360,7 @@ impl<D: CoreAdapter> Run<D> {
             }
             let wanted = self.cluster.nodes[&id].wanted.clone();
             wanted.into_iter().for_each(|to| _ = self.cluster.make_image(id, to));
-            let node = self.cluster.nodes.get_mut(&id).expect("the cluster has this node");
+            let node = self.cluster.node(id);
             (node.autosync, node.autoimage) = (true, true);
         }
         self.run_for(RECOVERY_TICKS)?;

@@ -238,6 +238,14 @@ impl<D: CoreAdapter> Cluster<D> {
         self.step(b, Event::LinkReset(a));
     }
 
+    /// Cuts all links of a node.
+    pub fn isolate(&mut self, id: NodeId) {
+        for other in self.ids() {
+            self.network.cut(id, other);
+            self.network.cut(other, id);
+        }
+    }
+
     fn snapshot_sent(&mut self, from: NodeId, life: u64, to: NodeId, ok: bool) {
         if self.nodes[&from].life == life {
             self.step(from, Event::SnapshotSent { to, ok });

@@ -8,6 +8,7 @@ use std::fmt::{Debug, Write};
 use std::path::Path;
 
 use bytes::Bytes;
+use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
 /// How values are written and read.
 pub struct Form<T> {
@@ -15,6 +16,32 @@ pub struct Form<T> {
     pub kind: fn(&T) -> String,
     pub encode: fn(&T) -> Bytes,
     pub decode: fn(Bytes) -> T,
+}
+
+impl<T: Encode + Decode> Form<T> {
+    /// The form of a type that has a layout.
+    pub fn of(kind: fn(&T) -> String) -> Self {
+        Form { kind, encode: Writer::whole, decode: |bytes| Reader::whole(bytes).expect("recorded bytes") }
+    }
+}
+
+/// A `proptest` strategy for a struct or a variant, from a strategy for each field. A field without one takes any value.
+#[macro_export]
+macro_rules! strategy {
+    ($($name:ident)::+ { $($field:ident $(: $strategy:expr)?),+ $(,)? }) => {
+        ::proptest::strategy::Strategy::prop_map(
+            ($($crate::strategy!(@field $($strategy)?),)+),
+            |($($field,)+)| $($name)::+ { $($field),+ },
+        )
+    };
+    (@field $strategy:expr) => { $strategy };
+    (@field) => {{
+        // Unlike with `proptest`'s own, the field decides the type.
+        fn any<T: ::proptest::arbitrary::Arbitrary + 'static>() -> ::proptest::strategy::BoxedStrategy<T> {
+            ::proptest::strategy::Strategy::boxed(T::arbitrary())
+        }
+        any()
+    }};
 }
 
 /// Checks that recorded bytes still mean the same, and that the same is still written like this. `samples` has values of each kind;

@@ -121,7 +121,7 @@ fn ids(ids: &[NodeId]) -> String {
     ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ")
 }
 
-fn applied<D: CoreAdapter>(cluster: &Cluster<D>, id: NodeId) -> String {
+pub(crate) fn applied<D: CoreAdapter>(cluster: &Cluster<D>, id: NodeId) -> String {
     let entries = cluster.nodes[&id].state.entries.iter();
     let commands: Vec<String> =
         entries.filter(|entry| entry.kind == EntryKind::Command).map(show_data).collect();

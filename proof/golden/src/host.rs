@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_protocol::codec::{Encode, Reader, Writer};
+use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{
     Ballot, Consensus, Effect, EntryKind, Event, Index, LogId, NodeId, ReadId, Role, Seq, WriteOp,
 };
@@ -163,9 +163,7 @@ impl<D: CoreAdapter> Cluster<D> {
         }
         let image = self.image_for(from, to, &message)?;
         *self.sent.entry((from, to, D::kind(&message))).or_default() += 1;
-        let mut out = Writer::new();
-        message.encode(&mut out);
-        let message = Reader::whole(out.into_bytes()).map_err(|what| format!("{what} in {shown}"))?;
+        let message = Reader::whole(Writer::whole(&message)).map_err(|what| format!("{what} in {shown}"))?;
         let life = self.nodes[&from].life;
         let carries = image.is_some();
         self.images += usize::from(carries);

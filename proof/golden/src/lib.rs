@@ -14,6 +14,8 @@
 //! | [`Script`], [`Verb`] | the commands, and the `goldenscript` runner that executes them |
 //! | [`CoreAdapter`] | what a core adds: names for its messages, and what each message claims about its sender's disk |
 //! | [`chaos`] | random runs with faults |
+//! | [`broken`] | planted bugs, which the checks must catch |
+//! | [`messages`] | random messages, and the checks of their encoding |
 //! | [`encodings`] | recorded bytes of messages, for all crates that write any |
 //!
 //! The state machine is the simplest that reveals errors: the list of the applied entries. A
@@ -39,13 +41,14 @@
 //! goldens are being rewritten (`UPDATE_GOLDENFILES=1`), and a script cannot mask it.
 #![forbid(unsafe_code)]
 
-mod broken;
+pub mod broken;
 pub mod chaos;
 mod cluster;
 mod disk;
 pub mod encodings;
 mod expect;
 mod host;
+pub mod messages;
 mod network;
 mod node;
 mod observer;

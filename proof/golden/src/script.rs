@@ -11,7 +11,7 @@ use quorate_protocol::{
 
 use crate::cluster::{Cluster, Settings};
 use crate::disk::{Disk, LogView};
-use crate::report::{Detail, neutral, show_data, show_entry};
+use crate::report::{Detail, neutral, show_entry};
 use crate::verb::{Pick, Verb};
 use crate::{CoreAdapter, expect};
 
@@ -144,10 +144,7 @@ fn time<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Fai
                 ids.iter().for_each(|id| cluster.tick(*id));
             }
         }
-        Verb::Campaign(id) => {
-            let id = node(cluster, *id)?;
-            cluster.campaign(id);
-        }
+        Verb::Campaign(id) => cluster.campaign(node(cluster, *id)?),
         Verb::Elect(id) => {
             let id = node(cluster, *id)?;
             cluster.traffic = false;
@@ -269,13 +266,7 @@ fn traffic<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), 
 
 fn links<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Failure> {
     match verb {
-        Verb::Isolate(id) => {
-            let id = node(cluster, *id)?;
-            for other in cluster.ids() {
-                cluster.network.cut(id, other);
-                cluster.network.cut(other, id);
-            }
-        }
+        Verb::Isolate(id) => cluster.isolate(node(cluster, *id)?),
         Verb::Cut { a, b, oneway } => {
             let (a, b) = (node(cluster, *a)?, node(cluster, *b)?);
             cluster.network.cut(a, b);
@@ -288,10 +279,7 @@ fn links<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Fa
             let id = node(cluster, *id)?;
             cluster.network.heal(|from, to| from == id || to == id);
         }
-        Verb::Reset(a, b) => {
-            let (a, b) = (node(cluster, *a)?, node(cluster, *b)?);
-            cluster.reset_link(a, b);
-        }
+        Verb::Reset(a, b) => cluster.reset_link(node(cluster, *a)?, node(cluster, *b)?),
         _ => {}
     }
     Ok(())
@@ -336,17 +324,10 @@ fn hosts<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Fa
             nodes(cluster, named)?.into_iter().for_each(|id| cluster.restart(id));
         }
         Verb::Propose(id, commands) => {
-            let id = node(cluster, *id)?;
-            cluster.propose(id, commands.iter().cloned().map(Bytes::from).collect());
+            cluster.propose(node(cluster, *id)?, commands.iter().cloned().map(Bytes::from).collect())
         }
-        Verb::Read(id, read) => {
-            let id = node(cluster, *id)?;
-            cluster.read(id, ReadId(*read));
-        }
-        Verb::Compact(id, index) => {
-            let id = node(cluster, *id)?;
-            cluster.compact(id, Index(*index));
-        }
+        Verb::Read(id, read) => cluster.read(node(cluster, *id)?, ReadId(*read)),
+        Verb::Compact(id, index) => cluster.compact(node(cluster, *id)?, Index(*index)),
         Verb::Promise(id, round) => {
             let id = node(cluster, *id)?;
             let mut disk = cluster.nodes[&id].disk.clone();
@@ -376,14 +357,8 @@ fn operator<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(),
                 Membership::new(voters.iter().copied().map(NodeId), learners.into_iter().map(NodeId));
             cluster.step(id, Event::Change(target));
         }
-        Verb::Transfer(id, to) => {
-            let id = node(cluster, *id)?;
-            cluster.step(id, Event::Transfer(NodeId(*to)));
-        }
-        Verb::Damage(id, keep) => {
-            let id = node(cluster, *id)?;
-            cluster.damage(id, *keep as usize);
-        }
+        Verb::Transfer(id, to) => cluster.step(node(cluster, *id)?, Event::Transfer(NodeId(*to))),
+        Verb::Damage(id, keep) => cluster.damage(node(cluster, *id)?, *keep as usize),
         _ => {}
     }
     Ok(())
@@ -444,10 +419,7 @@ fn looks<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Fa
         }
         Verb::State(id) => {
             let id = node(cluster, *id)?;
-            let commands = cluster.nodes[&id].state.entries.iter();
-            let shown: Vec<String> =
-                commands.filter(|entry| entry.kind == EntryKind::Command).map(show_data).collect();
-            cluster.lines.push(format!("{id} has applied {}", shown.join(" ")));
+            cluster.lines.push(format!("{id} has applied {}", expect::applied(cluster, id)));
         }
         _ => {}
     }

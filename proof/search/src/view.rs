@@ -1,7 +1,7 @@
 //! What the properties need to know about a node, in numbers.
 
 use bytes::Bytes;
-use quorate_protocol::codec::{Encode, Writer};
+use quorate_protocol::codec::Writer;
 use quorate_protocol::{Ballot, Entry, Index, NodeId, Role};
 
 use crate::history::View;
@@ -15,9 +15,7 @@ pub(crate) fn entry_number<C: Core>(entries: &mut Interner<Bytes, Entry>, entry:
     if C::CAPS.sparse_log {
         entry.id.ballot = Ballot::default();
     }
-    let mut out = Writer::new();
-    entry.encode(&mut out);
-    entries.number(out.into_bytes(), || entry)
+    entries.number(Writer::whole(&entry), || entry)
 }
 
 pub(crate) fn view_of<C: Core>(node: &Node<C>, id: u64, entries: &mut Interner<Bytes, Entry>) -> View {

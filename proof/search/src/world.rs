@@ -31,7 +31,7 @@
 use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
-use quorate_protocol::codec::{Encode, Writer};
+use quorate_protocol::codec::Writer;
 use quorate_protocol::{Ballot, Config, Entry, EntryKind, Index, LogId, Membership, NodeId};
 
 use crate::history::{History, View, ballots_agree, logs_match};
@@ -288,9 +288,7 @@ impl<C: Core> World<C> {
     }
 
     fn packet(&mut self, from: NodeId, to: NodeId, message: C::Message) -> u32 {
-        let mut out = Writer::new();
-        message.encode(&mut out);
-        self.packets.number((from, to, out.into_bytes()), || {
+        self.packets.number((from, to, Writer::whole(&message)), || {
             let round = C::round(&message);
             Packet { from, to, round, message }
         })

@@ -69,19 +69,10 @@ impl ClientMessage {
 impl Encode for ClientMessage {
     fn encode(&self, out: &mut Writer) {
         match self {
-            ClientMessage::Forward { id, proposals } => {
-                id.encode(out);
-                out.list(proposals);
-            }
+            ClientMessage::Forward { id, proposals } => (id, proposals).encode(out),
             ClientMessage::ReadIndex { token } => out.u64(*token),
-            ClientMessage::ReadIndexReply { token, index } => {
-                out.u64(*token);
-                index.encode(out);
-            }
-            ClientMessage::ForwardReply { upto, is_over } => {
-                upto.encode(out);
-                out.bool(*is_over);
-            }
+            ClientMessage::ReadIndexReply { token, index } => (token, index).encode(out),
+            ClientMessage::ForwardReply { upto, is_over } => (upto, is_over).encode(out),
         }
     }
 }

@@ -10,10 +10,13 @@
 //!
 //! Most layouts are a table, from which [`layout!`](crate::layout) makes both directions.
 
-use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
+
+mod standard;
+
+/// The memory reserved for a list before its items are read, at most.
+const RESERVE_BYTES: usize = 64 << 10;
 
 /// Values at least this long, in bytes, become segments of their own instead of being copied.
 const GATHER_BYTES: usize = 4096;
@@ -40,7 +43,13 @@ pub trait Decode: Sized {
 }
 
 /// The layout of a type: its fields in order, each with a layout of its own; for an enum, first a byte that tells the variants
-/// apart. `<-` names a function that reads a field in a way of its own, to refuse what is too long, say.
+/// apart.
+///
+/// | notation | meaning |
+/// |---|---|
+/// | `field <- function` | the function reads the field, to refuse what is too long, say |
+/// | `field in module` | the module's `encode` and `decode` write and read the field |
+/// | `; flags a, b` | after the other fields, booleans that share a byte: [`Writer::flags`] |
 ///
 /// ```
 /// use quorate_protocol::codec::Reader;
@@ -68,30 +77,44 @@ pub trait Decode: Sized {
 /// The messages of a protocol may end with `client N => Variant`: its [`ClientMessage`](crate::ClientMessage)s take the tags from `N` on.
 #[macro_export]
 macro_rules! layout {
-    (struct $Type:ident { $($field:tt $(<- $take:ident)?),* $(,)? }) => {
+    (struct $Type:ident {
+        $($field:tt $(<- $take:ident)? $(in $with:ident)?),* $(; flags $($flag:ident),+)? $(,)?
+    }) => {
         impl $crate::codec::Encode for $Type {
             fn encode(&self, out: &mut $crate::codec::Writer) {
-                $($crate::codec::Encode::encode(&self.$field, out);)*
+                $($crate::layout!(@put &self.$field, out $($with)?);)*
+                $(out.flags([$(self.$flag),+]);)?
             }
         }
 
         impl $crate::codec::Decode for $Type {
             fn decode(input: &mut $crate::codec::Reader) -> Result<Self, $crate::codec::Malformed> {
-                Ok($Type { $($field: $crate::layout!(@take input $($take)?)),* })
+                let value = $Type {
+                    $($field: $crate::layout!(@take input $($take)? $($with::decode)?),)*
+                    $($($flag: false),+)?
+                };
+                $(
+                    let [$($flag),+] = input.flags()?;
+                    let value = $Type { $($flag,)+ ..value };
+                )?
+                Ok(value)
             }
         }
     };
     (enum $Type:ident $name:literal {
-        $($tag:literal => $Variant:ident $({ $($field:ident $(<- $take:ident)?),* $(,)? })? $(($($item:ident),*))?),*
+        $($tag:literal => $Variant:ident
+            $({ $($field:ident $(<- $take:ident)? $(in $with:ident)?),* $(; flags $($flag:ident),+)? $(,)? })?
+            $(($($item:ident $(<- $take_item:ident)? $(in $with_item:ident)?),*))?
+        ),*
         $(, client $first:literal => $Client:ident)? $(,)?
     }) => {
         impl $crate::codec::Encode for $Type {
             fn encode(&self, out: &mut $crate::codec::Writer) {
                 match self {
-                    $($Type::$Variant $({ $($field),* })? $(($($item),*))? => {
+                    $($Type::$Variant $({ $($field,)* $($($flag),+)? })? $(($($item),*))? => {
                         out.u8($tag);
-                        $($($crate::codec::Encode::encode($field, out);)*)?
-                        $($($crate::codec::Encode::encode($item, out);)*)?
+                        $($($crate::layout!(@put $field, out $($with)?);)* $(out.flags([$(*$flag),+]);)?)?
+                        $($($crate::layout!(@put $item, out $($with_item)?);)*)?
                     })*
                     $($Type::$Client(message) => {
                         out.u8($first + message.tag());
@@ -104,9 +127,12 @@ macro_rules! layout {
         impl $crate::codec::Decode for $Type {
             fn decode(input: &mut $crate::codec::Reader) -> Result<Self, $crate::codec::Malformed> {
                 Ok(match input.u8()? {
-                    $($tag => $Type::$Variant
-                        $({ $($field: $crate::layout!(@take input $($take)?)),* })?
-                        $(($($crate::layout!(@item $item input)),*))?,)*
+                    $($tag => {
+                        $($(let $field = $crate::layout!(@take input $($take)? $($with::decode)?);)*)?
+                        $($(let [$($flag),+] = input.flags()?;)?)?
+                        $($(let $item = $crate::layout!(@take input $($take_item)? $($with_item::decode)?);)*)?
+                        $Type::$Variant $({ $($field,)* $($($flag),+)? })? $(($($item),*))?
+                    })*
                     $(tag if (0..$crate::ClientMessage::TAGS).contains(&tag.wrapping_sub($first)) => {
                         $Type::$Client($crate::ClientMessage::decode(tag - $first, input)?)
                     })?
@@ -116,94 +142,9 @@ macro_rules! layout {
         }
     };
     (@take $input:ident) => { $crate::codec::Decode::decode($input)? };
-    (@take $input:ident $take:ident) => { $take($input)? };
-    (@item $item:ident $input:ident) => { $crate::codec::Decode::decode($input)? };
-}
-
-macro_rules! plain {
-    ($($Type:ty: $write:ident),*) => {$(
-        impl Encode for $Type {
-            fn encode(&self, out: &mut Writer) {
-                out.$write(*self);
-            }
-        }
-
-        impl Decode for $Type {
-            fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-                input.$write()
-            }
-        }
-    )*};
-}
-
-plain!(u8: u8, u32: u32, u64: u64, i64: i64, bool: bool);
-
-impl Encode for Bytes {
-    fn encode(&self, out: &mut Writer) {
-        out.bytes(self);
-    }
-}
-
-impl Decode for Bytes {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        input.bytes()
-    }
-}
-
-impl Encode for String {
-    fn encode(&self, out: &mut Writer) {
-        out.slice(self.as_bytes());
-    }
-}
-
-impl Decode for String {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        String::from_utf8(input.bytes()?.into()).map_err(|_| Malformed("text: not UTF-8"))
-    }
-}
-
-impl<T: Encode> Encode for Box<T> {
-    fn encode(&self, out: &mut Writer) {
-        (**self).encode(out);
-    }
-}
-
-impl<T: Encode> Encode for Vec<T> {
-    fn encode(&self, out: &mut Writer) {
-        out.list(self);
-    }
-}
-
-impl<T: Decode> Decode for Vec<T> {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        input.list()
-    }
-}
-
-impl<T: Encode> Encode for Option<T> {
-    fn encode(&self, out: &mut Writer) {
-        out.bool(self.is_some());
-        self.iter().for_each(|value| value.encode(out));
-    }
-}
-
-impl<T: Decode> Decode for Option<T> {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        if input.bool()? { T::decode(input).map(Some) } else { Ok(None) }
-    }
-}
-
-impl<A: Encode, B: Encode> Encode for (A, B) {
-    fn encode(&self, out: &mut Writer) {
-        self.0.encode(out);
-        self.1.encode(out);
-    }
-}
-
-impl<A: Decode, B: Decode> Decode for (A, B) {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        Ok((A::decode(input)?, B::decode(input)?))
-    }
+    (@take $input:ident $take:path) => { $take($input)? };
+    (@put $value:expr, $out:ident) => { $crate::codec::Encode::encode($value, $out) };
+    (@put $value:expr, $out:ident $with:ident) => { $with::encode($value, $out) };
 }
 
 /// Gathers encoded bytes as a list of segments.
@@ -217,6 +158,13 @@ pub struct Writer {
 impl Writer {
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The encoding of one value.
+    pub fn whole(value: &impl Encode) -> Bytes {
+        let mut out = Writer::new();
+        value.encode(&mut out);
+        out.into_bytes()
     }
 
     /// Bytes written so far.
@@ -257,6 +205,11 @@ impl Writer {
         self.u8(value as u8);
     }
 
+    /// Up to eight booleans in one byte, the first in the lowest bit.
+    pub fn flags<const N: usize>(&mut self, flags: [bool; N]) {
+        self.u8(flags.iter().enumerate().fold(0, |byte, (bit, flag)| byte | (u8::from(*flag) << bit)));
+    }
+
     /// A length (four bytes) and the bytes themselves.
     pub fn bytes(&mut self, value: &Bytes) {
         self.u32(u32::try_from(value.len()).expect("a value is shorter than 4 GiB"));
@@ -280,6 +233,11 @@ impl Writer {
 
     /// A count (four bytes) and the items.
     pub fn list<T: Encode>(&mut self, items: &[T]) {
+        self.items(items.iter());
+    }
+
+    /// A [list](Self::list) from an iterator.
+    pub fn items(&mut self, items: impl ExactSizeIterator<Item: Encode>) {
         self.u32(u32::try_from(items.len()).expect("a list is shorter than 2^32"));
         for item in items {
             item.encode(self);
@@ -314,12 +272,20 @@ impl Writer {
 #[derive(Debug)]
 pub struct Reader {
     input: Bytes,
+    is_copying: bool,
+    /// Calls of [`Reader::nested`] in progress.
+    depth: usize,
 }
 
 impl Reader {
     /// Read from `input`.
     pub fn new(input: Bytes) -> Self {
-        Reader { input }
+        Reader { input, is_copying: false, depth: 0 }
+    }
+
+    /// A reader whose values are copies, so that they do not keep `input` in memory.
+    pub fn copying(input: Bytes) -> Self {
+        Reader { is_copying: true, ..Reader::new(input) }
     }
 
     pub fn remaining(&self) -> usize {
@@ -367,23 +333,48 @@ impl Reader {
         }
     }
 
+    /// Reads what [`Writer::flags`] wrote; the other bits must be 0.
+    pub fn flags<const N: usize>(&mut self) -> Result<[bool; N], Malformed> {
+        let byte = self.u8()?;
+        if u32::from(byte) >> N != 0 {
+            return Err(Malformed("flags: unknown bit"));
+        }
+        Ok(core::array::from_fn(|bit| byte & (1 << bit) != 0))
+    }
+
     /// Reads what [`Writer::bytes`] and [`Writer::slice`] wrote; shares the buffer.
     pub fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let len = self.u32()? as usize;
         if len > self.input.len() {
             return Err(Malformed("length"));
         }
-        Ok(self.input.split_to(len))
+        let bytes = self.input.split_to(len);
+        Ok(if self.is_copying { Bytes::copy_from_slice(&bytes) } else { bytes })
     }
 
-    /// Reads what [`Writer::list`] wrote. The count is not trusted for allocation.
+    /// Reads what [`Writer::list`] wrote. The count is not trusted: every item takes at least a byte of input.
     pub fn list<T: Decode>(&mut self) -> Result<Vec<T>, Malformed> {
         let count = self.u32()? as usize;
-        let mut items = Vec::with_capacity(count.min(self.input.len() / 8 + 1).min(1 << 16));
+        if count > self.input.len() {
+            return Err(Malformed("count"));
+        }
+        let most = RESERVE_BYTES / size_of::<T>().max(1);
+        let mut items = Vec::with_capacity(count.min(self.input.len() / 8 + 1).min(most));
         for _ in 0..count {
             items.push(T::decode(self)?);
         }
         Ok(items)
+    }
+
+    /// Reads a value of a recursive type. Fails with `too_deep` inside `max_depth` such calls, before the stack overflows.
+    pub fn nested<T: Decode>(&mut self, max_depth: usize, too_deep: Malformed) -> Result<T, Malformed> {
+        if self.depth >= max_depth {
+            return Err(too_deep);
+        }
+        self.depth += 1;
+        let value = T::decode(self);
+        self.depth -= 1;
+        value
     }
 
     /// The whole value, with nothing left over.
@@ -420,11 +411,24 @@ mod tests {
     }
 
     #[test]
+    fn a_copying_reader_does_not_keep_its_input() {
+        let input = Writer::whole(&"value");
+        let value = Reader::copying(input.clone()).bytes();
+        assert!(input.is_unique());
+        assert_eq!(value, Ok("value".into()));
+    }
+
+    #[test]
     fn short_or_wrong_input_is_refused() {
         assert_eq!(Reader::new(Bytes::from_static(&[1, 2])).u32(), Err(Malformed("end of input")));
         assert_eq!(Reader::new(Bytes::from_static(&[2])).bool(), Err(Malformed("bool")));
         assert_eq!(Reader::new(Bytes::from_static(&[9, 0, 0, 0, 1])).bytes(), Err(Malformed("length")));
         let huge = Bytes::from_static(&[255, 255, 255, 255, 1]);
         assert!(Reader::new(huge).list::<crate::Index>().is_err(), "a huge count allocates nothing huge");
+        for unordered in [[2u8, 1], [1, 1]] {
+            assert!(
+                Reader::whole::<alloc::collections::BTreeSet<u8>>(Writer::whole(&&unordered[..])).is_err()
+            );
+        }
     }
 }

@@ -161,9 +161,7 @@ impl Membership {
 
     /// As the content of an entry of kind [`Config`](crate::EntryKind::Config).
     pub fn to_bytes(&self) -> Bytes {
-        let mut out = Writer::new();
-        self.encode(&mut out);
-        out.into_bytes()
+        Writer::whole(self)
     }
 
     /// The content of such an entry.
@@ -179,8 +177,7 @@ impl Encode for Membership {
     fn encode(&self, out: &mut Writer) {
         out.list(self.voters.nodes());
         out.list(self.outgoing.nodes());
-        let learners: Vec<NodeId> = self.learners.iter().copied().collect();
-        out.list(&learners);
+        self.learners.encode(out);
         out.u32(self.write_quorum);
         out.u32(self.outgoing_write_quorum);
     }

@@ -36,6 +36,7 @@ mod command;
 mod crc;
 mod directory;
 mod error;
+mod layout;
 mod load;
 mod maintenance;
 mod members;
@@ -60,6 +61,7 @@ pub use directory::{
     DEFAULT_KEYSPACE, Directory, Keyspace, KeyspaceChange, KeyspaceSettings, NodeSettings, Placed,
 };
 pub use error::Error;
+pub use layout::MAX_TXN_DEPTH;
 pub use load::{Load, Loaded};
 pub use maintenance::{Alarm, AlarmChange, AlarmKind, Maintenance};
 pub use members::{Member, Members};

@@ -48,11 +48,6 @@ impl ImageReader {
         &self.meta
     }
 
-    /// The approximate size of the whole image.
-    pub fn estimated_bytes(&self) -> u64 {
-        self.reading.tally.in_use
-    }
-
     /// The next part of the stream, or `None` after the last.
     ///
     /// # Errors

@@ -15,13 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv::{
-    Alarm, AlarmKind, Auth, KeyValue, LeaseId, Maintenance, Member, Members, Meta, Record, Revision,
-};
-use quorate_protocol::codec::{Malformed, Reader, Writer};
-
-mod auth;
-mod directory;
+use quorate_kv::{Auth, Directory, KeyValue, LeaseId, Maintenance, Members, Meta, Record, Revision, User};
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
 const PUT: u8 = 1;
 const TOMBSTONE: u8 = 2;
@@ -150,7 +145,6 @@ const DIRECTORY: u8 = 3;
 const TRANSACTIONS: u8 = 4;
 const LEVEL: u8 = 5;
 
-/// Encode the metadata.
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
     out.u64(meta.applied_index);
@@ -160,30 +154,19 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     out.i64(meta.compact_revision);
     out.i64(meta.finished_compaction);
     out.slice(&meta.membership);
-    put_count(&mut out, meta.members.len());
-    for member in &*meta.members {
-        out.u64(member.id);
-        out.slice(member.name.as_bytes());
-        for urls in [&member.peer_urls, &member.client_urls] {
-            put_count(&mut out, urls.len());
-            urls.iter().for_each(|url| out.slice(url.as_bytes()));
-        }
-        out.bool(member.is_learner);
-        out.bool(member.is_returning);
-    }
-    put_count(&mut out, meta.members.removed().len());
-    meta.members.removed().iter().for_each(|id| out.u64(*id));
+    out.items(meta.members.iter());
+    meta.members.removed().encode(&mut out);
     if let Some(maintenance) = &meta.maintenance {
         out.u8(MAINTENANCE);
-        put_maintenance(&mut out, maintenance);
+        (&maintenance.alarms, padded(&maintenance.downgrade)).encode(&mut out);
     }
     if *meta.auth != Auth::default() {
         out.u8(AUTH);
-        auth::put_auth(&mut out, &meta.auth);
+        put_auth(&mut out, &meta.auth);
     }
     if let Some(directory) = &meta.directory {
         out.u8(DIRECTORY);
-        directory::put_directory(&mut out, directory);
+        put_directory(&mut out, directory);
     }
     if !meta.transactions.is_empty() {
         out.u8(TRANSACTIONS);
@@ -196,22 +179,18 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     out.into_bytes()
 }
 
-/// Decode the metadata.
 pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
-    let mut input = Reader::new(bytes);
+    // A slice would keep the whole block of an image in memory.
+    let mut input = Reader::copying(bytes);
     let mut meta = Meta {
         applied_index: input.u64()?,
         applied_ballot: (input.u64()?, input.u64()?),
         revision: input.i64()?,
         compact_revision: input.i64()?,
         finished_compaction: input.i64()?,
-        membership: copied(&mut input)?,
+        membership: input.bytes()?,
         members: Arc::new(take_members(&mut input)?),
-        auth: Arc::default(),
-        maintenance: None,
-        directory: None,
-        transactions: Bytes::new(),
-        level: 0,
+        ..Meta::default()
     };
     let mut last = 0;
     while input.remaining() > 0 {
@@ -219,10 +198,10 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
         match tag {
             _ if tag <= last => return Err(Malformed("facts: the parts are out of order")),
             MAINTENANCE => meta.maintenance = Some(Arc::new(take_maintenance(&mut input)?)),
-            AUTH => meta.auth = Arc::new(auth::take_auth(&mut input)?),
-            TRANSACTIONS => meta.transactions = copied(&mut input)?,
+            AUTH => meta.auth = Arc::new(take_auth(&mut input)?),
+            TRANSACTIONS => meta.transactions = input.bytes()?,
             LEVEL => meta.level = input.u32()?,
-            DIRECTORY => meta.directory = Some(Arc::new(directory::take_directory(&mut input)?)),
+            DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
             _ => return Err(Malformed("facts: unknown part")),
         }
         last = tag;
@@ -230,73 +209,56 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
     Ok(meta)
 }
 
-fn put_maintenance(out: &mut Writer, maintenance: &Maintenance) {
-    put_count(out, maintenance.alarms.len());
-    for (alarm, automatic) in &maintenance.alarms {
-        out.bool(alarm.kind == AlarmKind::Corrupt);
-        out.u64(alarm.member);
-        out.bool(*automatic);
-    }
-    out.bool(maintenance.downgrade.is_some());
-    out.slice(maintenance.downgrade.as_deref().unwrap_or_default().as_bytes());
+/// An option in the metadata: a flag, and a value even if there is none.
+fn padded<T: Clone + Default>(value: &Option<T>) -> (bool, T) {
+    (value.is_some(), value.clone().unwrap_or_default())
+}
+
+fn unpadded<T>((is_some, value): (bool, T)) -> Option<T> {
+    is_some.then_some(value)
 }
 
 fn take_maintenance(input: &mut Reader) -> Result<Maintenance, Malformed> {
-    let mut alarms = BTreeMap::new();
-    for _ in 0..input.u32()? {
-        let kind = if input.bool()? { AlarmKind::Corrupt } else { AlarmKind::NoSpace };
-        alarms.insert(Alarm { kind, member: input.u64()? }, input.bool()?);
-    }
-    let (is_downgrading, version) = (input.bool()?, take_text(input)?);
-    Ok(Maintenance { alarms, downgrade: is_downgrading.then_some(version) })
+    Ok(Maintenance { alarms: BTreeMap::decode(input)?, downgrade: unpadded(Decode::decode(input)?) })
 }
 
 fn take_members(input: &mut Reader) -> Result<Members, Malformed> {
-    let mut list = Vec::new();
-    for _ in 0..input.u32()? {
-        list.push(Member {
-            id: input.u64()?,
-            name: take_text(input)?,
-            peer_urls: take_texts(input)?,
-            client_urls: take_texts(input)?,
-            is_learner: input.bool()?,
-            is_returning: input.bool()?,
-        });
-    }
-    let mut removed = BTreeSet::new();
-    for _ in 0..input.u32()? {
-        removed.insert(input.u64()?);
-    }
-    Members::from_parts(list, removed).ok_or(Malformed("facts: the members are out of order"))
+    Members::from_parts(input.list()?, BTreeSet::decode(input)?)
+        .ok_or(Malformed("facts: the members are out of order"))
 }
 
-/// Bytes as a copy: a slice would keep the whole block of an image.
-fn copied(input: &mut Reader) -> Result<Bytes, Malformed> {
-    Ok(Bytes::copy_from_slice(&input.bytes()?))
+fn put_auth(out: &mut Writer, auth: &Auth) {
+    (auth.is_enabled(), auth.revision()).encode(out);
+    let password = |user: &User| (padded(&user.password), user.password_revision);
+    out.items(auth.users().map(|(name, user)| (name, (password(user), &user.roles))));
+    out.items(auth.roles());
 }
 
-fn put_count(out: &mut Writer, count: usize) {
-    out.u32(u32::try_from(count).expect("a list is shorter than 2^32"));
+fn take_auth(input: &mut Reader) -> Result<Auth, Malformed> {
+    let (is_enabled, revision) = (input.bool()?, input.u64()?);
+    let user = |(name, ((password, set_at), roles))| (name, User::new(unpadded(password), set_at, roles));
+    let users = BTreeMap::decode(input)?.into_iter().map(user).collect();
+    Auth::from_parts(is_enabled, revision, users, BTreeMap::decode(input)?)
+        .ok_or(Malformed("facts: users and roles do not fit"))
 }
 
-fn take_texts(input: &mut Reader) -> Result<Vec<String>, Malformed> {
-    let mut texts = Vec::new();
-    for _ in 0..input.u32()? {
-        texts.push(take_text(input)?);
-    }
-    Ok(texts)
+fn put_directory(out: &mut Writer, directory: &Directory) {
+    out.u32(directory.last_id());
+    out.list(&Vec::from_iter(directory.iter()));
+    directory.nodes().encode(out);
 }
 
-fn take_text(input: &mut Reader) -> Result<String, Malformed> {
-    String::from_utf8(input.bytes()?.into()).map_err(|_| Malformed("facts: text is not UTF-8"))
+fn take_directory(input: &mut Reader) -> Result<Directory, Malformed> {
+    Directory::from_parts(input.u32()?, BTreeMap::decode(input)?, BTreeMap::decode(input)?)
+        .ok_or(Malformed("keyspaces: an id is there twice"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use quorate_kv::{KeyRange, Permission, PermissionKind, ROOT, Secret, User};
-    use std::collections::BTreeMap;
+    use quorate_golden::strategy;
+    use quorate_kv::*;
 
     fn text() -> impl Strategy<Value = Bytes> {
         proptest::collection::vec(any::<u8>(), 0..30).prop_map(Bytes::from)
@@ -304,16 +266,14 @@ mod tests {
 
     fn member() -> impl Strategy<Value = Member> {
         let urls = || proptest::collection::vec(".{0,9}", 0..3);
-        (4u64.., ".{0,9}", urls(), urls(), any::<(bool, bool)>()).prop_map(
-            |(id, name, peer_urls, client_urls, (is_learner, is_returning))| Member {
-                id,
-                name,
-                peer_urls,
-                client_urls,
-                is_learner,
-                is_returning,
-            },
-        )
+        strategy!(Member {
+            id: 4u64..,
+            name: ".{0,9}",
+            peer_urls: urls(),
+            client_urls: urls(),
+            is_learner,
+            is_returning
+        })
     }
 
     fn auth() -> impl Strategy<Value = Auth> {
@@ -356,6 +316,34 @@ mod tests {
         let bytes: Bytes = numbers.chain([0; 12]).collect();
         assert_eq!(encode_meta(&meta), bytes);
         assert_eq!(decode_meta(bytes), Ok(meta));
+    }
+
+    #[test]
+    fn keyspaces_are_read_back() {
+        let settings =
+            KeyspaceSettings { port: 4000, quota_bytes: 1 << 40, replicas: 5, writes_per_second: 6 };
+        let keyspace = |id, founders: &[u64]| Keyspace {
+            id,
+            founders: founders.to_vec(),
+            write_quorum: 2,
+            settings,
+            replicas: vec![8, 9],
+            joining: vec![9],
+            leaving: founders.to_vec(),
+        };
+        let keyspaces =
+            BTreeMap::from([("a".to_owned(), keyspace(3, &[7, 8])), ("b".to_owned(), keyspace(2, &[]))]);
+        let nodes = BTreeMap::from([(8, NodeSettings { zone: "z".to_owned(), is_drained: true })]);
+        let directory = Directory::from_parts(5, keyspaces, nodes).expect("two ids");
+        let transactions = Bytes::from_static(b"t");
+        let meta = Meta { directory: Some(Arc::new(directory)), transactions, ..Meta::default() };
+        let data = encode_meta(&meta);
+        assert_eq!(decode_meta(data.clone()), Ok(meta));
+        // The last part is a tag, a length and a letter.
+        let whole = [encode_meta(&Meta::default()).len(), data.len() - 6];
+        for len in (0..data.len()).filter(|len| !whole.contains(len)) {
+            assert!(decode_meta(data.slice(..len)).is_err(), "{len} bytes");
+        }
     }
 
     proptest! {

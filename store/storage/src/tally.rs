@@ -7,7 +7,9 @@
 //! The sum is over mixed 64-bit numbers, one for each stored value, so values can be removed from it again. It detects
 //! accidents, not an adversary, who could construct a matching one.
 
-use quorate_protocol::codec::{Malformed, Reader};
+use bytes::Bytes;
+use quorate_protocol::codec::{Malformed, Reader, Writer};
+use quorate_protocol::layout;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
@@ -16,6 +18,8 @@ pub(crate) struct Tally {
     leases: u64,
     sum: u64,
 }
+
+layout!(struct Tally { in_use, records, leases, sum });
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -56,21 +60,12 @@ impl Tally {
         self.sum = self.sum.wrapping_sub(mixed(kind, key, seal));
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        [self.in_use, self.records, self.leases, self.sum]
-            .iter()
-            .flat_map(|word| word.to_le_bytes())
-            .collect()
+    pub(crate) fn encode(&self) -> Bytes {
+        Writer::whole(self)
     }
 
-    pub(crate) fn decode(body: bytes::Bytes) -> Result<Tally, Malformed> {
-        let mut input = Reader::new(body);
-        let (in_use, records) = (input.u64()?, input.u64()?);
-        let (leases, sum) = (input.u64()?, input.u64()?);
-        match input.remaining() {
-            0 => Ok(Tally { in_use, records, leases, sum }),
-            _ => Err(Malformed("tally: trailing bytes")),
-        }
+    pub(crate) fn decode(body: Bytes) -> Result<Tally, Malformed> {
+        Reader::whole(body).map_err(|_| Malformed("tally: wrong length"))
     }
 
     /// The difference between this tally, of the content found, and the expected one.
@@ -110,7 +105,7 @@ mod tests {
             }
             gone.iter().for_each(|(key, seal)| tally.remove(Kind::Record, *key, *seal, 9));
             prop_assert_eq!(tally, plain);
-            prop_assert_eq!(Tally::decode(tally.encode().into()), Ok(tally));
+            prop_assert_eq!(Tally::decode(tally.encode()), Ok(tally));
             let ((lease, key), seal) = stored.iter().nth(at.index(stored.len())).expect("one");
             let mut other = tally;
             other.remove(kind(*lease), *key, *seal, 5);

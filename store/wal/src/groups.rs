@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_protocol::WriteOp;
-use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::codec::{Malformed, Reader, Writer};
+use quorate_protocol::{WriteOp, layout};
 
 use crate::GroupId;
 use crate::group_log::GroupLog;
@@ -56,33 +56,11 @@ impl Summary {
     }
 
     pub fn to_bytes(&self) -> Bytes {
-        let mut out = Writer::new();
-        self.encode(&mut out);
-        out.into_bytes()
+        Writer::whole(self)
     }
 }
 
-impl Encode for Summary {
-    fn encode(&self, out: &mut Writer) {
-        out.u64(self.since);
-        out.u32(self.logs.len() as u32);
-        for (group, log) in &self.logs {
-            out.u32(*group);
-            log.encode(out);
-        }
-    }
-}
-
-impl Decode for Summary {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        let since = input.u64()?;
-        let mut logs = GroupLogs::new();
-        for _ in 0..input.u32()? {
-            logs.insert(input.u32()?, GroupLog::decode(input)?);
-        }
-        Ok(Summary { since, logs })
-    }
-}
+layout!(struct Summary { since, logs });
 
 /// Append one group's operations to the payload of an operations frame. An empty list announces that the group's next
 /// list rewrites its whole log ([`Change::Rewrite`](crate::group_log::Change::Rewrite)).

@@ -170,11 +170,6 @@ impl FrameDecoder {
         FrameDecoder { buffer: BytesMut::new(), max, header: None, failed: None }
     }
 
-    /// Change the payload limit from the next frame on.
-    pub fn set_max_payload_bytes(&mut self, max: usize) {
-        self.max = max.min(MAX_PAYLOAD_BYTES) as u32;
-    }
-
     /// The buffer for received bytes. Only append to it.
     pub fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer

@@ -15,10 +15,8 @@
 //! this as long as the cluster is at level 3.
 
 use bytes::Bytes;
-use quorate_protocol::codec::{Malformed, Reader, Writer};
-use quorate_protocol::{Levels, NodeId};
-
-use crate::command::take_string;
+use quorate_protocol::codec::{Decode, Malformed, Reader, Writer};
+use quorate_protocol::{Levels, NodeId, layout};
 
 /// How a greeting of level 3 begins.
 const WITHOUT_LEVELS: u32 = 3;
@@ -40,6 +38,24 @@ pub struct Hello {
     pub incarnation: u64,
     /// `to` has been removed from the cluster, according to `from`.
     pub removed: bool,
+}
+
+layout!(struct Hello { levels in optional_levels, protocol, cluster, from, to, incarnation, removed });
+
+mod optional_levels {
+    use super::*;
+
+    pub fn encode(levels: &Option<Levels>, out: &mut Writer) {
+        out.u32(levels.map_or(WITHOUT_LEVELS, |levels| levels.max));
+        levels.iter().for_each(|levels| out.u32(levels.min));
+    }
+
+    pub fn decode(input: &mut Reader) -> Result<Option<Levels>, Malformed> {
+        match input.u32()? {
+            WITHOUT_LEVELS => Ok(None),
+            max => Ok(Some(Levels { max, min: input.u32()? })),
+        }
+    }
 }
 
 /// The expectations against which a hello is checked.
@@ -112,46 +128,17 @@ impl Hello {
         self.from.0 == 0
     }
 
-    pub fn encode(&self, out: &mut Writer) {
-        match self.levels {
-            Some(levels) => {
-                out.u32(levels.max);
-                out.u32(levels.min);
-            }
-            None => out.u32(WITHOUT_LEVELS),
-        }
-        out.slice(self.protocol.as_bytes());
-        out.u64(self.cluster);
-        out.u64(self.from.0);
-        out.u64(self.to.0);
-        out.u64(self.incarnation);
-        out.bool(self.removed);
-    }
-
-    ///
     /// # Errors
     /// [`HelloError::Malformed`].
     pub fn decode(payload: Bytes) -> Result<Hello, HelloError> {
         let mut input = Reader::new(payload);
-        let levels = match input.u32()? {
-            WITHOUT_LEVELS => None,
-            max => Some(Levels { max, min: input.u32()? }),
-        };
-        let hello = Hello {
-            levels,
-            protocol: take_string(&mut input)?,
-            cluster: input.u64()?,
-            from: NodeId(input.u64()?),
-            to: NodeId(input.u64()?),
-            incarnation: input.u64()?,
-            removed: input.bool()?,
-        };
+        let hello: Hello = Decode::decode(&mut input)?;
         if hello.is_stranger() && (hello.cluster != 0 || hello.to.0 != 0 || hello.removed) {
             return Err(Malformed("hello: a stranger knows the cluster").into());
         }
         match input.remaining() {
             0 => Ok(hello),
-            _ if levels.is_some() => Ok(hello),
+            _ if hello.levels.is_some() => Ok(hello),
             _ => Err(Malformed("hello: trailing bytes").into()),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A peer connection is a stream of [frames](frame), each with its own checksums; a frame has one [`Packet`]. The first
 //! packet in each direction is a [`Hello`], which detects other clusters, other protocols and unknown nodes before
-//! anything else is processed. Then follow messages of consensus cores, snapshot chunks, [questions between nodes](ask)
+//! anything else is processed. Then follow messages of consensus cores, snapshot chunks, [questions between nodes](peer_request)
 //! and pings, in any order.
 //!
 //! A client's request becomes a [`Request`], which is opaque to the log, the peers and the disk.

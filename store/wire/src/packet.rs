@@ -9,7 +9,7 @@
 //! | `Tunnel` | node → node | the last packet: the receiver answers with one byte, and then both speak HTTP/2 |
 //!
 //! The body of a message or a question is the rest of the payload, undecoded: the host passes it to its receiver. A
-//! question unknown to this release is answered with [`PeerResponse::Unsupported`](crate::Answer), without closing the
+//! question unknown to this release is answered with [`PeerResponse::Unsupported`], without closing the
 //! connection.
 
 use bytes::Bytes;
@@ -74,11 +74,11 @@ pub fn encode_message(group: u32, message: &impl Encode) -> Result<Vec<Bytes>, F
 
 impl Packet {
     pub fn ask(token: u64, ask: &PeerRequest) -> Packet {
-        Packet::Ask { token, body: body(ask) }
+        Packet::Ask { token, body: Writer::whole(ask) }
     }
 
     pub fn answer(token: u64, answer: &PeerResponse) -> Packet {
-        Packet::Answer { token, body: body(answer) }
+        Packet::Answer { token, body: Writer::whole(answer) }
     }
 
     /// Encode its frame as segments for a vectored write; a body is a separate segment, without a copy.
@@ -177,10 +177,4 @@ impl Hello {
             _ => Err(Malformed("greeting: another packet came first").into()),
         }
     }
-}
-
-fn body(content: &impl Encode) -> Bytes {
-    let mut out = Writer::new();
-    content.encode(&mut out);
-    out.into_bytes()
 }

@@ -9,10 +9,8 @@
 
 use bytes::Bytes;
 use quorate_kv::Member;
-use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::codec::{Malformed, Reader};
 use quorate_protocol::{Levels, layout};
-
-use crate::command::{put_count, put_strings, take_list, take_string, take_strings};
 
 /// A question to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,50 +160,6 @@ pub struct Roster {
     pub removed: Vec<u64>,
 }
 
-fn put_member(out: &mut Writer, member: &Member) {
-    out.u64(member.id);
-    out.slice(member.name.as_bytes());
-    put_strings(out, &member.peer_urls);
-    put_strings(out, &member.client_urls);
-    out.bool(member.is_learner);
-    out.bool(member.is_returning);
-}
-
-fn take_member(input: &mut Reader) -> Result<Member, Malformed> {
-    Ok(Member {
-        id: input.u64()?,
-        name: take_string(input)?,
-        peer_urls: take_strings(input)?,
-        client_urls: take_strings(input)?,
-        is_learner: input.bool()?,
-        is_returning: input.bool()?,
-    })
-}
-
-impl Encode for Roster {
-    fn encode(&self, out: &mut Writer) {
-        out.u64(self.cluster);
-        out.slice(self.protocol.as_bytes());
-        out.u64(self.leader);
-        put_count(out, self.members.len());
-        self.members.iter().for_each(|member| put_member(out, member));
-        put_count(out, self.removed.len());
-        self.removed.iter().for_each(|id| out.u64(*id));
-    }
-}
-
-impl Decode for Roster {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Roster {
-            cluster: input.u64()?,
-            protocol: take_string(input)?,
-            leader: input.u64()?,
-            members: take_list(input, take_member)?,
-            removed: take_list(input, |input| input.u64())?,
-        })
-    }
-}
-
 layout!(enum PeerRequest "question: unknown kind" {
     1 => LeaseRenew { id },
     2 => LeaseRemaining { id },
@@ -221,14 +175,8 @@ layout!(enum PeerRequest "question: unknown kind" {
     12 => Levels,
 });
 
-/// The tag of [`PeerRequest::InGroup`], which is not nested.
-const IN_GROUP: u8 = 7;
-
 fn take_inner(input: &mut Reader) -> Result<Box<PeerRequest>, Malformed> {
-    match input.peek() {
-        Some(IN_GROUP) => Err(Malformed("question: nested")),
-        _ => PeerRequest::decode(input).map(Box::new),
-    }
+    input.nested(1, Malformed("question: nested"))
 }
 
 layout!(enum PeerResponse "answer: unknown kind" {
@@ -247,3 +195,4 @@ layout!(enum PeerResponse "answer: unknown kind" {
     13 => Levels(levels),
 });
 layout!(struct StateHash { applied, revision, compact_revision, hash });
+layout!(struct Roster { cluster, protocol, leader, members, removed });

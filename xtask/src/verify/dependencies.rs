@@ -17,7 +17,7 @@ const EDGES: [(&str, &[&str]); 27] = [
     ("ring", &["protocol"]),
     ("chord", &["protocol"]),
     ("commit", &["protocol"]),
-    ("kv", &[]),
+    ("kv", &["protocol"]),
     ("group", &["protocol", "kv"]),
     ("wal", &["protocol"]),
     ("storage", &["protocol", "kv"]),

@@ -10,8 +10,9 @@ use quorate_chord::{
     Chord, Config, Corrected, Effect, Event, Id, LookupId, Manner, Message, Peer, Phase, Reason, Refusal,
     Rules, Token,
 };
+use quorate_golden::strategy;
 use quorate_protocol::NodeId;
-use quorate_protocol::codec::{Encode, Reader, Writer};
+use quorate_protocol::codec::{Reader, Writer};
 
 /// The ring of 10, 20, 30 and 40, and its member 20, without timers.
 fn twenty() -> Chord<Corrected> {
@@ -282,19 +283,13 @@ fn message() -> impl Strategy<Value = Message> {
     let maybe = || proptest::option::of((0..60u64).prop_map(peer));
     prop_oneof![
         token().prop_map(|token| Message::Query { token }),
-        (token(), place(), maybe(), peers()).prop_map(|(token, own, predecessor, successors)| {
-            Message::State { token, own, predecessor, successors }
-        }),
+        strategy!(Message::State { token: token(), own: place(), predecessor: maybe(), successors: peers() }),
         token().prop_map(|token| Message::Busy { token }),
         token().prop_map(|token| Message::Absent { token }),
         place().prop_map(|own| Message::Notify { own }),
         (token(), 0..60u64).prop_map(|(token, key)| Message::Step { token, key: Id(key) }),
-        (token(), place(), peers()).prop_map(|(token, own, successors)| Message::Owner {
-            token,
-            own,
-            successors
-        }),
-        (token(), peers()).prop_map(|(token, peers)| Message::Closer { token, peers }),
+        strategy!(Message::Owner { token: token(), own: place(), successors: peers() }),
+        strategy!(Message::Closer { token: token(), peers: peers() }),
         (token(), place(), any::<u64>(), any::<u32>()).prop_map(|(token, asker, key, hops)| Message::Route {
             token,
             to: asker.id,
@@ -302,19 +297,9 @@ fn message() -> impl Strategy<Value = Message> {
             key: Id(key),
             hops
         }),
-        (token(), place(), any::<u32>()).prop_map(|(token, owner, hops)| Message::Routed {
-            token,
-            owner,
-            hops
-        }),
-        (place(), peers()).prop_map(|(own, successors)| Message::Leaving { own, successors }),
+        strategy!(Message::Routed { token: token(), owner: place(), hops }),
+        strategy!(Message::Leaving { own: place(), successors: peers() }),
     ]
-}
-
-fn bytes(message: &Message) -> Bytes {
-    let mut out = Writer::new();
-    message.encode(&mut out);
-    out.into_bytes()
 }
 
 /// Put the current token into a message, so that it is accepted.
@@ -330,7 +315,7 @@ fn fitting(mut message: Message, number: Option<Token>) -> Message {
 proptest! {
     #[test]
     fn messages_are_decoded(message in message()) {
-        let whole = bytes(&message);
+        let whole = Writer::whole(&message);
         let back: Result<Message, _> = Reader::whole(whole.clone());
         prop_assert_eq!(back, Ok(message));
         for len in 0..whole.len() {

@@ -11,20 +11,15 @@ use quorate_commit::{
     Timestamp, TxnId, Vote, Work,
 };
 use quorate_golden::encodings::{self, Form, variant};
+use quorate_golden::strategy;
 use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
-fn written<T: Encode>(value: &T) -> Bytes {
-    let mut out = Writer::new();
-    value.encode(&mut out);
-    out.into_bytes()
+fn site() -> impl Strategy<Value = SiteId> {
+    any::<u64>().prop_map(SiteId)
 }
 
 fn txn() -> impl Strategy<Value = TxnId> {
-    (any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(epoch, coordinator, number)| TxnId {
-        epoch,
-        coordinator: SiteId(coordinator),
-        number,
-    })
+    strategy!(TxnId { epoch, coordinator: site(), number })
 }
 
 fn blob() -> impl Strategy<Value = Bytes> {
@@ -40,7 +35,7 @@ fn span() -> impl Strategy<Value = Span> {
 
 fn any_work() -> impl Strategy<Value = Work> {
     let spans = || prop::collection::vec(span(), 0..4);
-    (spans(), spans(), blob()).prop_map(|(reads, writes, payload)| Work { reads, writes, payload })
+    strategy!(Work { reads: spans(), writes: spans(), payload: blob() })
 }
 
 fn ts() -> impl Strategy<Value = Timestamp> {
@@ -52,10 +47,7 @@ fn ballot() -> impl Strategy<Value = Ballot> {
 }
 
 fn decision() -> impl Strategy<Value = Decision> {
-    prop_oneof![
-        Just(Decision::Abort),
-        (ts(), any::<bool>()).prop_map(|(ts, first)| Decision::Commit { ts, first })
-    ]
+    prop_oneof![Just(Decision::Abort), strategy!(Decision::Commit { ts: ts(), first })]
 }
 
 fn reason() -> impl Strategy<Value = Reason> {
@@ -80,66 +72,47 @@ fn protocol() -> impl Strategy<Value = Protocol> {
 }
 
 fn sites() -> impl Strategy<Value = Vec<SiteId>> {
-    prop::collection::vec(any::<u64>().prop_map(SiteId), 0..50)
+    prop::collection::vec(site(), 0..50)
 }
 
 fn answers() -> impl Strategy<Value = Vec<(SiteId, Bytes)>> {
-    prop::collection::vec((any::<u64>().prop_map(SiteId), blob()), 0..5)
+    prop::collection::vec((site(), blob()), 0..5)
 }
 
 fn record() -> impl Strategy<Value = Record> {
     let age = || any::<u64>().prop_map(Age);
     prop_oneof![
-        (txn(), age(), protocol(), sites(), any_work(), ts()).prop_map(
-            |(txn, age, protocol, participants, work, ts)| Record::Prepare {
-                txn,
-                age,
-                protocol,
-                participants,
-                work,
-                ts
-            }
-        ),
-        (txn(), reason()).prop_map(|(txn, reason)| Record::Refuse { txn, reason }),
-        (txn(), ballot()).prop_map(|(txn, ballot)| Record::Promise { txn, ballot }),
-        (txn(), ballot(), decision()).prop_map(|(txn, ballot, decision)| Record::Accept {
-            txn,
-            ballot,
-            decision
+        strategy!(Record::Prepare {
+            txn: txn(),
+            age: age(),
+            protocol: protocol(),
+            participants: sites(),
+            work: any_work(),
+            ts: ts()
         }),
-        (txn(), decision(), any::<bool>()).prop_map(|(txn, decision, known)| Record::Resolve {
-            txn,
-            decision,
-            known
+        strategy!(Record::Refuse { txn: txn(), reason: reason() }),
+        strategy!(Record::Promise { txn: txn(), ballot: ballot() }),
+        strategy!(Record::Accept { txn: txn(), ballot: ballot(), decision: decision() }),
+        strategy!(Record::Resolve { txn: txn(), decision: decision(), known }),
+        strategy!(Record::Ready {
+            txn: txn(),
+            protocol: protocol(),
+            decision: decision(),
+            participants: sites(),
+            answers: answers()
         }),
-        (txn(), protocol(), decision(), sites(), answers()).prop_map(
-            |(txn, protocol, decision, participants, answers)| Record::Ready {
-                txn,
-                protocol,
-                decision,
-                participants,
-                answers
-            }
-        ),
-        (txn(), decision(), reason(), any::<bool>(), sites(), answers()).prop_map(
-            |(txn, decision, reason, learnt, participants, answers)| Record::Decide {
-                txn,
-                decision,
-                reason,
-                learnt,
-                participants,
-                answers
-            }
-        ),
-        txn().prop_map(|txn| Record::Forget { txn }),
-        (txn(), age(), any_work(), ts()).prop_map(|(txn, age, work, ts)| Record::Local {
-            txn,
-            age,
-            work,
-            ts
+        strategy!(Record::Decide {
+            txn: txn(),
+            decision: decision(),
+            reason: reason(),
+            learnt,
+            participants: sites(),
+            answers: answers()
         }),
-        ts().prop_map(|ts| Record::Close { ts }),
-        any::<u64>().prop_map(|epoch| Record::Floor { epoch }),
+        strategy!(Record::Forget { txn: txn() }),
+        strategy!(Record::Local { txn: txn(), age: age(), work: any_work(), ts: ts() }),
+        strategy!(Record::Close { ts: ts() }),
+        strategy!(Record::Floor { epoch }),
     ]
 }
 
@@ -153,27 +126,26 @@ fn body() -> impl Strategy<Value = Body> {
             work,
             ts
         }),
-        (ts(), any::<bool>(), blob()).prop_map(|(ts, holds, answer)| Body::Vote(Vote::Yes {
-            ts,
-            holds,
-            answer
-        })),
+        strategy!(Vote::Yes { ts: ts(), holds, answer: blob() }).prop_map(Body::Vote),
         reason().prop_map(|reason| Body::Vote(Vote::No(reason))),
         decision().prop_map(Body::Decision),
-        blob().prop_map(|result| Body::Ack { result }),
+        strategy!(Body::Ack { result: blob() }),
         Just(Body::Enquiry),
         Just(Body::Wait),
-        (ballot(), decision()).prop_map(|(ballot, decision)| Body::PreCommit { ballot, decision }),
-        ballot().prop_map(|ballot| Body::PreAck { ballot }),
-        ballot().prop_map(|ballot| Body::Query { ballot }),
-        (ballot(), prop::option::of((ballot(), decision())), any::<bool>())
-            .prop_map(|(ballot, accepted, recovered)| Body::State { ballot, accepted, recovered }),
+        strategy!(Body::PreCommit { ballot: ballot(), decision: decision() }),
+        strategy!(Body::PreAck { ballot: ballot() }),
+        strategy!(Body::Query { ballot: ballot() }),
+        strategy!(Body::State {
+            ballot: ballot(),
+            accepted: prop::option::of((ballot(), decision())),
+            recovered
+        }),
     ]
 }
 
 /// It is decoded from its encoding, and from no prefix.
 fn survives<T: Encode + Decode + PartialEq + std::fmt::Debug>(value: &T) {
-    let bytes = written(value);
+    let bytes = Writer::whole(value);
     assert_eq!(Reader::whole::<T>(bytes.clone()).as_ref(), Ok(value));
     for cut in 0..bytes.len() {
         assert!(Reader::whole::<T>(bytes.slice(..cut)).is_err(), "cut at {cut}");
@@ -210,17 +182,12 @@ fn samples<S: Strategy>(strategy: S) -> impl Iterator<Item = S::Value> {
     (0..1_000).map(move |_| strategy.new_tree(&mut runner).expect("a sample").current())
 }
 
-fn read<T: Decode>(bytes: Bytes) -> T {
-    Reader::whole(bytes).expect("recorded bytes")
-}
-
 #[test]
 fn an_encoding_never_changes() {
-    let records = Form { kind: variant, encode: written::<Record>, decode: read };
+    let records = Form::of(variant);
     encodings::check("tests/encodings/records-level-3.txt", &records, samples(record()));
-    let messages =
-        Form { kind: |message: &Message| variant(&message.body), encode: written::<Message>, decode: read };
-    let message = (txn(), body()).prop_map(|(txn, body)| Message { txn, body });
+    let messages = Form::of(|message: &Message| variant(&message.body));
+    let message = strategy!(Message { txn: txn(), body: body() });
     encodings::check("tests/encodings/messages-level-3.txt", &messages, samples(message));
 }
 
@@ -254,12 +221,12 @@ fn images_survive() {
     for id in [2, 3].map(SiteId) {
         let site = world.site(id).unwrap();
         assert!(site.in_doubt().next().is_some(), "there is something to lose");
-        let bytes = written(site);
+        let bytes = Writer::whole(site);
         let mut reader = Reader::new(bytes.clone());
         let back: Site<Store> = Site::decode(crate::common::config(id), &mut reader).unwrap();
         assert_eq!(reader.remaining(), 0);
         assert_eq!(back.check(), Ok(()));
-        assert_eq!(written(&back), bytes);
+        assert_eq!(Writer::whole(&back), bytes);
         assert!(back.in_doubt().map(|doubt| doubt.txn).eq(site.in_doubt().map(|doubt| doubt.txn)));
         for cut in 0..bytes.len() {
             assert!(

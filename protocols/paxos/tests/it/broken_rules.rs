@@ -2,11 +2,9 @@
 //! runs within a thousand seeds, or by a script. The same scripts and seeds pass under the papers' rules (`scripts.rs`,
 //! `random.rs`).
 
-use std::path::Path;
-
 use crate::common::Adapter;
-use quorate_golden::chaos::chaos_with;
-use quorate_golden::{Detail, Planted, Script, broken_rules};
+use quorate_golden::broken::assert_chaos_fails;
+use quorate_golden::{Planted, broken_rules};
 use quorate_paxos::{Body, Message, Paper, Paxos, Rules};
 use quorate_protocol::{
     Ballot, Config, Consensus, Entry, EntryKind, Event, Index, LogId, Membership, NodeId, Random, Recovered,
@@ -78,37 +76,6 @@ broken_rules! {
     }
 }
 
-/// Steps of a run with faults.
-const STEPS: usize = 2_000;
-
-/// Seeds within which a bug must be caught.
-const SEEDS: u64 = 1_000;
-
-/// Runs seeds until a property is violated, and returns the error.
-fn caught_by_chaos(bug: Bug, planted: Option<Planted>) -> String {
-    BUG.set(bug);
-    let broken =
-        |seed| Some((seed, chaos_with::<Adapter<Broken>>(seed, STEPS, Detail::Silent, planted).err()?));
-    let (seed, what) = (0..SEEDS).find_map(broken).expect("the bug is caught");
-    println!("caught by seed {seed}: {what}");
-    what
-}
-
-/// Run a script of `tests/scripts`; the answer is what it ended with.
-fn caught_by_script(bug: Bug, name: &str) -> String {
-    BUG.set(bug);
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts").join(name);
-    let input = std::fs::read_to_string(&path).expect("the script is there");
-    let mut script = Script::<Adapter<Broken>>::new(Detail::Full);
-    goldenscript::generate(&mut script, &input).expect_err("the bug is caught").to_string()
-}
-
-#[track_caller]
-fn names(what: &str, properties: &[&str]) {
-    println!("{what}");
-    assert!(properties.iter().any(|property| what.contains(property)), "caught, but as: {what}");
-}
-
 /// The properties violated when values are lost or replaced.
 const UNSAFE: [&str; 7] = [
     "Chosen stays",
@@ -122,35 +89,35 @@ const UNSAFE: [&str; 7] = [
 
 #[test]
 fn accepting_less_than_was_promised_is_caught() {
-    names(&caught_by_chaos(Bug::IgnoresPromise, None), &["Promise: "]);
+    Bug::IgnoresPromise.fails_chaos(&["Promise: "]);
 }
 
 #[test]
 fn promising_without_a_report_is_caught() {
-    names(&caught_by_chaos(Bug::ReportsNothing, None), &UNSAFE);
+    Bug::ReportsNothing.fails_chaos(&UNSAFE);
 }
 
 #[test]
 fn proposing_the_largest_value_is_caught() {
-    names(&caught_by_chaos(Bug::LargestValue, None), &UNSAFE);
+    Bug::LargestValue.fails_chaos(&UNSAFE);
     let demand = "expected applied 1 y, but it is 'x y'";
-    names(&caught_by_script(Bug::LargestValue, "highest_ballot.txt"), &[demand]);
+    Bug::LargestValue.fails_script("highest_ballot.txt", &[demand]);
 }
 
 #[test]
 fn closing_gaps_is_caught() {
-    names(&caught_by_chaos(Bug::ClosesGaps, None), &UNSAFE);
+    Bug::ClosesGaps.fails_chaos(&UNSAFE);
 }
 
 #[test]
 fn beginning_a_ballot_again_is_caught() {
     let demand = "expected round 1 2, but it is '1'";
-    names(&caught_by_script(Bug::BeginsAgain, "round_is_kept.txt"), &[demand, "goes back"]);
+    Bug::BeginsAgain.fails_script("round_is_kept.txt", &[demand, "goes back"]);
 }
 
 #[test]
 fn leading_with_too_few_promises_is_caught() {
-    names(&caught_by_chaos(Bug::ElectsTooEarly, None), &UNSAFE);
+    Bug::ElectsTooEarly.fails_chaos(&UNSAFE);
 }
 
 /// Node 3 has accepted x in slot 1 under ballot 1, and hears from the leader of ballot 2 that slot 1 is chosen.
@@ -182,46 +149,46 @@ fn applying_what_was_accepted_under_another_ballot_is_caught() {
 
 #[test]
 fn promising_with_a_damaged_disk_is_caught() {
-    names(&caught_by_chaos(Bug::ForgetsWhatItHeld, None), &UNSAFE);
+    Bug::ForgetsWhatItHeld.fails_chaos(&UNSAFE);
 }
 
 #[test]
 fn reading_before_it_is_known_what_is_chosen_is_caught() {
-    names(&caught_by_chaos(Bug::ReadsBeforeItKnows, None), &["Linearizable reads"]);
+    Bug::ReadsBeforeItKnows.fails_chaos(&["Linearizable reads"]);
 }
 
 #[test]
 fn reading_without_a_quorum_is_caught() {
-    names(&caught_by_chaos(Bug::ReadsAlone, None), &["Linearizable reads"]);
+    Bug::ReadsAlone.fails_chaos(&["Linearizable reads"]);
 }
 
 #[test]
 fn changing_voters_without_the_joint_step_is_caught() {
-    names(&caught_by_chaos(Bug::SkipsJoint, None), &UNSAFE);
+    Bug::SkipsJoint.fails_chaos(&UNSAFE);
 }
 
 #[test]
 fn sending_before_the_disk_is_caught() {
-    names(&caught_by_chaos(Bug::None, Some(Planted::SendsEarly)), &["Durable before sent"]);
+    assert_chaos_fails::<Adapter>(Some(Planted::SendsEarly), &["Durable before sent"]);
 }
 
 #[test]
 fn forgetting_the_promise_is_caught() {
     let properties = ["goes back", "Durable before sent", "Promise: ", "One value"];
-    names(&caught_by_chaos(Bug::None, Some(Planted::ForgetsPromise)), &properties);
+    assert_chaos_fails::<Adapter>(Some(Planted::ForgetsPromise), &properties);
 }
 
 #[test]
 fn proposing_a_membership_among_slots_in_flight_is_caught() {
     let demand = "expected members 1 1 2 3, but it is '1 4 5 from 1 2 3'";
-    names(&caught_by_script(Bug::ChangesAtOnce, "far_membership.txt"), &[demand]);
+    Bug::ChangesAtOnce.fails_script("far_membership.txt", &[demand]);
 }
 
 #[test]
 fn leases_without_their_rules_are_caught() {
     let still = "expected read 1 3 waiting, but it is 'served'";
-    names(&caught_by_script(Bug::TrustsClocks, "lease.txt"), &[still]);
+    Bug::TrustsClocks.fails_script("lease.txt", &[still]);
     let still = "expected read 1 1 waiting, but it is 'served'";
-    names(&caught_by_script(Bug::LeadsTwice, "lease_transfer.txt"), &[still]);
-    names(&caught_by_script(Bug::OwesNothing, "lease_restart.txt"), &["expected round 2 "]);
+    Bug::LeadsTwice.fails_script("lease_transfer.txt", &[still]);
+    Bug::OwesNothing.fails_script("lease_restart.txt", &["expected round 2 "]);
 }

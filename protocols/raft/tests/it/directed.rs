@@ -42,12 +42,16 @@ fn sent(effects: &Effects<Message>) -> Vec<(Body, Seq)> {
     sends.collect()
 }
 
+fn append(prev: LogId, entries: Vec<Entry>, commit: u64) -> Body {
+    Body::Append { prev, entries, commit: Index(commit) }
+}
+
 /// The leader has committed indexes 2 and 3, which are other entries here.
 fn told_of_unmatched_commits<R: Rules>() -> (Index, Index) {
     let mut raft = follower::<R>(&[1, 1, 1]);
     receive(&mut raft, 1, 2, Body::Heartbeat { commit: Index(3), round: 0 });
     let by_heartbeat = raft.status().commit;
-    receive(&mut raft, 1, 2, Body::Append { prev: id(1, 1), entries: vec![], commit: Index(3) });
+    receive(&mut raft, 1, 2, append(id(1, 1), vec![], 3));
     (by_heartbeat, raft.status().commit)
 }
 
@@ -70,31 +74,21 @@ fn a_commit_index_applies_only_as_far_as_the_log_has_matched() {
 #[test]
 fn matched_entries_do_not_carry_over_to_the_next_leader() {
     let mut raft = follower::<Paper>(&[1, 1]);
-    receive(&mut raft, 1, 2, Body::Append { prev: id(2, 1), entries: vec![entry(3, 2)], commit: Index(1) });
+    receive(&mut raft, 1, 2, append(id(2, 1), vec![entry(3, 2)], 1));
     assert_eq!(raft.status().commit, Index(1));
     receive(&mut raft, 2, 3, Body::Heartbeat { commit: Index(3), round: 0 });
     assert_eq!(raft.status().commit, Index(1));
-    receive(&mut raft, 2, 3, Body::Append { prev: id(2, 1), entries: vec![], commit: Index(3) });
+    receive(&mut raft, 2, 3, append(id(2, 1), vec![], 3));
     assert_eq!(raft.status().commit, Index(2));
 }
 
 #[test]
 fn an_acknowledgement_waits_for_all_that_was_written() {
     let mut raft = follower::<Paper>(&[1]);
-    let effects = receive(
-        &mut raft,
-        1,
-        2,
-        Body::Append { prev: id(1, 1), entries: vec![entry(2, 2)], commit: Index(0) },
-    );
+    let effects = receive(&mut raft, 1, 2, append(id(1, 1), vec![entry(2, 2)], 0));
     assert_eq!(sent(&effects), [(Body::Accepted { matched: Index(2) }, Seq(2))], "term, then entries");
     // The same append again writes nothing, and its acknowledgement waits all the same.
-    let effects = receive(
-        &mut raft,
-        1,
-        2,
-        Body::Append { prev: id(1, 1), entries: vec![entry(2, 2)], commit: Index(0) },
-    );
+    let effects = receive(&mut raft, 1, 2, append(id(1, 1), vec![entry(2, 2)], 0));
     assert_eq!(sent(&effects), [(Body::Accepted { matched: Index(2) }, Seq(2))]);
 }
 
@@ -105,12 +99,12 @@ fn malformed_appends_are_dropped() {
     let descending = vec![entry(3, 2), entry(4, 1)];
     let from_the_future = vec![entry(3, 9)];
     for entries in [hole, descending, from_the_future] {
-        let effects = receive(&mut raft, 1, 2, Body::Append { prev: id(2, 1), entries, commit: Index(0) });
+        let effects = receive(&mut raft, 1, 2, append(id(2, 1), entries, 0));
         assert_eq!(sent(&effects), []);
         assert_eq!(raft.status().last, id(2, 1));
     }
     let far = LogId { ballot: ballot(2), index: Index(u64::MAX) };
-    let effects = receive(&mut raft, 1, 2, Body::Append { prev: far, entries: vec![], commit: Index(0) });
+    let effects = receive(&mut raft, 1, 2, append(far, vec![], 0));
     assert!(matches!(sent(&effects)[..], [(Body::Rejected { .. }, _)]));
     assert_eq!(raft.check(), Ok(()));
 }
@@ -158,15 +152,15 @@ fn a_second_leader_in_a_term_is_a_violation() {
 fn a_leader_that_contradicts_what_is_committed_is_a_violation() {
     let committed = || {
         let mut raft = follower::<Paper>(&[1, 1]);
-        receive(&mut raft, 1, 2, Body::Append { prev: id(2, 1), entries: vec![], commit: Index(2) });
+        receive(&mut raft, 1, 2, append(id(2, 1), vec![], 2));
         assert_eq!((raft.status().commit, raft.check()), (Index(2), Ok(())));
         raft
     };
     let mut raft = committed();
-    receive(&mut raft, 2, 3, Body::Append { prev: id(1, 1), entries: vec![entry(2, 3)], commit: Index(0) });
+    receive(&mut raft, 2, 3, append(id(1, 1), vec![entry(2, 3)], 0));
     assert!(raft.check().is_err(), "another entry in its place");
     let mut raft = committed();
-    receive(&mut raft, 2, 3, Body::Append { prev: id(2, 3), entries: vec![entry(3, 3)], commit: Index(0) });
+    receive(&mut raft, 2, 3, append(id(2, 3), vec![entry(3, 3)], 0));
     assert!(raft.check().is_err(), "another entry before what it sends");
 }
 

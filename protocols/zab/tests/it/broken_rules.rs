@@ -2,11 +2,9 @@
 //! runs within a thousand seeds, or by a script where random runs hardly ever produce the scenario. The same scripts
 //! and seeds pass under the paper's rules (`scripts.rs`, `random.rs`).
 
-use std::path::Path;
-
 use crate::common::Adapter;
-use quorate_golden::chaos::chaos_with;
-use quorate_golden::{Detail, Planted, Script, broken_rules};
+use quorate_golden::broken::assert_chaos_fails;
+use quorate_golden::{Planted, broken_rules};
 use quorate_protocol::{Ballot, Index, Membership};
 use quorate_zab::{History, Paper, Rules};
 
@@ -69,36 +67,6 @@ broken_rules! {
     }
 }
 
-/// Steps of a run with faults.
-const STEPS: usize = 2_000;
-
-/// Seeds within which a bug must be caught.
-const SEEDS: u64 = 1_000;
-
-/// Runs seeds until a property is violated, and returns the error.
-fn caught_by_chaos(bug: Bug, planted: Option<Planted>) -> String {
-    BUG.set(bug);
-    let broken =
-        |seed| Some((seed, chaos_with::<Adapter<Broken>>(seed, STEPS, Detail::Silent, planted).err()?));
-    let (seed, what) = (0..SEEDS).find_map(broken).expect("the bug is caught");
-    println!("caught by seed {seed}: {what}");
-    what
-}
-
-/// Run a script of `tests/scripts`; the answer is what it ended with.
-fn caught_by_script(bug: Bug, name: &str) -> String {
-    BUG.set(bug);
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts").join(name);
-    let input = std::fs::read_to_string(&path).expect("the script is there");
-    let mut script = Script::<Adapter<Broken>>::new(Detail::Full);
-    goldenscript::generate(&mut script, &input).expect_err("the bug is caught").to_string()
-}
-
-#[track_caller]
-fn names(what: &str, properties: &[&str]) {
-    assert!(properties.iter().any(|property| what.contains(property)), "caught, but as: {what}");
-}
-
 /// The properties violated by a leader without committed entries.
 const LOST: [&str; 6] = [
     "LeaderCompleteness",
@@ -112,62 +80,62 @@ const LOST: [&str; 6] = [
 #[test]
 fn leading_without_the_best_history_is_caught() {
     // A leader may also be so far behind that those who know more never join it.
-    names(&caught_by_chaos(Bug::AnyHistoryLeads, None), &[&LOST[..], &["leaders after the faults"]].concat());
-    names(&caught_by_script(Bug::AnyHistoryLeads, "better_history.txt"), &["expected leader 2"]);
+    Bug::AnyHistoryLeads.fails_chaos(&[&LOST[..], &["leaders after the faults"]].concat());
+    Bug::AnyHistoryLeads.fails_script("better_history.txt", &["expected leader 2"]);
 }
 
 #[test]
 fn comparing_zxids_alone_is_caught() {
-    names(&caught_by_script(Bug::ForgetsCurrentEpoch, "better_history.txt"), &["expected leader 2"]);
+    Bug::ForgetsCurrentEpoch.fails_script("better_history.txt", &["expected leader 2"]);
 }
 
 #[test]
 fn promising_in_memory_is_caught() {
-    names(&caught_by_chaos(Bug::PromisesInMemory, None), &["Durable before sent"]);
+    Bug::PromisesInMemory.fails_chaos(&["Durable before sent"]);
 }
 
 #[test]
 fn an_orphan_left_inside_is_caught() {
     let properties = ["LogMatching", "StateMachineSafety", "LocalPrimaryOrder", "Agreement"];
-    names(&caught_by_script(Bug::KeepsOrphans, "orphan.txt"), &properties);
+    Bug::KeepsOrphans.fails_script("orphan.txt", &properties);
 }
 
 #[test]
 fn an_epoch_before_its_history_is_caught() {
     let early = "expected joined 3 1, but it is '2'";
-    names(&caught_by_script(Bug::EpochFirst, "epoch_before_history.txt"), &[early]);
+    Bug::EpochFirst.fails_script("epoch_before_history.txt", &[early]);
 }
 
 #[test]
 fn acknowledging_newleader_early_is_caught() {
-    names(&caught_by_chaos(Bug::AcknowledgesEarly, None), &["Durable before sent"]);
-    names(&caught_by_script(Bug::AcknowledgesEarly, "newleader_before_disk.txt"), &["Durable before sent"]);
+    Bug::AcknowledgesEarly.fails_chaos(&["Durable before sent"]);
+    Bug::AcknowledgesEarly.fails_script("newleader_before_disk.txt", &["Durable before sent"]);
 }
 
 #[test]
 fn establishing_without_a_quorum_is_caught() {
-    names(&caught_by_chaos(Bug::EstablishedAlone, None), &LOST);
+    Bug::EstablishedAlone.fails_chaos(&LOST);
 }
 
 #[test]
 fn closing_a_hole_is_caught() {
-    names(&caught_by_chaos(Bug::ClosesHoles, None), &["LogMatching"]);
-    names(&caught_by_script(Bug::ClosesHoles, "hole.txt"), &["LogMatching"]);
+    Bug::ClosesHoles.fails_chaos(&["LogMatching"]);
+    Bug::ClosesHoles.fails_script("hole.txt", &["LogMatching"]);
 }
 
 #[test]
 fn committing_alone_is_caught() {
-    names(&caught_by_chaos(Bug::CommitsAlone, None), &LOST);
+    Bug::CommitsAlone.fails_chaos(&LOST);
 }
 
 #[test]
 fn voting_as_a_shorter_log_after_damage_is_caught() {
-    names(&caught_by_chaos(Bug::ForgetsWhatItHeld, None), &LOST);
+    Bug::ForgetsWhatItHeld.fails_chaos(&LOST);
 }
 
 #[test]
 fn reading_without_a_quorum_is_caught() {
-    names(&caught_by_chaos(Bug::ReadsAlone, None), &["Linearizable reads"]);
+    Bug::ReadsAlone.fails_chaos(&["Linearizable reads"]);
 }
 
 /// It does no harm here: a leader serves nothing before its epoch is established, and then it knows what is committed.
@@ -175,36 +143,36 @@ fn reading_without_a_quorum_is_caught() {
 #[test]
 fn reading_before_the_own_entry_is_seen() {
     let early = "expected read 2 1 waiting, but it is 'served'";
-    names(&caught_by_script(Bug::ReadsBeforeItsEntry, "read_before_noop.txt"), &[early]);
+    Bug::ReadsBeforeItsEntry.fails_script("read_before_noop.txt", &[early]);
 }
 
 #[test]
 fn changing_voters_without_the_joint_step_is_caught() {
     let demand = "expected members 1 1 4 5 from 1 2 3, but it is '1 4 5'";
-    names(&caught_by_script(Bug::SkipsJoint, "joint_needs_both.txt"), &[demand]);
+    Bug::SkipsJoint.fails_script("joint_needs_both.txt", &[demand]);
     let properties = [&LOST[..], &["ElectionSafety"]].concat();
-    names(&caught_by_chaos(Bug::SkipsJoint, None), &properties);
+    Bug::SkipsJoint.fails_chaos(&properties);
 }
 
 /// It does no harm here, either: docs/zab.md explains why. The script shows the difference.
 #[test]
 fn changing_before_the_last_change_is_committed_is_seen() {
     let early = "expected members 1 1 2 3 learners 4, but it is '1 2 from 1 2 3'";
-    names(&caught_by_script(Bug::ChangesAtOnce, "change_waits.txt"), &[early]);
+    Bug::ChangesAtOnce.fails_script("change_waits.txt", &[early]);
 }
 
 #[test]
 fn leases_without_their_rules_are_caught() {
     let still = "expected read 1 3 waiting, but it is 'served'";
-    names(&caught_by_script(Bug::TrustsClocks, "lease.txt"), &[still]);
+    Bug::TrustsClocks.fails_script("lease.txt", &[still]);
     let still = "expected read 1 1 waiting, but it is 'served'";
-    names(&caught_by_script(Bug::LeadsTwice, "lease_transfer.txt"), &[still]);
-    names(&caught_by_script(Bug::OwesNothing, "lease_restart.txt"), &["expected round 2 1, but it is '2'"]);
+    Bug::LeadsTwice.fails_script("lease_transfer.txt", &[still]);
+    Bug::OwesNothing.fails_script("lease_restart.txt", &["expected round 2 1, but it is '2'"]);
 }
 
 #[test]
 fn hosts_that_send_early_or_forget_are_caught() {
-    names(&caught_by_chaos(Bug::None, Some(Planted::SendsEarly)), &["Durable before sent"]);
+    assert_chaos_fails::<Adapter>(Some(Planted::SendsEarly), &["Durable before sent"]);
     let properties = ["votes for", "ElectionSafety", "goes back", "joined"];
-    names(&caught_by_chaos(Bug::None, Some(Planted::ForgetsPromise)), &properties);
+    assert_chaos_fails::<Adapter>(Some(Planted::ForgetsPromise), &properties);
 }

@@ -1,7 +1,8 @@
 //! Users, roles and permissions on the state machine.
 
-use bytes::Bytes;
 use quorate_kv::*;
+
+use crate::common::{bytes, get, keys};
 
 /// A state with the users `root` and `u`, who has the role `r`: read and write `k/`, read `ro`, write `wo`. Authentication is
 /// on.
@@ -10,16 +11,12 @@ struct World {
     index: u64,
 }
 
-fn keys(key: &str, end: &str) -> KeyRange {
-    KeyRange { key: Bytes::copy_from_slice(key.as_bytes()), end: Bytes::copy_from_slice(end.as_bytes()) }
-}
-
 fn hash(text: &str) -> Secret {
-    Secret(Bytes::copy_from_slice(text.as_bytes()))
+    Secret(bytes(text))
 }
 
 fn put(key: &str) -> Put {
-    Put { key: keys(key, "").key, ..Put::default() }
+    Put { key: bytes(key), ..Put::default() }
 }
 
 fn txn(success: Vec<Op>, failure: Vec<Op>) -> Command {
@@ -54,7 +51,7 @@ impl World {
 
     /// A user as of now.
     fn user(&self, name: &str) -> Principal {
-        Principal::User { name: keys(name, "").key, revision: self.state.auth().revision() }
+        Principal::User { name: bytes(name), revision: self.state.auth().revision() }
     }
 
     fn apply(&mut self, by: &Principal, command: Command) -> Result<Outcome, Error> {
@@ -86,11 +83,8 @@ fn a_command_is_checked_when_it_is_applied() {
     // The right is taken away before the put in the log.
     world.auth(AuthChange::UserRevokeRole { user: "u".into(), role: "r".into() }).unwrap();
     assert_eq!(world.apply(&user, Command::Put(put("k/1"))), Err(Error::AuthRevisionOld));
-    assert_eq!(world.apply(&world.user("u").clone(), Command::Put(put("k/1"))), Err(Error::PermissionDenied));
-    assert_eq!(
-        world.apply(&world.user("nobody").clone(), Command::Put(put("k/1"))),
-        Err(Error::PermissionDenied)
-    );
+    assert_eq!(world.apply(&world.user("u"), Command::Put(put("k/1"))), Err(Error::PermissionDenied));
+    assert_eq!(world.apply(&world.user("nobody"), Command::Put(put("k/1"))), Err(Error::PermissionDenied));
 }
 
 #[test]
@@ -108,12 +102,9 @@ fn nothing_is_checked_while_authentication_is_off() {
 fn every_part_of_a_transaction_counts() {
     let mut world = World::new();
     let user = world.user("u");
-    let range = |key| Op::Range(Range { range: keys(key, ""), ..Range::default() });
+    let range = |key| Op::Range(get(key, ""));
     let delete = |key, prev_kv| Op::DeleteRange(DeleteRange { range: keys(key, ""), prev_kv });
-    let nested = |op: Op| match txn(vec![], vec![op]) {
-        Command::Txn(txn) => Op::Txn(*txn),
-        _ => unreachable!(),
-    };
+    let nested = |op| Op::Txn(Txn { failure: vec![op], ..Txn::default() });
     let previous = |key| Op::Put(Put { prev_kv: true, ..put(key) });
     let allowed =
         vec![range("ro"), Op::Put(put("wo")), delete("wo", false), previous("k/1"), delete("k/1", true)];
@@ -150,14 +141,13 @@ fn every_part_of_a_transaction_counts() {
 fn reads_are_checked_with_the_state_they_read() {
     let mut world = World::new();
     let user = world.user("u");
-    let range = |key, end| Range { range: keys(key, end), ..Range::default() };
-    assert!(world.state.range_by(&user, &range("k/", "k0")).is_ok());
-    assert_eq!(world.state.range_by(&user, &range("k/", "l")), Err(Error::PermissionDenied));
-    assert_eq!(world.state.range_by(&user, &range("k/", "\0")), Err(Error::PermissionDenied));
-    assert_eq!(world.state.range_by(&Principal::Anonymous, &range("k/", "")), Err(Error::UserNameEmpty));
+    assert!(world.state.range_by(&user, &get("k/", "k0")).is_ok());
+    assert_eq!(world.state.range_by(&user, &get("k/", "l")), Err(Error::PermissionDenied));
+    assert_eq!(world.state.range_by(&user, &get("k/", "\0")), Err(Error::PermissionDenied));
+    assert_eq!(world.state.range_by(&Principal::Anonymous, &get("k/", "")), Err(Error::UserNameEmpty));
     world.auth(AuthChange::RoleAdd { name: "other".into() }).unwrap();
-    assert_eq!(world.state.range_by(&user, &range("k/", "")), Err(Error::AuthRevisionOld));
-    assert!(world.state.range_by(&world.user("u"), &range("k/", "")).is_ok());
+    assert_eq!(world.state.range_by(&user, &get("k/", "")), Err(Error::AuthRevisionOld));
+    assert!(world.state.range_by(&world.user("u"), &get("k/", "")).is_ok());
 }
 
 #[test]
@@ -278,7 +268,7 @@ fn permissions_are_sound() {
     let revoke = |end| AuthChange::RoleRevokePermission { role: "r".into(), range: keys("k/", end) };
     assert_eq!(world.auth(revoke("k1")), Err(Error::PermissionNotGranted));
     world.auth(revoke("k0")).unwrap();
-    let range = Range { range: keys("k/", ""), ..Range::default() };
+    let range = get("k/", "");
     assert_eq!(world.state.range_by(&world.user("u"), &range), Err(Error::PermissionDenied));
 }
 

@@ -1,6 +1,6 @@
 //! Commands are decoded correctly, and invalid encodings are harmless.
 
-use crate::samples;
+use crate::{bytes, samples};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use quorate_golden::encodings::{self, Form, variant};
+use quorate_golden::strategy;
 use quorate_kv::*;
 use quorate_protocol::Levels;
 use quorate_protocol::codec::Malformed;
@@ -18,33 +19,16 @@ use quorate_wire::{
 
 const LEVEL: u32 = Levels::OWN.max;
 
-/// Short byte strings, with now and then one that the writer keeps as a segment of its own.
-fn bytes() -> impl Strategy<Value = Bytes> {
-    prop_oneof![
-        9 => vec(any::<u8>(), 0..40).prop_map(Bytes::from),
-        1 => (any::<u8>(), 4000usize..5000).prop_map(|(byte, len)| Bytes::from(vec![byte; len])),
-    ]
-}
-
 fn keys() -> impl Strategy<Value = KeyRange> {
-    (bytes(), bytes()).prop_map(|(key, end)| KeyRange { key, end })
+    strategy!(KeyRange { key: bytes(), end: bytes() })
 }
 
 fn put() -> impl Strategy<Value = Put> {
-    (bytes(), bytes(), any::<i64>(), any::<[bool; 3]>()).prop_map(
-        |(key, value, lease, [prev_kv, ignore_value, ignore_lease])| Put {
-            key,
-            value,
-            lease,
-            prev_kv,
-            ignore_value,
-            ignore_lease,
-        },
-    )
+    strategy!(Put { key: bytes(), value: bytes(), lease, prev_kv, ignore_value, ignore_lease })
 }
 
 fn delete() -> impl Strategy<Value = DeleteRange> {
-    (keys(), any::<bool>()).prop_map(|(range, prev_kv)| DeleteRange { range, prev_kv })
+    strategy!(DeleteRange { range: keys(), prev_kv })
 }
 
 fn range() -> impl Strategy<Value = Range> {
@@ -90,7 +74,7 @@ fn compare() -> impl Strategy<Value = Compare> {
         any::<i64>().prop_map(CompareTarget::Lease),
         Just(CompareTarget::Unknown),
     ];
-    (keys(), result, target).prop_map(|(range, result, target)| Compare { range, result, target })
+    strategy!(Compare { range: keys(), result: result, target: target })
 }
 
 fn txn() -> impl Strategy<Value = Txn> {
@@ -104,29 +88,17 @@ fn txn() -> impl Strategy<Value = Txn> {
         (vec(compare(), 0..2), vec(op.clone(), 0..3), vec(op, 0..3))
             .prop_map(|(compare, success, failure)| Op::Txn(Txn { compare, success, failure }))
     });
-    (vec(compare(), 0..3), vec(op.clone(), 0..4), vec(op, 0..4)).prop_map(|(compare, success, failure)| Txn {
-        compare,
-        success,
-        failure,
-    })
+    strategy!(Txn { compare: vec(compare(), 0..3), success: vec(op.clone(), 0..4), failure: vec(op, 0..4) })
 }
 
 fn member_change() -> impl Strategy<Value = MemberChange> {
     let urls = || vec(".{0,20}", 0..3);
     prop_oneof![
-        (any::<(u64, bool, u32, bool)>(), urls()).prop_map(
-            |((id, is_learner, max_learners, strict), peer_urls)| MemberChange::Add {
-                id,
-                peer_urls,
-                is_learner,
-                max_learners,
-                strict,
-            }
-        ),
-        any::<(u64, bool)>().prop_map(|(id, strict)| MemberChange::Remove { id, strict }),
-        (any::<u64>(), urls()).prop_map(|(id, peer_urls)| MemberChange::Update { id, peer_urls }),
-        any::<(u64, bool)>().prop_map(|(id, strict)| MemberChange::Promote { id, strict }),
-        any::<(u64, u64)>().prop_map(|(old, new)| MemberChange::Replace { old, new }),
+        strategy!(MemberChange::Add { id, is_learner, max_learners, strict, peer_urls: urls() }),
+        strategy!(MemberChange::Remove { id, strict }),
+        strategy!(MemberChange::Update { id, peer_urls: urls() }),
+        strategy!(MemberChange::Promote { id, strict }),
+        strategy!(MemberChange::Replace { old, new }),
     ]
 }
 
@@ -135,26 +107,20 @@ fn auth_change() -> impl Strategy<Value = AuthChange> {
     let secret = || bytes().prop_map(Secret);
     let kind =
         prop::sample::select(vec![PermissionKind::Read, PermissionKind::Write, PermissionKind::ReadWrite]);
-    let permission = (kind, keys()).prop_map(|(kind, range)| Permission { kind, range });
+    let permission = strategy!(Permission { kind: kind, range: keys() });
     prop_oneof![
         Just(AuthChange::Enable),
         Just(AuthChange::Disable),
-        (name(), prop::option::of(secret()))
-            .prop_map(|(name, password)| AuthChange::UserAdd { name, password }),
-        name().prop_map(|name| AuthChange::UserDelete { name }),
-        (name(), secret()).prop_map(|(name, password)| AuthChange::UserChangePassword { name, password }),
-        (name(), name()).prop_map(|(user, role)| AuthChange::UserGrantRole { user, role }),
-        (name(), name()).prop_map(|(user, role)| AuthChange::UserRevokeRole { user, role }),
-        name().prop_map(|name| AuthChange::RoleAdd { name }),
-        name().prop_map(|name| AuthChange::RoleDelete { name }),
-        (name(), permission)
-            .prop_map(|(role, permission)| AuthChange::RoleGrantPermission { role, permission }),
-        (name(), keys()).prop_map(|(role, range)| AuthChange::RoleRevokePermission { role, range }),
-        (name(), secret(), any::<u64>()).prop_map(|(name, token, revision)| AuthChange::Authenticate {
-            name,
-            token,
-            revision
-        }),
+        strategy!(AuthChange::UserAdd { name: name(), password: prop::option::of(secret()) }),
+        strategy!(AuthChange::UserDelete { name: name() }),
+        strategy!(AuthChange::UserChangePassword { name: name(), password: secret() }),
+        strategy!(AuthChange::UserGrantRole { user: name(), role: name() }),
+        strategy!(AuthChange::UserRevokeRole { user: name(), role: name() }),
+        strategy!(AuthChange::RoleAdd { name: name() }),
+        strategy!(AuthChange::RoleDelete { name: name() }),
+        strategy!(AuthChange::RoleGrantPermission { role: name(), permission: permission }),
+        strategy!(AuthChange::RoleRevokePermission { role: name(), range: keys() }),
+        strategy!(AuthChange::Authenticate { name: name(), token: secret(), revision }),
     ]
 }
 
@@ -162,47 +128,33 @@ fn principal() -> impl Strategy<Value = Principal> {
     prop_oneof![
         Just(Principal::Anonymous),
         Just(Principal::Node),
-        (bytes(), any::<u64>()).prop_map(|(name, revision)| Principal::User { name, revision }),
+        strategy!(Principal::User { name: bytes(), revision }),
     ]
 }
 
 fn alarm_change() -> impl Strategy<Value = AlarmChange> {
-    let kind = |is_corrupt| if is_corrupt { AlarmKind::Corrupt } else { AlarmKind::NoSpace };
-    any::<(bool, u64, bool, bool)>().prop_map(move |(is_corrupt, member, raise, automatic)| AlarmChange {
-        alarm: Alarm { kind: kind(is_corrupt), member },
-        raise,
-        automatic,
-    })
+    let kind = prop::sample::select(vec![AlarmKind::NoSpace, AlarmKind::Corrupt]);
+    strategy!(AlarmChange { alarm: strategy!(Alarm { kind: kind, member }), raise, automatic })
 }
 
 fn keyspace_change() -> impl Strategy<Value = KeyspaceChange> {
-    let settings = any::<(u16, u64, u32, u32)>();
-    let settings = settings
-        .prop_map(|(port, quota_bytes, replicas, writes_per_second)| KeyspaceSettings {
-            port,
-            quota_bytes,
-            replicas,
-            writes_per_second,
-        })
-        .boxed();
+    let settings = || strategy!(KeyspaceSettings { port, quota_bytes, replicas, writes_per_second });
     let (name, members) = (|| ".{0,9}", || vec(any::<u64>(), 0..4));
-    let placed = || vec((any::<u32>(), members()).prop_map(|(id, replicas)| Placed { id, replicas }), 0..3);
+    let placed = || vec(strategy!(Placed { id, replicas: members() }), 0..3);
     prop_oneof![
-        (name(), settings.clone(), any::<u32>(), members()).prop_map(
-            |(name, settings, write_quorum, replicas)| KeyspaceChange::Create {
-                name,
-                settings,
-                write_quorum,
-                replicas
-            }
-        ),
-        (name(), settings).prop_map(|(name, settings)| KeyspaceChange::Set { name, settings }),
-        name().prop_map(|name| KeyspaceChange::Delete { name }),
+        strategy!(KeyspaceChange::Create {
+            name: name(),
+            settings: settings(),
+            write_quorum,
+            replicas: members()
+        }),
+        strategy!(KeyspaceChange::Set { name: name(), settings: settings() }),
+        strategy!(KeyspaceChange::Delete { name: name() }),
         placed().prop_map(KeyspaceChange::Place),
         placed().prop_map(KeyspaceChange::Settle),
-        (any::<u64>(), name(), any::<bool>()).prop_map(|(member, zone, is_drained)| KeyspaceChange::Node {
+        strategy!(KeyspaceChange::Node {
             member,
-            settings: NodeSettings { zone, is_drained }
+            settings: strategy!(NodeSettings { zone: name(), is_drained })
         }),
     ]
 }
@@ -240,16 +192,14 @@ fn auth() -> impl Strategy<Value = Auth> {
 }
 
 fn load() -> impl Strategy<Value = Load> {
-    let loaded = (any::<u32>(), any::<[i64; 3]>(), vec(any::<(i64, i64)>(), 0..3), auth()).prop_map(
-        |(checksum, [revision, compact_revision, finished_compaction], leases, auth)| Loaded {
-            checksum,
-            revision,
-            compact_revision,
-            finished_compaction,
-            leases,
-            auth: Arc::new(auth),
-        },
-    );
+    let loaded = strategy!(Loaded {
+        checksum,
+        revision,
+        compact_revision,
+        finished_compaction,
+        leases: vec(any::<(i64, i64)>(), 0..3),
+        auth: auth().prop_map(Arc::new)
+    });
     prop_oneof![
         (any::<(i64, i64)>(), vec(record(), 0..4))
             .prop_map(|((main, sub), records)| Load::Records { after: Revision { main, sub }, records }),
@@ -258,15 +208,14 @@ fn load() -> impl Strategy<Value = Load> {
 }
 
 fn command() -> impl Strategy<Value = Command> {
-    let publish = (any::<u64>(), ".{0,12}", vec(".{0,20}", 0..3))
-        .prop_map(|(member, name, client_urls)| Publish { member, name, client_urls });
+    let publish = strategy!(Publish { member, name: ".{0,12}", client_urls: vec(".{0,20}", 0..3) });
     prop_oneof![
         put().prop_map(Command::Put),
         delete().prop_map(Command::DeleteRange),
         txn().prop_map(|txn| Command::Txn(Box::new(txn))),
-        any::<i64>().prop_map(|revision| Command::Compact { revision }),
-        any::<(i64, i64)>().prop_map(|(id, ttl)| Command::LeaseGrant { id, ttl }),
-        any::<i64>().prop_map(|id| Command::LeaseRevoke { id }),
+        strategy!(Command::Compact { revision }),
+        strategy!(Command::LeaseGrant { id, ttl }),
+        strategy!(Command::LeaseRevoke { id }),
         publish.prop_map(Command::Publish),
         member_change().prop_map(Command::Member),
         auth_change().prop_map(|change| Command::Auth(Box::new(change))),

@@ -1,12 +1,13 @@
 //! Frames, packets, hellos and questions.
 
-use crate::samples;
+use crate::{bytes, samples};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_golden::encodings::{self, Form, variant};
+use quorate_golden::strategy;
 use quorate_kv::Member;
-use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
+use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::{Ballot, Index, Levels, LogId, NodeId};
 use quorate_wire::frame::{HEADER_BYTES, MAX_PAYLOAD_BYTES};
 use quorate_wire::{
@@ -14,23 +15,14 @@ use quorate_wire::{
     Roster, SnapshotChunk, StateHash, encode_frame, encode_message,
 };
 
-fn body() -> impl Strategy<Value = Bytes> {
-    prop_oneof![
-        8 => vec(any::<u8>(), 0..60).prop_map(Bytes::from),
-        1 => (any::<u8>(), 4000usize..9000).prop_map(|(byte, len)| Bytes::from(vec![byte; len])),
-    ]
-}
-
 fn packet() -> impl Strategy<Value = Packet> {
     prop_oneof![
-        (any::<u32>(), body()).prop_map(|(group, body)| Packet::Message { group, body }),
-        (any::<(u64, u64, bool)>(), body()).prop_map(|((stream, offset, last), bytes)| {
-            Packet::SnapshotChunk(SnapshotChunk { stream, offset, last, bytes })
-        }),
-        (any::<u64>(), body()).prop_map(|(token, body)| Packet::Ask { token, body }),
-        (any::<u64>(), body()).prop_map(|(token, body)| Packet::Answer { token, body }),
-        any::<u64>().prop_map(|token| Packet::Ping { token }),
-        any::<u64>().prop_map(|token| Packet::Pong { token }),
+        strategy!(Packet::Message { group, body: bytes() }),
+        strategy!(SnapshotChunk { stream, offset, last, bytes: bytes() }).prop_map(Packet::SnapshotChunk),
+        strategy!(Packet::Ask { token, body: bytes() }),
+        strategy!(Packet::Answer { token, body: bytes() }),
+        strategy!(Packet::Ping { token }),
+        strategy!(Packet::Pong { token }),
         Just(Packet::Tunnel),
     ]
 }
@@ -57,61 +49,52 @@ fn ask() -> impl Strategy<Value = PeerRequest> {
 /// A question to the first group.
 fn ask_first() -> impl Strategy<Value = PeerRequest> {
     prop_oneof![
-        any::<i64>().prop_map(|id| PeerRequest::LeaseRenew { id }),
-        any::<i64>().prop_map(|id| PeerRequest::LeaseRemaining { id }),
+        strategy!(PeerRequest::LeaseRenew { id }),
+        strategy!(PeerRequest::LeaseRemaining { id }),
         Just(PeerRequest::Probe),
         Just(PeerRequest::Members),
         Just(PeerRequest::Keyspace),
-        any::<(u64, u64, u64)>().prop_map(|(leader, round, last)| PeerRequest::Rest { leader, round, last }),
-        (body(), any::<bool>()).prop_map(|(parcel, to_leader)| PeerRequest::Commit { parcel, to_leader }),
-        any::<(u64, i64)>().prop_map(|(applied, revision)| PeerRequest::HashKv { applied, revision }),
-        any::<u64>().prop_map(|id| PeerRequest::InSync { id }),
-        (any::<u64>(), vec(".{0,20}", 0..3))
-            .prop_map(|(old, peer_urls)| PeerRequest::ReplaceLost { old, peer_urls }),
+        strategy!(PeerRequest::Rest { leader, round, last }),
+        strategy!(PeerRequest::Commit { parcel: bytes(), to_leader }),
+        strategy!(PeerRequest::HashKv { applied, revision }),
+        strategy!(PeerRequest::InSync { id }),
+        strategy!(PeerRequest::ReplaceLost { old, peer_urls: vec(".{0,20}", 0..3) }),
     ]
 }
 
 fn roster() -> impl Strategy<Value = Roster> {
     let urls = || vec(".{0,20}", 0..3);
-    let member = (any::<u64>(), ".{0,9}", urls(), urls(), any::<(bool, bool)>()).prop_map(
-        |(id, name, peer_urls, client_urls, (is_learner, is_returning))| Member {
-            id,
-            name,
-            peer_urls,
-            client_urls,
-            is_learner,
-            is_returning,
-        },
-    );
-    (any::<(u64, u64)>(), ".{0,9}", vec(member, 0..4), vec(any::<u64>(), 0..3)).prop_map(
-        |((cluster, leader), protocol, members, removed)| Roster {
-            cluster,
-            protocol,
-            leader,
-            members,
-            removed,
-        },
-    )
+    let member = strategy!(Member {
+        id,
+        name: ".{0,9}",
+        peer_urls: urls(),
+        client_urls: urls(),
+        is_learner,
+        is_returning
+    });
+    strategy!(Roster {
+        cluster,
+        leader,
+        protocol: ".{0,9}",
+        members: vec(member, 0..4),
+        removed: vec(any::<u64>(), 0..3)
+    })
 }
 
 fn answer() -> impl Strategy<Value = PeerResponse> {
     prop_oneof![
-        any::<i64>().prop_map(|ttl| PeerResponse::Renewed { ttl }),
-        any::<(i64, i64)>().prop_map(|(remaining, granted)| PeerResponse::Remaining { remaining, granted }),
+        strategy!(PeerResponse::Renewed { ttl }),
+        strategy!(PeerResponse::Remaining { remaining, granted }),
         Just(PeerResponse::NotFound),
         Just(PeerResponse::NotLeader),
-        ".{0,12}".prop_map(|version| PeerResponse::Version { version }),
+        strategy!(PeerResponse::Version { version: ".{0,12}" }),
         Just(PeerResponse::Unsupported),
         roster().prop_map(PeerResponse::Members),
-        any::<bool>().prop_map(|ready| PeerResponse::InSync { ready }),
-        any::<(u64, u64)>().prop_map(|(cluster, id)| PeerResponse::Replaced { cluster, id }),
-        ".{0,30}".prop_map(|why| PeerResponse::Refused { why }),
-        any::<(u64, i64, u64, bool)>().prop_map(|(leader, revision, in_use_bytes, is_full)| {
-            PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }
-        }),
-        any::<(u64, i64, i64, u32)>().prop_map(|(applied, revision, compact_revision, hash)| {
-            PeerResponse::HashKv(StateHash { applied, revision, compact_revision, hash })
-        }),
+        strategy!(PeerResponse::InSync { ready }),
+        strategy!(PeerResponse::Replaced { cluster, id }),
+        strategy!(PeerResponse::Refused { why: ".{0,30}" }),
+        strategy!(PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }),
+        strategy!(StateHash { applied, revision, compact_revision, hash }).prop_map(PeerResponse::HashKv),
     ]
 }
 
@@ -211,9 +194,7 @@ proptest! {
 
     #[test]
     fn a_truncated_hello_is_refused(hello in hello(), cut: prop::sample::Index) {
-        let mut out = Writer::new();
-        hello.encode(&mut out);
-        let data = out.into_bytes();
+        let data = Writer::whole(&hello);
         prop_assert!(Hello::decode(data.slice(..cut.index(data.len()))).is_err());
     }
 }
@@ -229,14 +210,8 @@ fn a_message_has_its_group_and_the_cores_encoding() {
 
 #[test]
 fn large_values_are_neither_copied_into_nor_out_of_frames() {
-    struct Large(Bytes);
-    impl Encode for Large {
-        fn encode(&self, out: &mut Writer) {
-            out.bytes(&self.0);
-        }
-    }
     let large = Bytes::from(vec![5; 10_000]);
-    let segments = encode_message(1, &Large(large.clone())).unwrap();
+    let segments = encode_message(1, &large).unwrap();
     assert!(segments.iter().any(|segment| segment.as_ptr() == large.as_ptr()), "sent by reference");
     let mut decoder = FrameDecoder::default();
     decoder.feed(&segments.concat());
@@ -308,10 +283,6 @@ fn the_host_sets_the_payload_limit() {
     assert!(decoder.next_frame().unwrap().is_some());
     decoder.feed(&frame_of(Kind::Hello, &[0; 101]));
     assert_eq!(decoder.next_frame(), Err(FrameError::TooLarge { len: 101, max: 100 }));
-    let mut decoder = FrameDecoder::new(100);
-    decoder.set_max_payload_bytes(usize::MAX);
-    decoder.feed(&frame_of(Kind::Message, &[0; 101]));
-    assert!(decoder.next_frame().unwrap().is_some());
 }
 
 #[test]
@@ -369,11 +340,7 @@ fn a_release_without_a_common_level_is_told_so() {
 #[test]
 fn what_a_later_release_adds_to_its_greeting_is_skipped() {
     let later = Hello { levels: Some(Levels { min: 4, max: 5 }), ..greeting() };
-    let bytes = |hello: &Hello| {
-        let mut out = Writer::new();
-        hello.encode(&mut out);
-        [&out.into_bytes()[..], b"more"].concat()
-    };
+    let bytes = |hello: &Hello| [&Writer::whole(hello)[..], b"more"].concat();
     assert_eq!(Hello::decode(bytes(&later).into()), Ok(later));
     assert_eq!(Hello::decode(bytes(&greeting()).into()), Err(Malformed("hello: trailing bytes").into()));
 }
@@ -451,23 +418,10 @@ fn the_hello_is_the_first_frame_only() {
 
 #[test]
 fn an_encoding_never_changes() {
-    fn written<T: Encode>(value: &T) -> Bytes {
-        let mut out = Writer::new();
-        value.encode(&mut out);
-        out.into_bytes()
-    }
-    let asks = Form {
-        kind: variant,
-        encode: written::<PeerRequest>,
-        decode: |bytes| Reader::whole(bytes).expect("a question"),
-    };
+    let asks = Form::of(variant);
     encodings::check("tests/encodings/questions-level-3.txt", &asks, samples(ask()));
     encodings::check("tests/encodings/questions-level-4.txt", &asks, [PeerRequest::Levels]);
-    let answers = Form {
-        kind: variant,
-        encode: written::<PeerResponse>,
-        decode: |bytes| Reader::whole(bytes).expect("an answer"),
-    };
+    let answers = Form::of(variant);
     encodings::check("tests/encodings/answers-level-3.txt", &answers, samples(answer()));
     encodings::check(
         "tests/encodings/answers-level-4.txt",

@@ -8,11 +8,11 @@
 use std::error::Error;
 
 use quorate_commit::{
-    Age, Decision, Event, Message, Paper, Protocol, ReadId, Rules, SiteId, Termination, Timestamp, TxnId,
+    Age, Decision, Event, Paper, Protocol, ReadId, Rules, SiteId, Termination, Timestamp, TxnId,
 };
 
 use super::store::work;
-use super::world::World;
+use super::world::{Packet, World};
 
 #[derive(Debug, goldenscript::Command)]
 pub enum Verb {
@@ -33,42 +33,11 @@ pub enum Verb {
         #[arg(key)]
         protocol: Option<String>,
     },
-    /// Deliver to this replica or the driver.
-    Deliver {
-        #[arg(key)]
-        from: Option<u64>,
-        #[arg(key)]
-        to: Option<u64>,
-        #[arg(key)]
-        kind: Option<String>,
-        #[arg(key)]
-        txn: Option<String>,
-        #[arg(key)]
-        n: Option<usize>,
-        #[arg(key)]
-        r: Option<usize>,
-    },
+    /// Deliver to the replica `r`, or to the driver.
+    Deliver(#[arg(key, many, optional)] Keys),
     /// Deliver, and keep for later.
-    Dup {
-        #[arg(key)]
-        from: Option<u64>,
-        #[arg(key)]
-        to: Option<u64>,
-        #[arg(key)]
-        kind: Option<String>,
-        #[arg(key)]
-        n: Option<usize>,
-    },
-    Drop {
-        #[arg(key)]
-        from: Option<u64>,
-        #[arg(key)]
-        to: Option<u64>,
-        #[arg(key)]
-        kind: Option<String>,
-        #[arg(key)]
-        n: Option<usize>,
-    },
+    Dup(#[arg(key, many, optional)] Keys),
+    Drop(#[arg(key, many, optional)] Keys),
     /// Make all proposals durable, and apply them at all replicas; of all sites, if none is named.
     Sync {
         #[arg(pos, many, optional)]
@@ -214,23 +183,22 @@ fn protocol(text: Option<&str>) -> Protocol {
     }
 }
 
-/// A selection of messages in flight.
-#[derive(Default)]
-struct Pick<'a> {
-    from: Option<u64>,
-    to: Option<u64>,
-    kind: Option<&'a str>,
-    txn: Option<&'a str>,
-    n: Option<usize>,
+/// Arguments that select messages in flight.
+type Keys = Vec<(String, String)>;
+
+fn number(keys: &Keys, name: &str) -> Option<usize> {
+    keys.iter().find(|(key, _)| key == name).map(|(_, value)| value.parse().expect("a number"))
 }
 
-impl Pick<'_> {
-    fn is(&self, from: SiteId, to: SiteId, message: &Message) -> bool {
-        self.from.is_none_or(|site| SiteId(site) == from)
-            && self.to.is_none_or(|site| SiteId(site) == to)
-            && self.kind.is_none_or(|kind| message.body.kind() == kind)
-            && self.txn.is_none_or(|name| txn(name) == message.txn)
-    }
+fn is_selected(packet: &Packet, keys: &Keys) -> bool {
+    keys.iter().all(|(key, value)| match key.as_str() {
+        "from" => value.parse() == Ok(packet.from.0),
+        "to" => value.parse() == Ok(packet.to.0),
+        "kind" => packet.message.body.kind() == value,
+        "txn" => packet.message.txn == txn(value),
+        "n" | "r" => true,
+        _ => panic!("no such key: {key}"),
+    })
 }
 
 impl<R: Rules> Script<R> {
@@ -239,13 +207,12 @@ impl<R: Rules> Script<R> {
     }
 
     /// Remove the selected messages from the network, and return them.
-    fn pick(&mut self, pick: &Pick, keep: bool) -> Result<Vec<super::world::Packet>, String> {
+    fn pick(&mut self, keys: &Keys, keep: bool) -> Result<Vec<Packet>, String> {
         let world = self.world();
         let mut picked = Vec::new();
         let mut left = Vec::new();
         for packet in std::mem::take(&mut world.net) {
-            let fits = pick.is(packet.from, packet.to, &packet.message);
-            if fits && pick.n.is_none_or(|n| picked.len() < n) {
+            if is_selected(&packet, keys) && number(keys, "n").is_none_or(|n| picked.len() < n) {
                 if keep {
                     left.push(packet.clone());
                 }
@@ -258,12 +225,12 @@ impl<R: Rules> Script<R> {
         if picked.is_empty() { Err("nothing like that is under way".into()) } else { Ok(picked) }
     }
 
-    fn deliver(&mut self, pick: Pick, keep: bool, r: Option<usize>) -> Result<(), String> {
-        for packet in self.pick(&pick, keep)? {
+    fn deliver(&mut self, keys: &Keys, keep: bool) -> Result<(), String> {
+        for packet in self.pick(keys, keep)? {
             let (from, to) = (packet.from, packet.to);
             let line = format!("{from} > {to} {}", super::show::message(&packet.message));
             self.world().lines.push(line);
-            match r {
+            match number(keys, "r") {
                 Some(at) => {
                     let message = packet.message;
                     self.world().step(to, at, Event::Receive { from, message })?;
@@ -289,18 +256,10 @@ impl<R: Rules> Script<R> {
                 let works = works.collect();
                 self.world().begin(txn, Age(age.unwrap_or(txn.number)), protocol(how.as_deref()), works)
             }
-            Verb::Deliver { from, to, kind, txn, n, r } => {
-                let (kind, txn) = (kind.as_deref(), txn.as_deref());
-                self.deliver(Pick { from: *from, to: *to, kind, txn, n: *n }, false, *r)
-            }
-            Verb::Dup { from, to, kind, n } => {
-                let kind = kind.as_deref();
-                self.deliver(Pick { from: *from, to: *to, kind, txn: None, n: *n }, true, None)
-            }
-            Verb::Drop { from, to, kind, n } => {
-                let kind = kind.as_deref();
-                let dropped = self.pick(&Pick { from: *from, to: *to, kind, txn: None, n: *n }, false)?;
-                for packet in dropped {
+            Verb::Deliver(keys) => self.deliver(keys, false),
+            Verb::Dup(keys) => self.deliver(keys, true),
+            Verb::Drop(keys) => {
+                for packet in self.pick(keys, false)? {
                     let message = super::show::message(&packet.message);
                     let line = format!("{} > {} {message} (lost)", packet.from, packet.to);
                     self.world().lines.push(line);

@@ -311,11 +311,7 @@ impl<R: Rules> Storm<R> {
     fn judge(&mut self) -> Result<Tally, String> {
         let mut left: BTreeMap<SiteId, Store> = BTreeMap::new();
         for (id, place) in &self.world.places {
-            let images = place.replicas.iter().flatten().map(|replica| {
-                let mut out = Writer::new();
-                replica.site.encode(&mut out);
-                out.into_bytes()
-            });
+            let images = place.replicas.iter().flatten().map(|replica| Writer::whole(&replica.site));
             if images.collect::<BTreeSet<_>>().len() != 1 {
                 return Err(format!("replicas differ: at site {id}"));
             }

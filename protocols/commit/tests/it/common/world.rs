@@ -278,9 +278,7 @@ impl<R: Rules> World<R> {
     pub fn install(&mut self, id: SiteId, from: usize, to: usize) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let source = place.replicas[from].as_ref().ok_or("the source is down")?;
-        let mut out = Writer::new();
-        source.site.encode(&mut out);
-        let mut image = Reader::new(out.into_bytes());
+        let mut image = Reader::new(Writer::whole(&source.site));
         let site = Site::decode(place.config, &mut image).map_err(|malformed| malformed.to_string())?;
         let applied = source.applied;
         place.replicas[to] = Some(Replica { site, applied });

@@ -11,12 +11,6 @@ pub struct Store {
     pub index: u64,
 }
 
-impl Default for Store {
-    fn default() -> Self {
-        Store::new()
-    }
-}
-
 impl Store {
     pub fn new() -> Self {
         Store { state: State::restore(MemoryStorage::new()), index: 0 }

@@ -1,6 +1,7 @@
 //! Random commands over a small key space, legal and not.
 
 use proptest::prelude::*;
+use quorate_golden::strategy;
 use quorate_kv::*;
 
 use super::bytes;
@@ -20,7 +21,7 @@ pub fn key_range() -> impl Strategy<Value = KeyRange> {
         3 => prop::sample::select(vec!["a", "b", "c", "f", "n3", "z"]).prop_map(bytes),
     ];
     prop_oneof![
-        5 => (key(), end).prop_map(|(key, end)| KeyRange { key, end }),
+        5 => strategy!(KeyRange { key: key(), end: end }),
         1 => Just(KeyRange { key: bytes("\0"), end: bytes("\0") }),
     ]
 }
@@ -45,7 +46,7 @@ pub fn put() -> impl Strategy<Value = Put> {
 }
 
 pub fn delete() -> impl Strategy<Value = DeleteRange> {
-    (key_range(), any::<bool>()).prop_map(|(range, prev_kv)| DeleteRange { range, prev_kv })
+    strategy!(DeleteRange { range: key_range(), prev_kv })
 }
 
 fn revision() -> impl Strategy<Value = i64> {
@@ -96,7 +97,7 @@ fn compare() -> impl Strategy<Value = Compare> {
         lease().prop_map(CompareTarget::Lease),
         Just(CompareTarget::Unknown),
     ];
-    (key_range(), results, target).prop_map(|(range, result, target)| Compare { range, result, target })
+    strategy!(Compare { range: key_range(), result: results, target: target })
 }
 
 pub fn txn() -> impl Strategy<Value = Txn> {
@@ -111,11 +112,7 @@ pub fn txn() -> impl Strategy<Value = Txn> {
 
 fn transaction(op: impl Strategy<Value = Op> + Clone, most: usize) -> impl Strategy<Value = Txn> {
     let ops = || prop::collection::vec(op.clone(), 0..=most);
-    (prop::collection::vec(compare(), 0..2), ops(), ops()).prop_map(|(compare, success, failure)| Txn {
-        compare,
-        success,
-        failure,
-    })
+    strategy!(Txn { compare: prop::collection::vec(compare(), 0..2), success: ops(), failure: ops() })
 }
 
 /// A command; compactions are to revisions around the first forty.
@@ -125,7 +122,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         3 => delete().prop_map(Command::DeleteRange),
         6 => txn().prop_map(|txn| Command::Txn(Box::new(txn))),
         2 => (-1..40i64).prop_map(|revision| Command::Compact { revision }),
-        2 => (0..4i64, 1..100i64).prop_map(|(id, ttl)| Command::LeaseGrant { id, ttl }),
+        2 => strategy!(Command::LeaseGrant { id: 0..4i64, ttl: 1..100i64 }),
         1 => (0..4i64).prop_map(|id| Command::LeaseRevoke { id }),
         1 => membership_command(),
         1 => maintenance_command(),
@@ -135,7 +132,7 @@ pub fn command() -> impl Strategy<Value = Command> {
 /// An alarm that an operator raises or clears, or a downgrade.
 fn maintenance_command() -> impl Strategy<Value = Command> {
     let kind = prop::sample::select(vec![AlarmKind::NoSpace, AlarmKind::Corrupt]);
-    let alarm = (kind, 0..2u64).prop_map(|(kind, member)| Alarm { kind, member });
+    let alarm = strategy!(Alarm { kind: kind, member: 0..2u64 });
     let change =
         (alarm, any::<bool>()).prop_map(|(alarm, raise)| AlarmChange { alarm, raise, automatic: false });
     let target = prop::option::of(Just("3.6.0".to_owned()));
@@ -163,19 +160,11 @@ pub fn member() -> impl Strategy<Value = Member> {
 pub fn membership_command() -> impl Strategy<Value = Command> {
     let id = || 0..9u64;
     let change = prop_oneof![
-        4 => (id(), urls(), any::<bool>(), 0..3u32, any::<bool>()).prop_map(
-            |(id, peer_urls, is_learner, max_learners, strict)| MemberChange::Add {
-                id,
-                peer_urls,
-                is_learner,
-                max_learners,
-                strict,
-            }
-        ),
-        2 => (id(), any::<bool>()).prop_map(|(id, strict)| MemberChange::Remove { id, strict }),
-        1 => (id(), urls()).prop_map(|(id, peer_urls)| MemberChange::Update { id, peer_urls }),
-        2 => (id(), any::<bool>()).prop_map(|(id, strict)| MemberChange::Promote { id, strict }),
-        1 => (id(), id()).prop_map(|(old, new)| MemberChange::Replace { old, new }),
+        4 => strategy!(MemberChange::Add { id: id(), peer_urls: urls(), is_learner, max_learners: 0..3u32, strict }),
+        2 => strategy!(MemberChange::Remove { id: id(), strict }),
+        1 => strategy!(MemberChange::Update { id: id(), peer_urls: urls() }),
+        2 => strategy!(MemberChange::Promote { id: id(), strict }),
+        1 => strategy!(MemberChange::Replace { old: id(), new: id() }),
     ];
     let publish = (id(), urls()).prop_map(|(member, client_urls)| Publish {
         member,

@@ -1,0 +1,153 @@
+//! The layouts of numbers, text and containers.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+use super::{Decode, Encode, Malformed, Reader, Writer};
+
+macro_rules! plain {
+    ($($Type:ty: $write:ident),*) => {$(
+        impl Encode for $Type {
+            fn encode(&self, out: &mut Writer) {
+                out.$write(*self);
+            }
+        }
+
+        impl Decode for $Type {
+            fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+                input.$write()
+            }
+        }
+    )*};
+}
+
+plain!(u8: u8, u32: u32, u64: u64, i64: i64, bool: bool);
+
+impl Encode for Bytes {
+    fn encode(&self, out: &mut Writer) {
+        out.bytes(self);
+    }
+}
+
+impl Decode for Bytes {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        input.bytes()
+    }
+}
+
+impl Encode for str {
+    fn encode(&self, out: &mut Writer) {
+        out.slice(self.as_bytes());
+    }
+}
+
+impl Decode for String {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        String::from_utf8(input.bytes()?.into()).map_err(|_| Malformed("text: not UTF-8"))
+    }
+}
+
+/// An owner or a reference is encoded as its target.
+macro_rules! deref {
+    ($(impl[$($generics:tt)*] $Type:ty;)*) => {$(
+        impl<$($generics)*> Encode for $Type {
+            fn encode(&self, out: &mut Writer) {
+                (**self).encode(out);
+            }
+        }
+    )*};
+}
+
+deref! {
+    impl[] String;
+    impl[T: Encode] Vec<T>;
+    impl[T: Encode + ?Sized] &T;
+    impl[T: Encode + ?Sized] Box<T>;
+    impl[T: Encode + ?Sized] Arc<T>;
+}
+
+impl<T: Decode> Decode for Box<T> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        T::decode(input).map(Box::new)
+    }
+}
+
+impl Decode for Arc<str> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        String::decode(input).map(Arc::from)
+    }
+}
+
+impl<T: Encode> Encode for [T] {
+    fn encode(&self, out: &mut Writer) {
+        out.list(self);
+    }
+}
+
+impl<T: Decode> Decode for Vec<T> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        input.list()
+    }
+}
+
+impl<T: Encode> Encode for BTreeSet<T> {
+    fn encode(&self, out: &mut Writer) {
+        out.items(self.iter());
+    }
+}
+
+impl<T: Decode + Ord> Decode for BTreeSet<T> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        ascending(input.list()?, T::lt)
+    }
+}
+
+impl<K: Encode, V: Encode> Encode for BTreeMap<K, V> {
+    fn encode(&self, out: &mut Writer) {
+        out.items(self.iter());
+    }
+}
+
+impl<K: Decode + Ord, V: Decode> Decode for BTreeMap<K, V> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        ascending(input.list::<(K, V)>()?, |a, b| a.0 < b.0)
+    }
+}
+
+/// Sets and maps are read in one order only, so that each has one encoding only.
+fn ascending<T, C: FromIterator<T>>(items: Vec<T>, is_less: fn(&T, &T) -> bool) -> Result<C, Malformed> {
+    match items.is_sorted_by(is_less) {
+        true => Ok(items.into_iter().collect()),
+        false => Err(Malformed("keys: they do not ascend")),
+    }
+}
+
+impl<T: Encode> Encode for Option<T> {
+    fn encode(&self, out: &mut Writer) {
+        out.bool(self.is_some());
+        self.iter().for_each(|value| value.encode(out));
+    }
+}
+
+impl<T: Decode> Decode for Option<T> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        if input.bool()? { T::decode(input).map(Some) } else { Ok(None) }
+    }
+}
+
+impl<A: Encode, B: Encode> Encode for (A, B) {
+    fn encode(&self, out: &mut Writer) {
+        self.0.encode(out);
+        self.1.encode(out);
+    }
+}
+
+impl<A: Decode, B: Decode> Decode for (A, B) {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        Ok((A::decode(input)?, B::decode(input)?))
+    }
+}
