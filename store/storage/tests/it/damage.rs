@@ -3,9 +3,8 @@
 
 use std::fs;
 use std::io::Error;
-use std::path::Path;
 
-use crate::common::{Disk, Model, contents, options, put, rev};
+use crate::common::{Disk, Model, chunks, contents, names, options, put, rev};
 use quorate_kv::{Member, Members, Meta, Storage};
 use quorate_storage::{
     ImageWriter, Options, StorageBackend, StorageError, Store, activate, generation, image, move_aside,
@@ -220,8 +219,7 @@ fn missing_records_are_detected() {
         assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
         assert!(error.to_string().contains(if lease { "116 leases" } else { "89 records" }), "{error}");
         let store = Store::with_backend("disk", disk, &unverified).unwrap();
-        let mut reader = store.image().unwrap();
-        let sent = std::iter::from_fn(|| reader.next_chunk().transpose()).collect::<Result<Vec<_>, _>>();
+        let sent = chunks(store.image().unwrap());
         assert!(matches!(sent, Err(StorageError::Damaged { .. })), "{what}: an image comes to its end");
     }
 }
@@ -258,13 +256,6 @@ fn a_panic_while_opening_is_damage() {
     let error = Store::with_backend("disk", trap, &options()).err().unwrap();
     assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
     assert!(error.to_string().contains("gave up on it: the floor is gone"), "{error}");
-}
-
-fn names(dir: &Path) -> Vec<String> {
-    let mut names: Vec<String> =
-        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
 }
 
 #[test]

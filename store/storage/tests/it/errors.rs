@@ -4,13 +4,13 @@
 use std::fs;
 use std::io::ErrorKind;
 
-use crate::common::{Disk, Model, options, put, rev};
+use crate::common::{Disk, Model, block, chunks, options, put, rev};
 use bytes::Bytes;
 use quorate_kv::{Meta, Storage};
 use quorate_storage::{
     ImageError, ImageWriter, Options, StorageError, Store, activate, generation, image, set_aside,
 };
-use redb::{Database, TableDefinition};
+use redb::{TableDefinition, WriteTransaction};
 
 const FACTS: TableDefinition<u128, &[u8]> = TableDefinition::new("facts");
 const LEASES: TableDefinition<i64, &[u8]> = TableDefinition::new("leases");
@@ -32,64 +32,63 @@ fn sealed(key: u128, body: &[u8]) -> Vec<u8> {
 }
 
 /// What is said of a store whose file was changed by this.
-fn said_of(change: impl FnOnce(&Database), options: &Options) -> Result<Store, StorageError> {
+fn open_changed(change: impl FnOnce(&WriteTransaction), options: &Options) -> Result<Store, StorageError> {
     let disk = filled();
     let engine = redb::Builder::new().create_with_backend(disk.clone()).unwrap();
-    change(&engine);
+    let txn = engine.begin_write().unwrap();
+    change(&txn);
+    txn.commit().unwrap();
     drop(engine);
     Store::with_backend("disk", disk, options)
 }
 
-/// With one of the facts replaced, or gone.
-fn with_fact(name: u128, value: Option<&[u8]>) -> String {
-    let opened = said_of(
-        |engine| {
-            let txn = engine.begin_write().unwrap();
-            {
-                let mut facts = txn.open_table(FACTS).unwrap();
-                match value {
-                    Some(value) => drop(facts.insert(name, value).unwrap()),
-                    None => assert!(facts.remove(name).unwrap().is_some()),
-                }
-            }
-            txn.commit().unwrap();
-        },
-        &options(),
-    );
-    let error = opened.err().expect("refused");
-    assert!(error.is_damage(), "{error}");
-    error.to_string()
+/// The error of a store with one item of its metadata replaced, or gone.
+fn with_item(name: u128, value: Option<&[u8]>) -> StorageError {
+    let change = |txn: &WriteTransaction| {
+        let mut table = txn.open_table(FACTS).unwrap();
+        match value {
+            Some(value) => drop(table.insert(name, value).unwrap()),
+            None => assert!(table.remove(name).unwrap().is_some()),
+        }
+    };
+    open_changed(change, &options()).err().expect("refused")
+}
+
+#[test]
+fn another_format_is_reported() {
+    let error = with_item(1, Some(&sealed(1, &9u32.to_le_bytes())));
+    assert!(matches!(error, StorageError::Format { found: 9, expected: 2, .. }), "{error}");
 }
 
 #[test]
 fn metadata_must_be_complete_and_valid() {
+    let damaged = |error: StorageError, text: &str| {
+        assert!(error.is_damage() && error.to_string().contains(text), "{error}, not {text}")
+    };
     for (name, what) in [(1, "format"), (2, "applied index"), (3, "tally")] {
-        let said = with_fact(name, None);
-        assert!(said.contains(&format!("its {what} is missing")), "{said}");
-        let said = with_fact(name, Some(&sealed(name + 1, &[2, 0, 0, 0])));
-        assert!(said.contains(&format!("its {what} fails its checksum")), "{said}");
-        let said = with_fact(name, Some(&[1]));
-        assert!(said.contains(&format!("its {what} fails its checksum")), "{said}");
+        damaged(with_item(name, None), &format!("its {what} is missing"));
+        damaged(
+            with_item(name, Some(&sealed(name + 1, &[2, 0, 0, 0]))),
+            &format!("its {what} fails its checksum"),
+        );
+        damaged(with_item(name, Some(&[1])), &format!("its {what} fails its checksum"));
     }
-    let said = with_fact(1, Some(&sealed(1, &[2, 0])));
-    assert!(said.contains("its format is not told"), "{said}");
-    let said = with_fact(2, Some(&sealed(2, &[0; 30])));
-    assert!(said.contains("malformed end of input"), "{said}");
-    let said = with_fact(3, Some(&sealed(3, &[0; 40])));
-    assert!(said.contains("malformed tally"), "{said}");
-    let said = with_fact(3, Some(&sealed(3, &[0; 32])));
-    assert!(said.contains("it holds 1 records and 1 leases where 0 and 0 were written"), "{said}");
+    damaged(with_item(1, Some(&sealed(1, &[2, 0]))), "its format is not told");
+    damaged(with_item(2, Some(&sealed(2, &[0; 30]))), "malformed end of input");
+    damaged(with_item(3, Some(&sealed(3, &[0; 40]))), "malformed tally");
+    damaged(
+        with_item(3, Some(&sealed(3, &[0; 32]))),
+        "it holds 1 records and 1 leases where 0 and 0 were written",
+    );
 }
 
 #[test]
 fn a_missing_table_is_detected() {
-    let drop_leases = |engine: &Database| {
-        let txn = engine.begin_write().unwrap();
+    let drop_leases = |txn: &WriteTransaction| {
         assert!(txn.delete_table(LEASES).unwrap());
-        txn.commit().unwrap();
     };
     for options in [options(), Options { verify: false, ..options() }] {
-        let error = said_of(drop_leases, &options).err().unwrap();
+        let error = open_changed(drop_leases, &options).err().unwrap();
         assert!(error.is_damage() && error.to_string().contains("leases"), "{error}");
     }
 }
@@ -98,31 +97,17 @@ fn a_missing_table_is_detected() {
 #[test]
 fn a_damaged_lease_is_never_returned() {
     for value in [sealed(8, &60i64.to_le_bytes()), sealed(7, &[60]), vec![]] {
-        let change = |engine: &Database| {
-            let txn = engine.begin_write().unwrap();
+        let change = |txn: &WriteTransaction| {
             txn.open_table(LEASES).unwrap().insert(7, &value[..]).unwrap();
-            txn.commit().unwrap();
         };
-        let error = said_of(change, &options()).err().unwrap();
+        let error = open_changed(change, &options()).err().unwrap();
         assert!(error.to_string().contains("lease 7 fails its checksum"), "{error}");
-        let store = said_of(change, &Options { verify: false, ..options() }).unwrap();
+        let store = open_changed(change, &Options { verify: false, ..options() }).unwrap();
         let read = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| store.leases()));
         assert!(read.is_err(), "reading goes on");
-        let mut reader = store.image().unwrap();
-        let sent = std::iter::from_fn(|| reader.next_chunk().transpose()).collect::<Result<Vec<_>, _>>();
+        let sent = chunks(store.image().unwrap());
         assert!(matches!(sent, Err(StorageError::Damaged { .. })), "damage does not spread");
     }
-}
-
-/// A block with a good checksum.
-fn block(kind: u8, sequence: u32, payload: &[u8]) -> Bytes {
-    let mut out = b"Qi\x02".to_vec();
-    out.push(kind);
-    out.extend_from_slice(&(payload.len() as u32).to_le_bytes());
-    out.extend_from_slice(&sequence.to_le_bytes());
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&out), payload);
-    out.extend_from_slice(&crc.to_le_bytes());
-    [&out[..], payload].concat().into()
 }
 
 fn record(main: i64, body: &[u8]) -> Vec<u8> {

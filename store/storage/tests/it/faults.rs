@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::common::{Disk, Model, contents, options, put, rev};
+use crate::common::{Disk, Model, chunks, contents, names, options, put, rev};
 use quorate_kv::{Meta, Storage};
 use quorate_storage::{ImageWriter, Options, StorageError, Store, activate, generation, image};
 
@@ -25,13 +25,6 @@ fn fill(storage: &mut dyn Storage, from: i64, to: i64) {
     }
     storage.put_lease(7, 60);
     storage.set_meta(&Meta { applied_index: to as u64, revision: to - 1, ..Meta::default() });
-}
-
-fn names(dir: &Path) -> Vec<String> {
-    let mut names: Vec<String> =
-        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
 }
 
 #[test]
@@ -106,8 +99,7 @@ fn a_damaged_record_is_never_returned() {
     let read = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| store.get(rev(200, 0))));
     let text = read.unwrap_err().downcast::<String>().unwrap();
     assert!(text.contains("revision 200.0 fails its checksum"), "{text}");
-    let mut reader = store.image().unwrap();
-    let sent = std::iter::from_fn(|| reader.next_chunk().transpose()).collect::<Result<Vec<_>, _>>();
+    let sent = chunks(store.image().unwrap());
     assert!(matches!(sent, Err(StorageError::Damaged { .. })), "damage does not spread");
     let opened = Store::with_backend("disk", Disk::with_bytes(bytes), &options());
     assert!(matches!(opened, Err(StorageError::Damaged { .. })));
@@ -133,22 +125,6 @@ fn a_foreign_file_is_refused_and_kept() {
     fs::create_dir(&file).unwrap();
     let error = open(dir.path()).err().unwrap();
     assert!(matches!(error, StorageError::Io { .. }), "{error}");
-}
-
-#[test]
-fn another_format_is_reported() {
-    let disk = Disk::default();
-    drop(Store::with_backend("disk", disk.clone(), &options()).unwrap());
-    let engine = redb::Builder::new().create_with_backend(disk.clone()).unwrap();
-    let txn = engine.begin_write().unwrap();
-    let facts = redb::TableDefinition::<u128, &[u8]>::new("facts");
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&1u128.to_le_bytes()), &9u32.to_le_bytes());
-    let sealed = [crc.to_le_bytes(), 9u32.to_le_bytes()].concat();
-    txn.open_table(facts).unwrap().insert(1, &sealed[..]).unwrap();
-    txn.commit().unwrap();
-    drop(engine);
-    let error = Store::with_backend("disk", disk, &options()).err().unwrap();
-    assert!(matches!(error, StorageError::Format { found: 9, expected: 2, .. }), "{error}");
 }
 
 #[test]

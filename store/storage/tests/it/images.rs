@@ -1,6 +1,6 @@
 //! Images: whole, cut, damaged, and read while the store goes on.
 
-use crate::common::{Disk, Model, contents, options, put, rev};
+use crate::common::{Disk, Model, block, chunks, contents, options, put, rev};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -10,7 +10,7 @@ use quorate_kv::{
     KeyspaceSettings, Member, Members, Meta, Permission, PermissionKind, Put, Record, Secret, State, Storage,
 };
 use quorate_storage::image::{self, BLOCK_BYTES};
-use quorate_storage::{ImageError, ImageReader, ImageWriter, StorageError, Store};
+use quorate_storage::{ImageError, ImageWriter, StorageError, Store};
 
 fn model() -> impl Strategy<Value = Model> {
     let record = (any::<Option<u8>>(), prop_oneof![20 => 0usize..50, 1 => 100_000usize..700_000]);
@@ -36,10 +36,6 @@ fn store_of(model: &Model) -> Store {
     store
 }
 
-fn chunks(mut reader: ImageReader) -> Vec<Bytes> {
-    std::iter::from_fn(|| reader.next_chunk().unwrap()).collect()
-}
-
 /// Cut a stream into pieces of these sizes, over and over.
 fn cut(blocks: &[Bytes], sizes: &[usize]) -> Vec<Bytes> {
     let mut stream = Bytes::from(blocks.concat());
@@ -57,7 +53,7 @@ proptest! {
     fn an_image_restores_the_state(model in model(), sizes in vec(1usize..400_000, 1..4)) {
         let mut store = store_of(&model);
         store.checkpoint(false).unwrap();
-        let blocks = chunks(store.image().unwrap());
+        let blocks = chunks(store.image().unwrap()).unwrap();
         prop_assert_eq!(&blocks, &image::encode(&store));
         let largest = blocks.iter().map(Bytes::len).max().unwrap();
         prop_assert!(largest <= 16 + BLOCK_BYTES.max(700_100), "{} bytes in one block", largest);
@@ -95,13 +91,9 @@ proptest! {
         let mut copy = Model::default();
         prop_assert!(image::decode(&[data.clone().into()], &mut copy).is_err());
         // The same as a block's payload, so that what is behind the checksum is reached.
-        let mut block = [&b"Qi\x01"[..], &[kind]].concat();
-        block.extend((data.len() as u32).to_le_bytes());
-        block.extend([0; 4]);
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&block), &data);
-        block.extend(crc.to_le_bytes());
-        block.extend(&data);
-        prop_assert!(image::decode(&[block.into()], &mut copy).is_err());
+        let begin = image::encode(&Model::default()).remove(0);
+        prop_assert!(image::decode(&[block(kind, 0, &data)], &mut copy).is_err());
+        prop_assert!(image::decode(&[begin, block(kind, 1, &data)], &mut copy).is_err());
     }
 }
 
@@ -169,7 +161,7 @@ fn an_image_does_not_change_with_the_store() {
     store.checkpoint(true).unwrap();
     assert_eq!(reader.meta(), &before.meta);
     drop(store);
-    blocks.extend(chunks(reader));
+    blocks.extend(chunks(reader).unwrap());
     let mut copy = Model::default();
     image::decode(&blocks, &mut copy).unwrap();
     assert_eq!(copy, before);
@@ -184,7 +176,7 @@ fn an_image_is_of_the_last_checkpoint() {
     store.insert(rev(6000, 0), put(6000, "pending"));
     store.set_meta(&Meta { applied_index: 10, ..before.meta.clone() });
     let mut copy = Model::default();
-    image::decode(&chunks(store.image().unwrap()), &mut copy).unwrap();
+    image::decode(&chunks(store.image().unwrap()).unwrap(), &mut copy).unwrap();
     assert_eq!(copy, before);
 }
 

@@ -7,36 +7,9 @@ use quorate_wal::{Disk, DiskFile, MemoryDisk, Operation, Options, Verdict, Wal, 
 #[test]
 fn a_flipped_bit_neither_yields_wrong_data_nor_stops_the_log() {
     for sealed in [true, false] {
-        let (disk, before, model) = long_log();
-        if sealed {
-            let (mut wal, _) = open(&disk).unwrap();
-            wal.seal().unwrap();
-        }
-        let (mut whole, mut less, mut noticed, mut torn) = (0, 0, 0, 0);
-        for (file, content) in contents(&disk) {
-            for byte in 0..content.len() as u64 {
-                let copy = disk.duplicate();
-                assert!(copy.flip(&file, byte, (byte % 8) as u8));
-                let at = format!("{file} byte {byte} sealed {sealed}");
-                let (mut wal, found) = open(&copy).unwrap_or_else(|error| panic!("{error} at {at}"));
-                if !sealed && found == before {
-                    torn += 1;
-                    continue;
-                }
-                noticed += usize::from(!wal.damage().is_empty());
-                match judge(&wal, &found, &model, &at) {
-                    Outcome::Whole => whole += 1,
-                    Outcome::Less => less += 1,
-                }
-                refill(&mut wal, &found, &model);
-                drop(wal);
-                assert_eq!(crate::common::found(&copy).unwrap(), model, "after the refill, {at}");
-            }
-        }
+        let (noticed, torn) = flip_every_byte(long_log(), sealed);
         // All significant bytes of frames; the last frame has about 500.
-        assert!(whole > 3000 && less > 2000 && noticed > 5000, "{whole} {less} {noticed}");
-        assert_eq!(torn > 0, !sealed, "only the last frame, and only without a seal, may pass for torn");
-        assert!(torn < 600, "{torn}");
+        assert!(noticed > 5000 && torn < 600, "{noticed} {torn}");
     }
 }
 
@@ -53,14 +26,11 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
                 assert!(copy.flip(file, offset + 16, 1));
             }
             let at = format!("frames {from} to {to} of {frames:?}");
-            let (mut wal, found) = open(&copy).unwrap_or_else(|error| panic!("{error} at {at}"));
-            match judge(&wal, &found, &model, &at) {
+            let opened = open(&copy).unwrap_or_else(|error| panic!("{error} at {at}"));
+            match repair(&copy, opened, &model, &at) {
                 Outcome::Whole => whole += 1,
                 Outcome::Less => less += 1,
             }
-            refill(&mut wal, &found, &model);
-            drop(wal);
-            assert_eq!(crate::common::found(&copy).unwrap(), model, "after the refill, {at}");
         }
         // If the last one is lost too, nothing shows its content, nor, within the newest segment, that it existed.
         let copy = disk.duplicate();
@@ -97,7 +67,7 @@ fn frames(disk: &MemoryDisk) -> Vec<(String, u64)> {
 fn the_damage_report_names_place_proof_and_missing_entries() {
     let (disk, models) = small_log(3, false);
     // Frame 1 is the start frame, each other fills a sector.
-    assert!(disk.flip("wal-0000000000000001.log", 512 + 100, 0));
+    assert!(disk.flip(FIRST, 512 + 100, 0));
     let (wal, found) = open(&disk).unwrap();
     let damage = &wal.damage()[0];
     assert_eq!((damage.file.as_str(), damage.offset), ("memory/wal-0000000000000001.log", 512));
@@ -118,8 +88,8 @@ fn the_damage_report_names_place_proof_and_missing_entries() {
 fn a_refusal_names_place_proof_and_remedy() {
     let (disk, _) = small_log(3, true);
     // The last frame, and of the seal after it everything but the header.
-    assert!(disk.flip("wal-0000000000000001.log", 3 * 512 + 200, 0));
-    assert!(disk.flip("wal-0000000000000001.log", 4 * 512 + 60, 0));
+    assert!(disk.flip(FIRST, 3 * 512 + 200, 0));
+    assert!(disk.flip(FIRST, 4 * 512 + 60, 0));
     let (file, offset, sequence, why) = refused(&disk);
     assert_eq!((file.as_str(), offset, sequence), ("memory/wal-0000000000000001.log", 3 * 512, 4));
     assert_eq!(
@@ -135,7 +105,7 @@ fn a_refusal_names_place_proof_and_remedy() {
 
 #[test]
 fn a_seal_or_a_restart_proves_that_the_last_frame_was_durable() {
-    let flip = |disk: &MemoryDisk| assert!(disk.flip("wal-0000000000000001.log", 3 * 512 + 4, 3));
+    let flip = |disk: &MemoryDisk| assert!(disk.flip(FIRST, 3 * 512 + 4, 3));
     let (disk, models) = small_log(3, false);
     flip(&disk);
     assert_eq!(found(&disk).unwrap(), models[2], "no witness: taken for torn");
@@ -163,11 +133,11 @@ fn a_torn_later_frame_proves_damage() {
         4 => 2,
         _ => u64::from(std::mem::take(&mut first)) * (n - 1),
     });
-    assert!(disk.flip("wal-0000000000000001.log", 3 * 512 + 200, 0));
+    assert!(disk.flip(FIRST, 3 * 512 + 200, 0));
     let worse = disk.duplicate();
     let (said, outcome) = around(&disk, &models[3]);
     assert!(said.contains("yet frame 5") && outcome == Outcome::Less, "{said}");
-    assert!(worse.flip("wal-0000000000000001.log", 4 * 512 + 60, 0));
+    assert!(worse.flip(FIRST, 4 * 512 + 60, 0));
     let (_, offset, sequence, why) = refused(&worse);
     assert_eq!((offset, sequence), (3 * 512, 4), "{why}");
     assert!(why.contains("yet frame 5"), "{why}");
@@ -182,7 +152,7 @@ fn a_torn_start_frame_proves_damage() {
     // The next segment's start frame covers 6 groups in several sectors; only the first of them is written.
     wal.append(1, &[append(1, 4..=4, 3000)]).unwrap();
     disk.set_hook(|operation, file, _| match (operation, file) {
-        (Operation::Write, "wal-0000000000000002.log") => Verdict::Short(512),
+        (Operation::Write, SECOND) => Verdict::Short(512),
         _ => Verdict::Pass,
     });
     wal.commit().unwrap_err();
@@ -190,7 +160,7 @@ fn a_torn_start_frame_proves_damage() {
     disk.clear_hook();
     let torn = disk.duplicate();
     assert!(found(&torn).is_ok(), "that alone is a torn tail");
-    assert!(disk.flip("wal-0000000000000001.log", 4 * 512 + 16, 0));
+    assert!(disk.flip(FIRST, 4 * 512 + 16, 0));
     let (_, offset, sequence, why) = refused(&disk);
     assert_eq!((offset, sequence), (4 * 512, 5), "{why}");
     assert!(why.contains("yet frame 6 in wal-0000000000000002.log at byte 0"), "{why}");
@@ -204,11 +174,10 @@ fn a_frame_that_follows_another_one_is_refused() {
     for (disk, bytes) in [(&disk, 40), (&other, 41)] {
         let (mut wal, _) = open(disk).unwrap();
         for op in [append(1, 3..=3, bytes), append(1, 4..=4, 40)] {
-            wal.append(1, &[op]).unwrap();
-            wal.commit().unwrap();
+            commit(&mut wal, 1, &[op]);
         }
     }
-    let file = "wal-0000000000000001.log";
+    let file = FIRST;
     let sector = other.content(file).unwrap()[4 * 512..5 * 512].to_vec();
     disk.open(file).unwrap().write_at(&[sector.into()], 4 * 512).unwrap();
     let mixed = disk.duplicate();
@@ -229,19 +198,16 @@ fn a_damaged_seal_does_not_affect_the_next_frame() {
     let mut model = models.pop().unwrap();
     let (mut wal, _) = open(&disk).unwrap();
     for (index, bytes) in [(4, 2000), (5, 40)] {
-        let op = append(1, index..=index, bytes);
-        wal.append(1, std::slice::from_ref(&op)).unwrap();
-        wal.commit().unwrap();
-        apply(&mut model, 1, &op);
+        commit_both(&mut wal, &mut model, 1, &[append(1, index..=index, bytes)]);
     }
     assert_eq!(wal.position().segment, 2);
     drop(wal);
     for byte in [9, 60] {
         // The seal's header or its summary; then the start frame.
         let copy = disk.duplicate();
-        assert!(copy.flip("wal-0000000000000001.log", 4 * 512 + byte, 0));
+        assert!(copy.flip(FIRST, 4 * 512 + byte, 0));
         assert_eq!(around(&copy, &model), (String::new(), Outcome::Whole), "that alone is no damage");
-        assert!(copy.flip("wal-0000000000000002.log", 16, 0));
+        assert!(copy.flip(SECOND, 16, 0));
         let (said, _) = around(&copy, &model);
         assert!(said.contains("(frame 5)"), "{said}");
     }
@@ -252,12 +218,11 @@ fn a_file_that_ends_where_a_frame_was_is_too_short_even_without_its_start_frame(
     let (disk, _) = small_log(3, true);
     let (mut wal, _) = open(&disk).unwrap();
     for (index, bytes) in [(4, 2000), (5, 40)] {
-        wal.append(1, &[append(1, index..=index, bytes)]).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, 1, &[append(1, index..=index, bytes)]);
     }
     assert_eq!((wal.position().segment, wal.position().offset), (2, 7 * 512));
     drop(wal);
-    let file = "wal-0000000000000002.log";
+    let file = SECOND;
     // Before the last frame, in it, and in the one before, which begins at the second sector and fills five.
     for size in [6 * 512, 6 * 512 + 12, 6 * 512 - 1, 3 * 512] {
         for start in [true, false] {
@@ -279,7 +244,7 @@ fn a_file_that_ends_where_a_frame_was_is_too_short_even_without_its_start_frame(
 fn a_torn_or_lost_seal_is_no_damage() {
     for byte in [9, 60] {
         let (disk, models) = small_log(3, true);
-        assert!(disk.flip("wal-0000000000000001.log", 4 * 512 + byte, 0));
+        assert!(disk.flip(FIRST, 4 * 512 + byte, 0));
         assert_eq!(around(&disk, &models[3]), (String::new(), Outcome::Whole));
     }
     let (disk, models) = small_log(3, true);
@@ -292,8 +257,7 @@ fn with_lying_write(verdict: Verdict, after: impl FnOnce(&mut Wal<MemoryDisk>)) 
     let (disk, mut models) = small_log(3, true);
     let (mut wal, _) = open(&disk).unwrap();
     disk.strike(Operation::Write, 0, verdict);
-    wal.append(1, &[append(1, 4..=4, 40)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, 1, &[append(1, 4..=4, 40)]);
     disk.clear_hook();
     after(&mut wal);
     drop(wal);
@@ -307,10 +271,7 @@ fn a_lost_write_is_detected_by_the_next_frame() {
     let (disk, model) = with_lying_write(Verdict::Lose, |wal| wal.seal().unwrap());
     let (said, _) = around(&disk, &model);
     assert!(said.contains("at byte 2048 (frame 5)"), "{said}");
-    let (disk, mut model) = with_lying_write(Verdict::Lose, |wal| {
-        wal.append(1, &[append(1, 5..=5, 40)]).unwrap();
-        wal.commit().unwrap();
-    });
+    let (disk, mut model) = with_lying_write(Verdict::Lose, |wal| commit(wal, 1, &[append(1, 5..=5, 40)]));
     apply(&mut model, 1, &append(1, 5..=5, 40));
     let (said, _) = around(&disk, &model);
     assert!(said.contains("there is a seal where its frame should be, yet frame 6"), "{said}");
@@ -320,10 +281,8 @@ fn a_lost_write_is_detected_by_the_next_frame() {
 fn a_misdirected_write_is_detected_in_both_places() {
     let (disk, model) = with_lying_write(Verdict::Misdirect(6 * 512), |wal| wal.seal().unwrap());
     assert!(around(&disk, &model).0.contains("at byte 2048 (frame 5)"), "missing here");
-    let (disk, mut model) = with_lying_write(Verdict::Misdirect(2 * 512), |wal| {
-        wal.append(1, &[append(1, 5..=5, 40)]).unwrap();
-        wal.commit().unwrap();
-    });
+    let (disk, mut model) =
+        with_lying_write(Verdict::Misdirect(2 * 512), |wal| commit(wal, 1, &[append(1, 5..=5, 40)]));
     apply(&mut model, 1, &append(1, 5..=5, 40));
     let (said, _) = around(&disk, &model);
     assert!(said.contains("at byte 1024 (frame 3)"), "spoilt here: {said}");
@@ -335,7 +294,7 @@ fn a_misdirected_write_is_detected_in_both_places() {
 
 #[test]
 fn random_bytes_never_panic() {
-    let mut choices = Choices(5);
+    let mut choices = Choices(Random::new(5));
     let mut outcomes = [0; 2];
     for _ in 0..300 {
         let (disk, _) = small_log(3, true);
@@ -362,9 +321,7 @@ fn with_many_groups_one_lost_frame_is_covered_and_two_only_by_a_start_frame() {
         let group = (step % 80) as u32;
         let ops = [promise(step + 1), append(1, 1 + step / 80..=1 + step / 80, 20)];
         offsets.push((wal.position().segment, wal.position().offset));
-        wal.append(group, &ops).unwrap();
-        ops.iter().for_each(|op| apply(&mut model, group, op));
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, group, &ops);
     }
     wal.seal().unwrap();
     let newest = wal.position().segment;

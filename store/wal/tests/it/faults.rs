@@ -193,8 +193,7 @@ fn a_full_disk_stops_the_log_without_losing_data() {
     assert_eq!(found(&disk).unwrap(), model, "still full, and readable");
     disk.set_capacity(u64::MAX);
     let (mut wal, _) = open(&disk).unwrap();
-    wal.append(1, &[append(1, index..=index, 300)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, 1, &[append(1, index..=index, 300)]);
 }
 
 #[test]
@@ -204,8 +203,7 @@ fn a_full_disk_ahead_of_need_only_warns() {
     disk.set_capacity(4096 + 1024);
     assert!(wal.wants_next());
     assert!(matches!(wal.prepare_next(), Err(WalError::NoSpace { .. })));
-    wal.append(1, &[append(1, 3..=3, 40)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, 1, &[append(1, 3..=3, 40)]);
     disk.set_capacity(u64::MAX);
     wal.prepare_next().unwrap();
     assert!(!wal.wants_next());
@@ -216,8 +214,7 @@ fn a_full_disk_during_a_rename_is_a_permanent_failure() {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
     for index in 1..40 {
-        wal.append(1, &[append(1, index..=index, 300), purge(1, index)]).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, 1, &[append(1, index..=index, 300), purge(1, index)]);
     }
     disk.strike(Operation::SyncDir, 0, Verdict::NoSpace);
     let error = wal.prepare_next().unwrap_err();

@@ -38,8 +38,8 @@ fn a_missing_segment_is_a_gap_unless_it_is_the_newest() {
 #[test]
 fn a_renamed_segment_counts_as_missing() {
     let (disk, _, model) = long_log();
-    disk.rename("wal-0000000000000002.log", "swap").unwrap();
-    disk.rename("wal-0000000000000003.log", "wal-0000000000000002.log").unwrap();
+    disk.rename(SECOND, "swap").unwrap();
+    disk.rename("wal-0000000000000003.log", SECOND).unwrap();
     disk.rename("swap", "wal-0000000000000003.log").unwrap();
     assert_eq!(around(&disk, &model).1, Outcome::Less);
 }
@@ -68,10 +68,9 @@ fn another_nodes_segment_is_refused() {
     let (disk, _) = small_log(3, true);
     let other = MemoryDisk::new();
     let (mut wal, _) = Wal::open(other.clone(), OPTIONS, &Identity { node: 4, ..identity() }).unwrap();
-    wal.append(1, &[append(1, 1..=3, 40)]).unwrap();
-    wal.commit().unwrap();
-    let content = bytes::Bytes::from(other.content("wal-0000000000000001.log").unwrap());
-    disk.open("wal-0000000000000001.log").unwrap().write_at(&[content], 0).unwrap();
+    commit(&mut wal, 1, &[append(1, 1..=3, 40)]);
+    let content = bytes::Bytes::from(other.content(FIRST).unwrap());
+    disk.open(FIRST).unwrap().write_at(&[content], 0).unwrap();
     let why = refused(&disk).3;
     assert!(why.contains("start frame"), "{why}");
 }
@@ -80,13 +79,10 @@ fn another_nodes_segment_is_refused() {
 fn just_begun() -> (MemoryDisk, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
-    let ops = [promise(5), append(1, 1..=1, 2000)];
-    wal.append(1, &ops).unwrap();
-    ops.iter().for_each(|op| apply(&mut model, 1, op));
-    wal.commit().unwrap();
+    commit_both(&mut wal, &mut model, 1, &[promise(5), append(1, 1..=1, 2000)]);
     wal.append(1, &[append(1, 2..=2, 2000)]).unwrap();
     disk.set_hook(|operation, file, offset| match (operation, file, offset) {
-        (Operation::Write, "wal-0000000000000002.log", 512..) => Verdict::Halt,
+        (Operation::Write, SECOND, 512..) => Verdict::Halt,
         _ => Verdict::Pass,
     });
     wal.commit().unwrap_err();
@@ -102,14 +98,14 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     let (once, twice) = (disk.duplicate(), disk.duplicate());
     assert_eq!(around(&disk, &model), (String::new(), Outcome::Whole));
     // The seal written with it has the same summary.
-    assert!(once.flip("wal-0000000000000002.log", 20, 1));
+    assert!(once.flip(SECOND, 20, 1));
     let (said, outcome) = around(&once, &model);
     assert_eq!(outcome, Outcome::Whole);
     assert_eq!(
         said,
         "memory/wal-0000000000000002.log is damaged at byte 0 (frame 3): there is no valid start frame"
     );
-    assert!(twice.flip("wal-0000000000000002.log", 20, 1) && twice.flip("wal-0000000000000002.log", 532, 1));
+    assert!(twice.flip(SECOND, 20, 1) && twice.flip(SECOND, 532, 1));
     let (file, offset, _, why) = refused(&twice);
     assert_eq!((file.as_str(), offset), ("memory/wal-0000000000000002.log", 0), "{why}");
 }
@@ -123,8 +119,8 @@ fn an_emptied_segment_is_damage() {
     assert_eq!(around(&disk.duplicate(), &model).1, Outcome::Whole);
     for bytes in [0, 1, 60] {
         let copy = disk.duplicate();
-        let left = copy.content("wal-0000000000000002.log").unwrap()[..bytes].to_vec();
-        copy.create("wal-0000000000000002.log").unwrap().write_at(&[left.into()], 0).unwrap();
+        let left = copy.content(SECOND).unwrap()[..bytes].to_vec();
+        copy.create(SECOND).unwrap().write_at(&[left.into()], 0).unwrap();
         let (file, _, _, why) = refused(&copy);
         assert_eq!(file, "memory/wal-0000000000000002.log");
         assert_eq!(why, "nothing in it can be read, although the log reaches to segment 2");
@@ -226,22 +222,16 @@ fn any_bit_of_a_superblock_may_flip_when_all_segments_but_the_newest_are_purged(
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
     for index in 1.. {
-        let ops = [append(1, index..=index, 100)];
-        wal.append(1, &ops).unwrap();
-        ops.iter().for_each(|op| apply(&mut model, 1, op));
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, 1, &[append(1, index..=index, 100)]);
         if wal.position().segment > 1 {
-            let ops = [purge(1, index)];
-            wal.append(1, &ops).unwrap();
-            apply(&mut model, 1, &ops[0]);
-            wal.commit().unwrap();
+            commit_both(&mut wal, &mut model, 1, &[purge(1, index)]);
             break;
         }
     }
     assert_eq!(wal.segment_count(), 1);
     // Purged segments are prepared for reuse.
     wal.prepare_next().unwrap();
-    assert!(disk.content("wal-0000000000000001.log").is_none());
+    assert!(disk.content(FIRST).is_none());
     drop(wal);
     for file in ["superblock-a", "superblock-b"] {
         for byte in 0..512 {
@@ -260,7 +250,7 @@ fn any_bit_of_a_superblock_may_flip_when_all_segments_but_the_newest_are_purged(
 /// Every kind of operation, in the log of a node with two groups.
 #[test]
 fn an_encoding_never_changes() {
-    const FILES: [&str; 3] = ["superblock-a", "superblock-b", "wal-0000000000000001.log"];
+    const FILES: [&str; 3] = ["superblock-a", "superblock-b", FIRST];
     let form = Form {
         kind: variant,
         encode: |_: &Model| {
@@ -270,8 +260,7 @@ fn an_encoding_never_changes() {
                 wal.append(1, &[op]).unwrap();
             }
             wal.commit().unwrap();
-            wal.append(PUT, &[reset(1, 5), put(2, [7, 9], 9)]).unwrap();
-            wal.commit().unwrap();
+            commit(&mut wal, PUT, &[reset(1, 5), put(2, [7, 9], 9)]);
             wal.seal().unwrap();
             FILES.map(|file| disk.content(file).unwrap()).concat().into()
         },

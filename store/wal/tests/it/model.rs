@@ -23,8 +23,15 @@ impl World {
     fn new(seed: u64) -> Self {
         let disk = MemoryDisk::new();
         let (durable, ahead) = (Model::new(), Model::new());
-        let mut world =
-            World { disk, wal: None, durable, ahead, choices: Choices(seed), round: 1, crashes: 0 };
+        let mut world = World {
+            disk,
+            wal: None,
+            durable,
+            ahead,
+            choices: Choices(Random::new(seed)),
+            round: 1,
+            crashes: 0,
+        };
         world.reopen();
         world
     }
@@ -122,6 +129,11 @@ impl World {
             self.reopen();
             return;
         }
+        self.open_until_halted();
+        self.power_cut();
+    }
+
+    fn open_until_halted(&mut self) {
         let after = 1 + self.choices.below(25);
         self.halt_after(after);
         let opened = open(&self.disk);
@@ -129,7 +141,6 @@ impl World {
         if let Ok((_, found)) = opened {
             self.judge(found);
         }
-        self.power_cut();
     }
 
     fn halt_after(&mut self, operations: u64) {
@@ -147,13 +158,7 @@ impl World {
         self.disk.crash(|n| choices.below(n));
         // Sometimes fail again during the recovery.
         while self.choices.below(3) == 0 {
-            let after = 1 + self.choices.below(25);
-            self.halt_after(after);
-            let opened = open(&self.disk);
-            self.disk.clear_hook();
-            if let Ok((_, found)) = opened {
-                self.judge(found);
-            }
+            self.open_until_halted();
             let choices = &mut self.choices;
             self.disk.crash(|n| choices.below(n));
         }
@@ -184,7 +189,6 @@ impl World {
 fn known(model: &Model) -> Model {
     let mut known = model.clone();
     for state in known.values_mut() {
-        let rank = |id: LogId| (id.ballot.round, id.index);
         if rank(state.held) <= rank(state.base) {
             state.held = LogId::default();
         }
@@ -240,11 +244,25 @@ fn the_same_choices_give_the_same_disk() {
     let run = |seed| {
         let mut world = World::new(seed);
         (0..200).for_each(|_| world.step());
-        let files = quorate_wal::Disk::list(&world.disk).unwrap();
-        files.into_iter().map(|file| (world.disk.content(&file), file)).collect::<Vec<_>>()
+        contents(&world.disk)
     };
     assert_eq!(run(7), run(7));
     assert_ne!(run(7), run(8));
+}
+
+/// Writes a frame of six sectors, and loses power. `kept` has a bit for each sector that reached the disk.
+fn tear(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, frame: &WriteOp, kept: u64) {
+    wal.append(1, std::slice::from_ref(frame)).unwrap();
+    wal.write().unwrap();
+    drop(wal);
+    let mut sector = 0;
+    disk.crash(|n| {
+        // The first choice is the kind of crash: 2 decides each sector separately.
+        let answer = if n == 4 { 2 } else { (kept >> sector & 1) * (n - 1) };
+        sector += u64::from(n != 4);
+        answer
+    });
+    assert_eq!(sector, 6, "one question for each sector");
 }
 
 #[test]
@@ -253,18 +271,8 @@ fn a_frame_torn_in_any_way_is_dropped_whole() {
     let frame = append(1, 4..=4, 2700);
     for kept in 0..64u64 {
         let (disk, models) = small_log(3, true);
-        let (mut wal, _) = open(&disk).unwrap();
-        wal.append(1, std::slice::from_ref(&frame)).unwrap();
-        wal.write().unwrap();
-        drop(wal);
-        let mut sector = 0;
-        disk.crash(|n| {
-            // The first choice is the kind of crash: 2 decides each sector separately.
-            let answer = if n == 4 { 2 } else { (kept >> sector & 1) * (n - 1) };
-            sector += u64::from(n != 4);
-            answer
-        });
-        assert_eq!(sector, 6, "one question for each sector");
+        let (wal, _) = open(&disk).unwrap();
+        tear(&disk, wal, &frame, kept);
         let mut model = models[3].clone();
         if kept == 63 {
             apply(&mut model, 1, &frame);
@@ -279,17 +287,9 @@ fn two_torn_frames_do_not_make_a_whole_one() {
     let frame = append(1, 4..=4, 2700);
     let (disk, models) = small_log(3, true);
     for kept in [0b000001u64, 0b111110] {
-        let (mut wal, before) = open(&disk).unwrap();
+        let (wal, before) = open(&disk).unwrap();
         assert_eq!(before, models[3]);
-        wal.append(1, std::slice::from_ref(&frame)).unwrap();
-        wal.write().unwrap();
-        drop(wal);
-        let mut sector = 0;
-        disk.crash(|n| {
-            let answer = if n == 4 { 2 } else { (kept >> sector & 1) * (n - 1) };
-            sector += u64::from(n != 4);
-            answer
-        });
+        tear(&disk, wal, &frame, kept);
     }
     assert_eq!(found(&disk).unwrap(), models[3]);
 }
@@ -345,8 +345,7 @@ fn unrecoverable_operations_are_refused() {
         "group 1 asked to append from index 4, with its log from 1 to 2: refused, since the log could not \
          be read back"
     );
-    wal.append(1, &[append(1, 3..=3, 10)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, 1, &[append(1, 3..=3, 10)]);
     assert!(
         wal.append(1, &[put(2, [2, 3], 10)]).unwrap_err().to_string().contains("entries that were appended")
     );

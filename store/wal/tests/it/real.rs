@@ -19,9 +19,7 @@ fn a_log_is_read_back() {
             if step == 30 {
                 ops.push(purge(1, index - 10));
             }
-            wal.append(1, &ops).unwrap();
-            ops.iter().for_each(|op| apply(&mut model, 1, op));
-            wal.commit().unwrap();
+            commit_both(&mut wal, &mut model, 1, &ops);
             if wal.wants_next() {
                 let preparer = preparer.clone();
                 std::thread::spawn(move || preparer.prepare_next().unwrap());
@@ -74,7 +72,7 @@ fn a_segment_is_allocated_and_zero_filled() {
         assert_eq!(meta.len(), 5 << 20);
         assert!(meta.blocks() * 512 >= 5 << 20, "no holes");
     }
-    let content = std::fs::read(dir.path().join("wal-0000000000000002.log")).unwrap();
+    let content = std::fs::read(dir.path().join(SECOND)).unwrap();
     assert!(content.iter().all(|byte| *byte == 0));
 }
 
@@ -99,11 +97,9 @@ fn a_file_cut_short_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let disk = RealDisk::open(dir.path()).unwrap();
     let (mut wal, _) = open(&disk).unwrap();
-    wal.append(1, &[append(1, 1..=1, 100)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, 1, &[append(1, 1..=1, 100)]);
     drop(wal);
-    let file =
-        std::fs::File::options().write(true).open(dir.path().join("wal-0000000000000001.log")).unwrap();
+    let file = std::fs::File::options().write(true).open(dir.path().join(FIRST)).unwrap();
     file.set_len(512).unwrap();
     let text = found(&disk).unwrap_err().to_string();
     assert!(text.contains("the file has 512 bytes and should have 4096"), "{text}");

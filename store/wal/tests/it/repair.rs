@@ -8,7 +8,7 @@
 
 use crate::common::*;
 use proptest::prelude::*;
-use quorate_protocol::{Index, LogId, Recovered, WriteOp};
+use quorate_protocol::{LogId, Recovered, WriteOp};
 use quorate_wal::{GroupId, MemoryDisk, Wal, WalError};
 
 const GROUPS: [u32; 3] = [0, 1, PUT];
@@ -44,7 +44,7 @@ impl World {
             ahead: empty(),
             peers: empty(),
             scars: Vec::new(),
-            choices: Choices(seed),
+            choices: Choices(Random::new(seed)),
             round: 1,
             healed: 0,
             strikes: 0,
@@ -316,11 +316,6 @@ fn same(found: &Model, model: &Model) -> bool {
         Recovered { held, ..seen.clone() } == *had
     };
     found.len() == model.len() && found.iter().all(alike)
-}
-
-/// The order of [`Recovered::held`].
-fn rank(id: LogId) -> (u64, Index) {
-    (id.ballot.round, id.index)
 }
 
 proptest! {

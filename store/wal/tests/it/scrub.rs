@@ -16,8 +16,7 @@ fn running() -> (MemoryDisk, Wal<MemoryDisk>, u64) {
     let mut index = 0;
     while wal.position().segment < 4 {
         index += 1;
-        wal.append(1, &[append(1, index..=index, 300), promise(index)]).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, 1, &[append(1, index..=index, 300), promise(index)]);
     }
     wal.seal().unwrap();
     (disk, wal, index)
@@ -97,7 +96,7 @@ fn scrub_and_recovery_report_the_same_damage() {
 #[test]
 fn unreadable_sectors_are_found() {
     let (disk, mut wal, _) = running();
-    assert!(disk.spoil("wal-0000000000000002.log", 1000..1001));
+    assert!(disk.spoil(SECOND, 1000..1001));
     let told = round(&mut wal, 2048);
     assert_eq!(told.len(), 1);
     assert_eq!((told[0].file.as_str(), told[0].offset), ("memory/wal-0000000000000002.log", 512));

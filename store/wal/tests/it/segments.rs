@@ -19,9 +19,7 @@ fn purged_segments_are_reused() {
         if index % 20 == 0 {
             ops.push(purge(1, index - 5));
         }
-        wal.append(1, &ops).unwrap();
-        ops.iter().for_each(|op| apply(&mut model, 1, op));
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, 1, &ops);
         if wal.wants_next() {
             let recycled = wal.metrics().segments_recycled;
             wal.prepare_next().unwrap();
@@ -51,19 +49,14 @@ fn purged_segments_are_reused() {
 fn a_segment_stays_while_any_group_needs_it() {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
-    let mut write = |wal: &mut Wal<MemoryDisk>, group, op| {
-        wal.append(group, std::slice::from_ref(&op)).unwrap();
-        apply(&mut model, group, &op);
-        wal.commit().unwrap();
-    };
-    write(&mut wal, 2, append(1, 1..=3, 10));
+    commit_both(&mut wal, &mut model, 2, &[append(1, 1..=3, 10)]);
     for index in 1..=40 {
-        write(&mut wal, 1, append(1, index..=index, 300));
+        commit_both(&mut wal, &mut model, 1, &[append(1, index..=index, 300)]);
     }
-    write(&mut wal, 1, purge(1, 40));
+    commit_both(&mut wal, &mut model, 1, &[purge(1, 40)]);
     let held = wal.segment_count();
     assert!(held > 5, "group 2 still needs its entries in segment 1: {held}");
-    write(&mut wal, 2, reset(4, 2));
+    commit_both(&mut wal, &mut model, 2, &[reset(4, 2)]);
     assert_eq!(wal.segment_count(), 1, "a reset frees it");
     wal.prepare_next().unwrap();
     assert_eq!(segments(&disk).len(), 3, "current, next and one spare");
@@ -76,11 +69,6 @@ fn a_segment_stays_while_any_group_needs_it() {
 fn pinned_by_idle_groups() -> (MemoryDisk, Wal<MemoryDisk>, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
-    let mut write = |group, op| {
-        wal.append(group, std::slice::from_ref(&op)).unwrap();
-        apply(&mut model, group, &op);
-        wal.commit().unwrap();
-    };
     for (group, op) in [
         (2, promise(1)),
         (2, append(1, 1..=5, 10)),
@@ -89,12 +77,12 @@ fn pinned_by_idle_groups() -> (MemoryDisk, Wal<MemoryDisk>, Model) {
         (PUT, put(1, [1, 2, 5, 9], 10)),
         (PUT, put(2, [2, 7], 10)),
     ] {
-        write(group, op);
+        commit_both(&mut wal, &mut model, group, &[op]);
     }
     for index in 1..=40 {
-        write(1, append(3, index..=index, 300));
+        commit_both(&mut wal, &mut model, 1, &[append(3, index..=index, 300)]);
     }
-    write(1, purge(3, 39));
+    commit_both(&mut wal, &mut model, 1, &[purge(3, 39)]);
     (disk, wal, model)
 }
 
@@ -146,14 +134,10 @@ fn promises_and_bases_survive_the_removal_of_segments() {
     let (mut wal, mut model) = open(&disk).unwrap();
     let setup = [(7, vec![promise(3)]), (8, vec![promise(4), reset(2, 100)])];
     for (group, ops) in setup {
-        wal.append(group, &ops).unwrap();
-        ops.iter().for_each(|op| apply(&mut model, group, op));
+        append_both(&mut wal, &mut model, group, &ops);
     }
     for index in 1..=60 {
-        let ops = [append(1, index..=index, 300), purge(1, index)];
-        wal.append(1, &ops).unwrap();
-        ops.iter().for_each(|op| apply(&mut model, 1, op));
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, 1, &[append(1, index..=index, 300), purge(1, index)]);
         wal.prepare_next().unwrap();
     }
     drop(wal);
@@ -170,25 +154,15 @@ fn a_frame_longer_than_a_segment_gets_one_of_its_own() {
         if index == 4 {
             wal.prepare_next().unwrap();
         }
-        wal.append(1, std::slice::from_ref(&op)).unwrap();
-        apply(&mut model, 1, &op);
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, 1, &[op]);
         wal.seal().unwrap();
     }
-    assert_eq!(
-        wal.size_bytes(),
-        disk.list()
-            .unwrap()
-            .iter()
-            .filter(|file| file.starts_with("wal"))
-            .map(|file| { disk.content(file).unwrap().len() as u64 })
-            .sum::<u64>()
-    );
+    let files = disk.sizes().into_iter().filter(|(file, _)| file.starts_with("wal"));
+    assert_eq!(wal.size_bytes(), files.map(|(_, size)| size).sum::<u64>());
     drop(wal);
     assert_eq!(found(&disk).unwrap(), model);
     let (mut wal, _) = open(&disk).unwrap();
-    wal.append(1, &[purge(1, 5)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, 1, &[purge(1, 5)]);
     wal.prepare_next().unwrap();
     assert!(
         wal.size_bytes() < 30_000,
@@ -207,10 +181,8 @@ fn the_segment_length_can_change() {
         for _ in 0..10 {
             let index = models.len() as u64;
             let op = append(1, index..=index, 700);
-            wal.append(1, std::slice::from_ref(&op)).unwrap();
-            wal.commit().unwrap();
             let mut model = models[models.len() - 1].clone();
-            apply(&mut model, 1, &op);
+            commit_both(&mut wal, &mut model, 1, &[op]);
             models.push(model);
         }
     }
@@ -258,5 +230,5 @@ fn an_unused_segment_is_removed_at_open() {
     disk.create("superblock.tmp").unwrap();
     assert_eq!(disk.list().unwrap().len(), 6);
     assert_eq!(found(&disk).unwrap(), models[2]);
-    assert_eq!(disk.list().unwrap(), ["superblock-a", "superblock-b", "wal-0000000000000001.log"]);
+    assert_eq!(disk.list().unwrap(), ["superblock-a", "superblock-b", FIRST]);
 }

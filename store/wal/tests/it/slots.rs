@@ -6,8 +6,6 @@ use crate::common::*;
 use quorate_protocol::{LogId, Recovered, WriteOp};
 use quorate_wal::{MemoryDisk, Options, Wal, WalError};
 
-const FIRST: &str = "wal-0000000000000001.log";
-
 /// Round and index of each entry.
 fn names(state: &Recovered) -> Vec<(u64, u64)> {
     state.entries.iter().map(|entry| (entry.id.ballot.round, entry.id.index.0)).collect()
@@ -18,9 +16,7 @@ fn log(frames: &[WriteOp]) -> (MemoryDisk, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
     for op in frames {
-        wal.append(PUT, std::slice::from_ref(op)).unwrap();
-        apply(&mut model, PUT, op);
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, PUT, std::slice::from_ref(op));
     }
     wal.seal().unwrap();
     (disk, model)
@@ -52,8 +48,7 @@ fn an_empty_log_accepts_either_form() {
     assert_eq!((names(&found[&PUT]), found[&PUT].base), (vec![], id(5, 30)));
     assert!(wal.append(PUT, &[put(6, [30], 20)]).is_err(), "purged");
     wal.append(PUT, &[put(6, [33], 20)]).unwrap();
-    wal.append(PUT, &[WriteOp::Reset { id: id(6, 40) }, append(7, 41..=42, 20)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, PUT, &[WriteOp::Reset { id: id(6, 40) }, append(7, 41..=42, 20)]);
     drop(wal);
     let state = crate::common::found(&disk).unwrap()[&PUT].clone();
     assert_eq!((names(&state), state.held), (vec![(7, 41), (7, 42)], id(7, 42)));
@@ -118,8 +113,7 @@ fn held_covers_lost_puts_permanently() {
     for round in 6..40 {
         wal.append(PUT, &[put(round, [1, 2, 9, 4, round + 20].into_iter().filter(|slot| *slot > 4), 400)])
             .unwrap();
-        wal.append(PUT, &[put(round, [1, 2, 3, 4], 40)]).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, PUT, &[put(round, [1, 2, 3, 4], 40)]);
     }
     assert!(wal.position().segment > 5);
     drop(wal);
@@ -130,10 +124,8 @@ fn held_covers_lost_puts_permanently() {
     let (mut wal, healed) = open(&disk).unwrap();
     assert_eq!((wal.damage().len(), healed), (0, again));
     // And when its segment is gone.
-    wal.append(PUT, &[purge(39, 20)]).unwrap();
-    wal.commit().unwrap();
-    wal.append(PUT, &[purge(40, 60)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, PUT, &[purge(39, 20)]);
+    commit(&mut wal, PUT, &[purge(40, 60)]);
     assert_eq!(wal.segment_count(), 1);
     drop(wal);
     assert_eq!(crate::common::found(&disk).unwrap()[&PUT].held, id(5, 9));
@@ -150,9 +142,7 @@ fn a_lost_frame_affects_only_its_groups() {
         (PUT + 1, put(2, [4], 20)),
         (PUT, put(1, [5], 20)),
     ] {
-        wal.append(group, std::slice::from_ref(&op)).unwrap();
-        apply(&mut model, group, &op);
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, group, &[op]);
     }
     wal.seal().unwrap();
     drop(wal);
@@ -168,15 +158,13 @@ fn a_segment_stays_while_a_lost_frame_may_be_needed() {
     assert!(disk.flip(FIRST, 2 * 512 + 16, 0) && disk.flip(FIRST, 3 * 512 + 16, 0));
     let (mut wal, _) = open(&disk).unwrap();
     for slot in 5..40 {
-        wal.append(PUT, &[put(6, [slot], 300), purge(6, slot - 1)]).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, PUT, &[put(6, [slot], 300), purge(6, slot - 1)]);
     }
     assert!(wal.segment_count() > 5, "slot 50 may be in the first");
     drop(wal);
     assert_eq!(found(&disk).unwrap()[&PUT].held, id(4, 50), "and nobody doubts more, start after start");
     let (mut wal, _) = open(&disk).unwrap();
-    wal.append(PUT, &[purge(6, 50)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, PUT, &[purge(6, 50)]);
     assert_eq!(wal.segment_count(), 1);
 }
 
@@ -184,24 +172,18 @@ fn a_segment_stays_while_a_lost_frame_may_be_needed() {
 fn a_segment_of_slots_is_reused_once_all_are_purged() {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
-    let mut write = |wal: &mut Wal<MemoryDisk>, ops: &[WriteOp]| {
-        wal.append(PUT, ops).unwrap();
-        ops.iter().for_each(|op| apply(&mut model, PUT, op));
-        wal.commit().unwrap();
-    };
-    write(&mut wal, &[put(1, [1, 90], 20)]);
+    commit_both(&mut wal, &mut model, PUT, &[put(1, [1, 90], 20)]);
     for slot in 2..60 {
-        write(&mut wal, &[put(1, [slot], 300), purge(1, slot - 1)]);
+        commit_both(&mut wal, &mut model, PUT, &[put(1, [slot], 300), purge(1, slot - 1)]);
     }
     assert!(wal.segment_count() > 5, "slot 90 is in the first: {}", wal.segment_count());
     // Also after it was put again, in another frame.
-    write(&mut wal, &[put(2, [90], 20)]);
+    commit_both(&mut wal, &mut model, PUT, &[put(2, [90], 20)]);
     assert!(wal.segment_count() > 5);
     drop(wal);
     let (mut wal, found) = open(&disk).unwrap();
     assert_eq!(found, model);
-    wal.append(PUT, &[purge(2, 90)]).unwrap();
-    wal.commit().unwrap();
+    commit(&mut wal, PUT, &[purge(2, 90)]);
     assert_eq!(wal.segment_count(), 1);
 }
 
@@ -232,7 +214,7 @@ fn mixed_log() -> (MemoryDisk, Model, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
     let mut before = model.clone();
-    let mut choices = Choices(3);
+    let mut choices = Choices(Random::new(3));
     for round in 1.. {
         if wal.position().segment >= 4 {
             break;
@@ -259,8 +241,7 @@ fn mixed_log() -> (MemoryDisk, Model, Model) {
             other => other,
         };
         for (group, ops) in [(PUT, first), (PUT + 1, second), (1, vec![third])] {
-            wal.append(group, &ops).unwrap();
-            ops.iter().for_each(|op| apply(&mut model, group, op));
+            append_both(&mut wal, &mut model, group, &ops);
         }
         wal.commit().unwrap();
     }
@@ -270,38 +251,7 @@ fn mixed_log() -> (MemoryDisk, Model, Model) {
 #[test]
 fn no_flipped_bit_hides_an_accepted_slot() {
     for sealed in [true, false] {
-        let (disk, before, model) = mixed_log();
-        if sealed {
-            let (mut wal, _) = open(&disk).unwrap();
-            wal.seal().unwrap();
-        }
-        let (mut whole, mut less, mut torn) = (0, 0, 0);
-        for (file, content) in contents(&disk) {
-            for byte in 0..content.len() as u64 {
-                let copy = disk.duplicate();
-                assert!(copy.flip(&file, byte, (byte % 8) as u8));
-                let at = format!("{file} byte {byte} sealed {sealed}");
-                let (mut wal, found) = open(&copy).unwrap_or_else(|error| panic!("{error} at {at}"));
-                if !sealed && found == before {
-                    torn += 1;
-                    continue;
-                }
-                match judge(&wal, &found, &model, &at) {
-                    Outcome::Whole => whole += 1,
-                    Outcome::Less => less += 1,
-                }
-                refill(&mut wal, &found, &model);
-                drop(wal);
-                let recovered = crate::common::found(&copy).unwrap();
-                for (group, state) in &recovered {
-                    assert_eq!(state.entries, model[group].entries, "after the refill, {at}");
-                    let held = if is_put(*group) { found[group].held } else { model[group].held };
-                    assert_eq!(state.held, held, "after the refill, {at}");
-                }
-            }
-        }
-        assert!(whole > 3000 && less > 2000, "{whole} {less}");
-        assert_eq!(torn > 0, !sealed, "only the last frame, and only without a seal, may pass for torn");
+        flip_every_byte(mixed_log(), sealed);
     }
 }
 
@@ -344,8 +294,7 @@ fn a_log_that_starts_over_accepts_any_entry_and_reports_held() {
     for (group, ops, early, held) in cases {
         let disk = MemoryDisk::new();
         let (mut wal, _) = open(&disk).unwrap();
-        wal.append(group, &ops).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, group, &ops);
         assert!(
             wal.append(group, std::slice::from_ref(&early)).is_err(),
             "{early:?} is from before its beginning"
@@ -356,8 +305,7 @@ fn a_log_that_starts_over_accepts_any_entry_and_reports_held() {
         assert_eq!(found[&group], told);
         assert_eq!((told.base, told.entries.len(), told.held), (LogId::default(), 0, held));
         assert_eq!(told.joined.round, 2, "a promise is kept");
-        wal.append(group, &[early]).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, group, &[early]);
         drop(wal);
         let found = crate::common::found(&disk).unwrap()[&group].clone();
         assert_eq!((found.entries.len(), found.held), (1, held), "and it is admitted for good");

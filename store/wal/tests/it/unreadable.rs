@@ -10,10 +10,7 @@ fn log(sealed: bool) -> (MemoryDisk, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
     for index in 1..=14 {
-        let ops = [append(1, index..=index, 280), promise(index)];
-        wal.append(1, &ops).unwrap();
-        ops.iter().for_each(|op| apply(&mut model, 1, op));
-        wal.commit().unwrap();
+        commit_both(&mut wal, &mut model, 1, &[append(1, index..=index, 280), promise(index)]);
     }
     assert_eq!((wal.position().segment, wal.position().offset), (3, 1536));
     if sealed {
@@ -32,7 +29,7 @@ fn any_unreadable_sector_of_a_sealed_log_is_read_around() {
             let copy = disk.duplicate();
             assert!(copy.spoil(&file, offset..offset + 1));
             let at = format!("{file} {offset}");
-            let (mut wal, found) = match open(&copy) {
+            let (wal, found) = match open(&copy) {
                 Ok(opened) => opened,
                 // Without its seal, the log may continue in that sector.
                 Err(WalError::Damaged { why, .. }) => {
@@ -42,18 +39,15 @@ fn any_unreadable_sector_of_a_sealed_log_is_read_around() {
                 }
                 Err(error) => panic!("{error} {at}"),
             };
-            match judge(&wal, &found, &model, &at) {
-                Outcome::Whole => whole += 1,
-                Outcome::Less => less += 1,
-            }
             assert_eq!(
                 wal.damage().iter().any(|damage| damage.why.contains("the device cannot read it")),
                 !wal.damage().is_empty() && file.contains("wal"),
                 "{at}"
             );
-            refill(&mut wal, &found, &model);
-            drop(wal);
-            assert_eq!(crate::common::found(&copy).unwrap(), model, "{at}");
+            match repair(&copy, (wal, found), &model, &at) {
+                Outcome::Whole => whole += 1,
+                Outcome::Less => less += 1,
+            }
         }
     }
     assert!(whole >= 5 && less > 10, "{whole} {less}");
@@ -91,7 +85,7 @@ fn a_transient_error_is_no_damage() {
 fn entries_in_the_state_machine_are_not_missing() {
     let (disk, model) = log(true);
     // Entries 4 to 6 are in the frames at 2048 and after of the first segment, and the first of the second.
-    assert!(disk.flip("wal-0000000000000001.log", 2048 + 200, 0));
+    assert!(disk.flip(FIRST, 2048 + 200, 0));
     let held = model[&1].held;
     for applied in 0..=16u64 {
         let copy = disk.duplicate();
@@ -119,8 +113,7 @@ fn entries_in_the_state_machine_are_not_missing() {
         // The log continues from there.
         let (mut wal, found) = open(&copy).unwrap();
         let next = found[&1].base.index.0 + found[&1].entries.len() as u64 + 1;
-        wal.append(1, &[append(2, next..=next, 10)]).unwrap();
-        wal.commit().unwrap();
+        commit(&mut wal, 1, &[append(2, next..=next, 10)]);
         drop(wal);
         assert_eq!(crate::common::found(&copy).unwrap()[&1].held, id(2, next));
     }

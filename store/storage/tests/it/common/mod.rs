@@ -1,11 +1,14 @@
 //! What the tests of the store share: a naive twin, and a disk in memory that loses power and runs full.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{Error, ErrorKind};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use bytes::Bytes;
 use quorate_kv::{KeyValue, LeaseId, Meta, Record, Revision, Size, Storage};
-use quorate_storage::{Options, StorageBackend};
+use quorate_storage::{ImageReader, Options, StorageBackend, StorageError};
 
 /// Options for small files.
 pub fn options() -> Options {
@@ -68,7 +71,7 @@ pub fn rev(main: i64, sub: i64) -> Revision {
     Revision { main, sub }
 }
 
-pub fn put(main: i64, value: impl Into<bytes::Bytes>) -> Record {
+pub fn put(main: i64, value: impl Into<Bytes>) -> Record {
     Record::Put(KeyValue {
         key: format!("key-{}", main % 7).into(),
         create_revision: 1,
@@ -208,4 +211,27 @@ impl StorageBackend for Disk {
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
         self.change(Change::Write(offset, data.to_vec()))
     }
+}
+
+pub fn names(dir: &Path) -> Vec<String> {
+    let mut names: Vec<String> =
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+/// A block with a good checksum.
+pub fn block(kind: u8, sequence: u32, payload: &[u8]) -> Bytes {
+    let mut out = b"Qi\x02".to_vec();
+    out.push(kind);
+    out.extend_from_slice(&(payload.len() as u32).to_le_bytes());
+    out.extend_from_slice(&sequence.to_le_bytes());
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&out), payload);
+    out.extend_from_slice(&crc.to_le_bytes());
+    [&out[..], payload].concat().into()
+}
+
+/// The blocks of an image, up to its end.
+pub fn chunks(mut reader: ImageReader) -> Result<Vec<Bytes>, StorageError> {
+    std::iter::from_fn(|| reader.next_chunk().transpose()).collect()
 }

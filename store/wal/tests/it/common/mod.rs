@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+pub use quorate_protocol::Random;
 use quorate_protocol::{Ballot, Entry, EntryKind, Index, LogId, NodeId, Recovered, WriteOp};
 use quorate_wal::{Disk, GroupId, Identity, MemoryDisk, Options, Wal, WalError};
 
@@ -12,12 +13,21 @@ pub type Model = BTreeMap<GroupId, Recovered>;
 /// Small segments, so that a test changes them often.
 pub const OPTIONS: Options = Options { segment_bytes: 4096, spares: 1 };
 
+/// The files of the first two segments.
+pub const FIRST: &str = "wal-0000000000000001.log";
+pub const SECOND: &str = "wal-0000000000000002.log";
+
 pub fn identity() -> Identity {
     Identity { cluster: 0xc1, node: 3, protocol: "raft".into() }
 }
 
 pub fn id(round: u64, index: u64) -> LogId {
     LogId { ballot: Ballot { round, node: NodeId(1) }, index: Index(index) }
+}
+
+/// The order of [`Recovered::held`].
+pub fn rank(id: LogId) -> (u64, Index) {
+    (id.ballot.round, id.index)
 }
 
 /// Groups from this number on have logs of slots.
@@ -76,6 +86,25 @@ pub fn found<D: Disk>(disk: &D) -> Result<Model, WalError> {
     open(disk).map(|(_, found)| found)
 }
 
+#[track_caller]
+pub fn commit<D: Disk>(wal: &mut Wal<D>, group: GroupId, ops: &[WriteOp]) {
+    wal.append(group, ops).unwrap();
+    wal.commit().unwrap();
+}
+
+/// Append to a log and to its model.
+#[track_caller]
+pub fn append_both<D: Disk>(wal: &mut Wal<D>, model: &mut Model, group: GroupId, ops: &[WriteOp]) {
+    wal.append(group, ops).unwrap();
+    ops.iter().for_each(|op| apply(model, group, op));
+}
+
+#[track_caller]
+pub fn commit_both<D: Disk>(wal: &mut Wal<D>, model: &mut Model, group: GroupId, ops: &[WriteOp]) {
+    append_both(wal, model, group, ops);
+    wal.commit().unwrap();
+}
+
 /// A log with `commits` frames of one small entry each in group 1, sealed if `sealed`.
 pub fn small_log(commits: u64, sealed: bool) -> (MemoryDisk, Vec<Model>) {
     let disk = MemoryDisk::new();
@@ -83,10 +112,8 @@ pub fn small_log(commits: u64, sealed: bool) -> (MemoryDisk, Vec<Model>) {
     let mut models = vec![Model::new()];
     for index in 1..=commits {
         let op = append(1, index..=index, 40);
-        wal.append(1, std::slice::from_ref(&op)).unwrap();
-        wal.commit().unwrap();
         let mut model = models[models.len() - 1].clone();
-        apply(&mut model, 1, &op);
+        commit_both(&mut wal, &mut model, 1, &[op]);
         models.push(model);
     }
     if sealed {
@@ -101,7 +128,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
     let held_some = state.held != LogId::default();
     let (base, end) = (state.base, state.entries.last().map_or(state.base.index, |entry| entry.id.index));
     let mut hold = |id: LogId| {
-        if (id.ballot.round, id.index) > (state.held.ballot.round, state.held.index) {
+        if rank(id) > rank(state.held) {
             state.held = id;
         }
     };
@@ -139,7 +166,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
             let (all, end) = (state.entries.len(), state.entries.last().map_or(state.base, |entry| entry.id));
             state.entries.retain(|entry| entry.id.index <= *index);
             // Entries already lost are unaffected.
-            let lacks = (end.ballot.round, end.index) < (state.held.ballot.round, state.held.index);
+            let lacks = rank(end) < rank(state.held);
             if state.entries.len() < all && !lacks {
                 state.held = state.entries.last().map_or(state.base, |entry| entry.id);
             }
@@ -169,16 +196,12 @@ pub fn brief(model: &Model) -> String {
     model.iter().map(group).collect()
 }
 
-/// A source of random choices; SplitMix64.
-pub struct Choices(pub u64);
+/// Random choices. They are remainders, unlike [`Random::below`]: the seeds of past bugs depend on that.
+pub struct Choices(pub Random);
 
 impl Choices {
     pub fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % n.max(1)
+        self.0.next_u64() % n.max(1)
     }
 }
 
@@ -248,13 +271,11 @@ pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Outcome {
 pub fn refill(wal: &mut Wal<MemoryDisk>, found: &Model, durable: &Model) {
     for (group, state) in durable {
         if is_put(*group) {
-            wal.append(*group, &[WriteOp::Put(state.entries.clone())]).unwrap();
-            wal.commit().unwrap();
+            commit(wal, *group, &[WriteOp::Put(state.entries.clone())]);
             continue;
         }
         for entries in state.entries[found[group].entries.len()..].chunks(2) {
-            wal.append(*group, &[WriteOp::Append(entries.to_vec())]).unwrap();
-            wal.commit().unwrap();
+            commit(wal, *group, &[WriteOp::Append(entries.to_vec())]);
         }
     }
 }
@@ -271,19 +292,60 @@ pub fn refused(disk: &MemoryDisk) -> (String, u64, u64, String) {
     }
 }
 
-/// Check that recovery reads around the damage. Returns the reports, and how much of `durable` was recovered. After
-/// missing entries are appended again, everything must be there, at once and after another start.
-pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Outcome) {
-    let (mut wal, found) = open(disk).unwrap();
-    let said: Vec<String> = wal.damage().iter().map(ToString::to_string).collect();
-    let said = said.join("\n");
-    let outcome = judge(&wal, &found, durable, &said);
+/// Check a recovery with [`judge`]. After missing entries are appended again, the next start must find everything.
+pub fn repair(
+    disk: &MemoryDisk,
+    (mut wal, found): (Wal<MemoryDisk>, Model),
+    durable: &Model,
+    at: &str,
+) -> Outcome {
+    let outcome = judge(&wal, &found, durable, at);
     refill(&mut wal, &found, durable);
     drop(wal);
+    let mut expected = durable.clone();
+    for (group, state) in expected.range_mut(PUT..) {
+        state.held = found[group].held;
+    }
     let (wal, found) = open(disk).unwrap();
-    assert_eq!(&found, durable, "after the refill of {said}");
-    assert!(wal.missing().is_empty());
+    assert_eq!((found, wal.missing()), (expected, &[][..]), "after the refill, {at}");
+    outcome
+}
+
+/// Check that recovery reads around the damage. Returns the reports, and how much of `durable` was recovered.
+pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Outcome) {
+    let (wal, found) = open(disk).unwrap();
+    let said = wal.damage().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+    let outcome = repair(disk, (wal, found), durable, &said);
     (said, outcome)
+}
+
+/// Flip a bit of each byte in turn, and [`repair`] the log. Returns how many flips were reported, and how many passed for a torn
+/// last frame.
+pub fn flip_every_byte((disk, before, model): (MemoryDisk, Model, Model), sealed: bool) -> (usize, usize) {
+    if sealed {
+        open(&disk).unwrap().0.seal().unwrap();
+    }
+    let (mut whole, mut less, mut noticed, mut torn) = (0, 0, 0, 0);
+    for (file, content) in contents(&disk) {
+        for byte in 0..content.len() as u64 {
+            let copy = disk.duplicate();
+            assert!(copy.flip(&file, byte, (byte % 8) as u8));
+            let at = format!("{file} byte {byte} sealed {sealed}");
+            let (wal, found) = open(&copy).unwrap_or_else(|error| panic!("{error} at {at}"));
+            if !sealed && found == before {
+                torn += 1;
+                continue;
+            }
+            noticed += usize::from(!wal.damage().is_empty());
+            match repair(&copy, (wal, found), &model, &at) {
+                Outcome::Whole => whole += 1,
+                Outcome::Less => less += 1,
+            }
+        }
+    }
+    assert!(whole > 3000 && less > 2000, "{whole} {less}");
+    assert_eq!(torn > 0, !sealed, "only the last frame, and only without a seal, may pass for torn");
+    (noticed, torn)
 }
 
 /// A log over several segments with two groups, a purge, a reset and replaced entries; its content before and after the
@@ -304,8 +366,7 @@ pub fn long_log() -> (MemoryDisk, Model, Model) {
         }
         let other = if index == 6 { reset(2, 7) } else { promise(index) };
         for (group, ops) in [(1, ops), (2, vec![other])] {
-            wal.append(group, &ops).unwrap();
-            ops.iter().for_each(|op| apply(&mut model, group, op));
+            append_both(&mut wal, &mut model, group, &ops);
         }
         wal.commit().unwrap();
     }
