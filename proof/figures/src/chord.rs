@@ -29,14 +29,6 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
     churning(effort, report);
 }
 
-fn row(what: String, published: String, tolerance: &'static str, measured: String, ours: String) -> Row {
-    Row { what, published, tolerance, measured, as_shipped: ours, agrees: None }
-}
-
-fn line(name: &str, colour: usize, stroke: Stroke, points: Vec<(f64, f64)>) -> Line {
-    Line { name: name.into(), colour, stroke, points }
-}
-
 /// §6.3, figure 10.
 fn path_lengths(effort: Effort, report: &mut Report) {
     let lookups = effort.of(20_000).max(2_000) as usize;
@@ -56,25 +48,20 @@ fn path_lengths(effort: Effort, report: &mut Report) {
         );
         report.rows.push(Row {
             agrees: Some((paper.mean - published).abs() <= 0.15),
-            ..row(
-                format!("Chord, mean path, {nodes} nodes"),
-                published.to_string(),
-                "0.15",
-                format!("{:.2}", paper.mean),
-                ours,
-            )
+            what: format!("Chord, mean path, {nodes} nodes"),
+            published: published.to_string(),
+            tolerance: "0.15",
+            measured: format!("{:.2}", paper.mean),
+            as_shipped: ours,
         });
         let ends = format!("{} to {}", paper.p1, paper.p99);
         let known = nodes == 16_384;
         report.rows.push(Row {
             agrees: known.then_some(paper.p1 == 3 && paper.p99 == 11),
-            ..row(
-                format!("Chord, 1st to 99th percentile, {nodes} nodes"),
-                if known { "3 to 11".into() } else { String::new() },
-                "",
-                ends,
-                String::new(),
-            )
+            what: format!("Chord, 1st to 99th percentile, {nodes} nodes"),
+            published: if known { "3 to 11".into() } else { String::new() },
+            measured: ends,
+            ..Row::default()
         });
     }
     let half = RINGS.map(|(nodes, _)| (nodes as f64, (nodes as f64).log2() / 2.0)).to_vec();
@@ -84,11 +71,11 @@ fn path_lengths(effort: Effort, report: &mut Report) {
         &Chart {
             title: "Path length of a lookup",
             x: Axis::new("nodes", Scale::Logarithmic(200.0, 20_000.0), &ticks, ""),
-            y: Axis::new("mean path", Scale::Linear(0.0, 8.0), &[0.0, 2.0, 4.0, 6.0, 8.0], ""),
+            y: Axis::linear("mean path", 0.0..8.0, 2.0, ""),
             lines: vec![
-                line("½ log₂ N", 0, Stroke::Dashed, half),
-                line("fingers only, as in the paper", 0, Stroke::Dots, fingers),
-                line("also successor lists", 1, Stroke::Dots, both),
+                Line::new("½ log₂ N", 0, Stroke::Dashed, half),
+                Line::new("fingers only, as in the paper", 0, Stroke::Dots, fingers),
+                Line::new("also successor lists", 1, Stroke::Dots, both),
             ],
         },
     );
@@ -101,21 +88,16 @@ fn mistakes(effort: Effort, report: &mut Report) {
         let walking = paths::<Walking>(nodes, lookups, Manner::Recursive, 1).mean;
         let wrong = 100.0 * paths::<Predecessor>(nodes, lookups, Manner::Recursive, 1).wrong;
         let (path, share) = (format!("{walking:.0}"), format!("{wrong:.1} %"));
-        let none = String::new();
-        report.rows.push(row(
-            format!("Chord, mean path if lookups follow only successors, {nodes} nodes"),
-            none.clone(),
-            "",
-            path,
-            none.clone(),
-        ));
-        report.rows.push(row(
-            format!("Chord, wrong results if the predecessor counts as the owner, {nodes} nodes"),
-            none.clone(),
-            "",
-            share,
-            none,
-        ));
+        report.rows.push(Row {
+            what: format!("Chord, mean path if lookups follow only successors, {nodes} nodes"),
+            measured: path,
+            ..Row::default()
+        });
+        report.rows.push(Row {
+            what: format!("Chord, wrong results if the predecessor counts as the owner, {nodes} nodes"),
+            measured: share,
+            ..Row::default()
+        });
     }
 }
 
@@ -133,13 +115,11 @@ fn load(effort: Effort, report: &mut Report) {
         |what: String, published: Option<f64>, tolerance: &'static str, band: f64, found: f64| {
             report.rows.push(Row {
                 agrees: published.map(|published| (found / published - 1.0).abs() <= band),
-                ..row(
-                    what,
-                    published.map_or_else(String::new, |published| format!("{published} times")),
-                    tolerance,
-                    format!("{found:.2} times"),
-                    String::new(),
-                )
+                what,
+                published: published.map_or_else(String::new, |published| format!("{published} times")),
+                tolerance,
+                measured: format!("{found:.2} times"),
+                ..Row::default()
             });
         };
     let what = |what: &str| format!("Chord, keys per node / mean, {what}");
@@ -162,16 +142,11 @@ fn load(effort: Effort, report: &mut Report) {
                 &[1.0, 2.0, 5.0, 10.0, 20.0],
                 "",
             ),
-            y: Axis::new(
-                "keys per node / mean",
-                Scale::Linear(0.0, 10.0),
-                &[0.0, 2.0, 4.0, 6.0, 8.0, 10.0],
-                "",
-            ),
+            y: Axis::linear("keys per node / mean", 0.0..10.0, 2.0, ""),
             lines: vec![
-                line("maximum", 1, Stroke::Solid, most),
-                line("99th percentile", 0, Stroke::Solid, p99),
-                line("99th percentile as published", 0, Stroke::Dots, vec![(1.0, 4.8), (20.0, 1.6)]),
+                Line::new("maximum", 1, Stroke::Solid, most),
+                Line::new("99th percentile", 0, Stroke::Solid, p99),
+                Line::new("99th percentile as published", 0, Stroke::Dots, vec![(1.0, 4.8), (20.0, 1.6)]),
             ],
         },
     );
@@ -189,15 +164,13 @@ fn sudden_failures(effort: Effort, report: &mut Report) {
         let band = 4.0 * (share * (1.0 - share) * (2.0 / nodes as f64 + 1.0 / lookups as f64)).sqrt();
         report.rows.push(Row {
             agrees: Some((lost - share).abs() <= band && wrong <= 0.002),
-            ..row(
-                format!(
-                    "Chord, lookups that do not find the previous owner after {percent} % of the nodes failed"
-                ),
-                format!("{percent} %"),
-                "4 std. deviations",
-                format!("{:.1} %", 100.0 * lost),
-                format!("{:.2} % do not find the current owner", 100.0 * wrong),
-            )
+            what: format!(
+                "Chord, lookups that do not find the previous owner after {percent} % of the nodes failed"
+            ),
+            published: format!("{percent} %"),
+            tolerance: "4 std. deviations",
+            measured: format!("{:.1} %", 100.0 * lost),
+            as_shipped: format!("{:.2} % do not find the current owner", 100.0 * wrong),
         });
     }
     let equal = vec![(0.0, 0.0), (50.0, 50.0)];
@@ -205,21 +178,11 @@ fn sudden_failures(effort: Effort, report: &mut Report) {
         "chord-failures.svg",
         &Chart {
             title: "Lookups after simultaneous failures",
-            x: Axis::new(
-                "failed nodes",
-                Scale::Linear(0.0, 55.0),
-                &[0.0, 10.0, 20.0, 30.0, 40.0, 50.0],
-                " %",
-            ),
-            y: Axis::new(
-                "failed lookups",
-                Scale::Linear(0.0, 55.0),
-                &[0.0, 10.0, 20.0, 30.0, 40.0, 50.0],
-                " %",
-            ),
+            x: Axis::linear("failed nodes", 0.0..55.0, 10.0, " %"),
+            y: Axis::linear("failed lookups", 0.0..55.0, 10.0, " %"),
             lines: vec![
-                line("equal shares", 0, Stroke::Dashed, equal),
-                line("measured", 0, Stroke::Dots, points),
+                Line::new("equal shares", 0, Stroke::Dashed, equal),
+                Line::new("measured", 0, Stroke::Dots, points),
             ],
         },
     );
@@ -239,35 +202,23 @@ fn churning(effort: Effort, report: &mut Report) {
         report.rows.push(Row {
             // Within a factor of three.
             agrees: Some(paper >= known / 3.0 && paper <= known * 3.0),
-            ..row(
-                format!("Chord, failed lookups with {rate} joins and failures per second, 500 nodes"),
-                format!("{known} %"),
-                "shape",
-                format!("{paper:.2} %"),
-                format!("{own:.2} %"),
-            )
+            what: format!("Chord, failed lookups with {rate} joins and failures per second, 500 nodes"),
+            published: format!("{known} %"),
+            tolerance: "shape",
+            measured: format!("{paper:.2} %"),
+            as_shipped: format!("{own:.2} %"),
         });
     }
     report.draw(
         "chord-churn.svg",
         &Chart {
             title: "Lookups while nodes join and fail",
-            x: Axis::new(
-                "joins and failures per second",
-                Scale::Linear(0.0, 0.11),
-                &[0.0, 0.02, 0.04, 0.06, 0.08, 0.1],
-                "",
-            ),
-            y: Axis::new(
-                "failed lookups",
-                Scale::Linear(0.0, 7.0),
-                &[0.0, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 7.0],
-                " %",
-            ),
+            x: Axis::linear("joins and failures per second", 0.0..0.11, 0.02, ""),
+            y: Axis::linear("failed lookups", 0.0..7.0, 1.0, " %"),
             lines: vec![
-                line("published", 0, Stroke::Dashed, published),
-                line("the paper's algorithm", 0, Stroke::Solid, basic),
-                line("as shipped", 1, Stroke::Solid, ours),
+                Line::new("published", 0, Stroke::Dashed, published),
+                Line::new("the paper's algorithm", 0, Stroke::Solid, basic),
+                Line::new("as shipped", 1, Stroke::Solid, ours),
             ],
         },
     );

@@ -35,7 +35,7 @@ use quorate_protocol::Consensus;
 use crate::Effort;
 use crate::report::Drawing;
 use crate::stats::Times;
-use crate::svg::{Axis, Chart, Line, Scale, Stroke};
+use crate::svg::{Axis, Chart, Line, Stroke};
 
 /// A protocol and its experiments.
 pub(crate) struct Contender {
@@ -124,12 +124,8 @@ pub(crate) fn measure(
 type Points = Vec<(f64, f64)>;
 
 fn chart(file: &'static str, title: &'static str, axes: (Axis, Axis), lines: Vec<(&str, Points)>) -> Drawing {
-    let line = |(colour, (name, points)): (usize, (&str, Points))| Line {
-        name: name.to_string(),
-        colour,
-        stroke: Stroke::Solid,
-        points,
-    };
+    let line =
+        |(colour, (name, points)): (usize, (&str, Points))| Line::new(name, colour, Stroke::Solid, points);
     let (x, y) = axes;
     let chart = Chart { title, x, y, lines: lines.into_iter().enumerate().map(line).collect() };
     Drawing { file, svg: chart.to_svg() }
@@ -143,7 +139,7 @@ fn spread(times: &Times) -> String {
 
 /// An axis from 0 to 1.
 fn share(label: &'static str) -> Axis {
-    Axis::new(label, Scale::Linear(0.0, 1.0), &[0.0, 0.2, 0.4, 0.6, 0.8, 1.0], "")
+    Axis::linear(label, 0.0..1.0, 0.2, "")
 }
 
 #[cfg(test)]

@@ -202,8 +202,7 @@ fn charts(effort: Effort, report: &mut Report) {
         };
         all.iter().enumerate().map(line).collect()
     };
-    let share =
-        Axis::new("elections completed", Scale::Linear(0.0, 1.0), &[0.0, 0.2, 0.4, 0.6, 0.8, 1.0], "");
+    let share = Axis::linear("elections completed", 0.0..1.0, 0.2, "");
     let marks = [100.0, 200.0, 500.0, 1_000.0, 2_000.0, 5_000.0, 10_000.0];
     report.draw(
         "downtime-randomness.svg",

@@ -49,7 +49,6 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
         (ratio, gain(delay, Delay::Tail(50 * US, 50 * US), effort.of(20_000)))
     };
     let dots = [0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0];
-    let line = |name: &str, colour, stroke, points| Line { name: name.into(), colour, stroke, points };
     let chart = Chart {
         title: "Speedup from syncing while sending, one operation at a time",
         x: Axis::new(
@@ -58,11 +57,16 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
             &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0],
             "",
         ),
-        y: Axis::new("times faster", Scale::Linear(1.0, 2.2), &[1.0, 1.25, 1.5, 1.75, 2.0], ""),
+        y: Axis::linear("times faster", 1.0..2.2, 0.25, ""),
         lines: vec![
-            line("calculated, equal syncs", 0, Stroke::Solid, ratios.map(calculated).collect()),
-            line("measured, equal syncs", 0, Stroke::Dots, dots.map(measured).to_vec()),
-            line("measured, syncs that vary (50 µs and more)", 1, Stroke::Dots, dots.map(varying).to_vec()),
+            Line::new("calculated, equal syncs", 0, Stroke::Solid, ratios.map(calculated).collect()),
+            Line::new("measured, equal syncs", 0, Stroke::Dots, dots.map(measured).to_vec()),
+            Line::new(
+                "measured, syncs that vary (50 µs and more)",
+                1,
+                Stroke::Dots,
+                dots.map(varying).to_vec(),
+            ),
         ],
     };
     report.draw("sync-while-sending.svg", &chart);

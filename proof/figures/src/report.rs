@@ -5,7 +5,7 @@ use std::fmt;
 use crate::svg::Chart;
 
 /// A published number and the measured one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Row {
     pub what: String,
     /// The number as published.

@@ -123,7 +123,6 @@ fn draw(report: &mut Report, points: Vec<(f64, f64)>, count: u64) {
     let calculated =
         (0..=30).map(|step| 10f64.powf(f64::from(step) / 10.0)).map(|v| (v, theory(v))).collect();
     let reference = vec![(1.0, 0.724), (100.0, 0.085), (1_000.0, 0.035)];
-    let line = |name: &str, colour, stroke, points| Line { name: name.into(), colour, stroke, points };
     let chart = Chart {
         title: "Balance of keys on a ring of 100 nodes",
         x: Axis::new(
@@ -139,9 +138,9 @@ fn draw(report: &mut Report, points: Vec<(f64, f64)>, count: u64) {
             "",
         ),
         lines: vec![
-            line("calculated, √(1/V + n/m)", 0, Stroke::Solid, calculated),
-            line("measured, mean of draws", 0, Stroke::Dots, points),
-            line("reference, one draw", 1, Stroke::Dots, reference),
+            Line::new("calculated, √(1/V + n/m)", 0, Stroke::Solid, calculated),
+            Line::new("measured, mean of draws", 0, Stroke::Dots, points),
+            Line::new("reference, one draw", 1, Stroke::Dots, reference),
         ],
     };
     report.draw("ring-balance.svg", &chart);

@@ -27,7 +27,7 @@ use crate::core::{Variant, election};
 use crate::election::Election;
 use crate::report::{Report, Row};
 use crate::stats::trials;
-use crate::svg::{Axis, Chart, Line, Scale, Stroke};
+use crate::svg::{Axis, Chart, Line, Stroke};
 use crate::world::{Delay, Time};
 
 /// The range of the timeouts and the shortest one, in ticks. The ticks of each node have a random phase, so timeouts
@@ -86,35 +86,25 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
     for (colour, down) in [(0, 1), (1, 2)] {
         let (up, missable) = left(down);
         let fine = (0..=60).map(|step| f64::from(step) * 0.005);
-        lines.push(Line {
-            name: format!("{down} down, calculated"),
+        lines.push(Line::new(
+            format!("{down} down, calculated"),
             colour,
-            stroke: Stroke::Solid,
-            points: fine.map(|ratio| (ratio, 100.0 * expected(up, missable, ratio))).collect(),
-        });
+            Stroke::Solid,
+            fine.map(|ratio| (ratio, 100.0 * expected(up, missable, ratio))).collect(),
+        ));
         let coarse = [0.01, 0.025, 0.05, 0.075, 0.1, 0.15, 0.2, 0.25, 0.3];
         let point = |ratio| (ratio, 100.0 * measured(Variant::Basic, down, ratio, effort.of(20_000)));
-        lines.push(Line {
-            name: format!("{down} down, measured"),
+        lines.push(Line::new(
+            format!("{down} down, measured"),
             colour,
-            stroke: Stroke::Dots,
-            points: coarse.map(point).to_vec(),
-        });
+            Stroke::Dots,
+            coarse.map(point).to_vec(),
+        ));
     }
     let chart = Chart {
         title: "Split votes with five voters",
-        x: Axis::new(
-            "one-delay latency ÷ range of election timeouts",
-            Scale::Linear(0.0, 0.3),
-            &[0.0, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3],
-            "",
-        ),
-        y: Axis::new(
-            "split votes",
-            Scale::Linear(0.0, 70.0),
-            &[0.0, 10.0, 20.0, 30.0, 40.0, 50.0, 60.0, 70.0],
-            " %",
-        ),
+        x: Axis::linear("one-delay latency ÷ range of election timeouts", 0.0..0.3, 0.05, ""),
+        y: Axis::linear("split votes", 0.0..70.0, 10.0, " %"),
         lines,
     };
     report.draw("split-votes.svg", &chart);

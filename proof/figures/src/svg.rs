@@ -42,6 +42,14 @@ impl Axis {
         let ticks = ticks.iter().map(|&value| (value, format!("{}{unit}", number(value)))).collect();
         Axis { label, scale, ticks }
     }
+
+    /// A linear axis with a tick at every `step`.
+    pub fn linear(label: &'static str, range: std::ops::Range<f64>, step: f64, unit: &str) -> Self {
+        // Rounded, so that three steps of 0.1 are 0.3.
+        let ticks = (0..).map(|count| ((range.start + f64::from(count) * step) * 1e6).round() / 1e6);
+        let ticks: Vec<f64> = ticks.take_while(|tick| *tick <= range.end).collect();
+        Axis::new(label, Scale::Linear(range.start, range.end), &ticks, unit)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +65,12 @@ pub(crate) struct Line {
     pub colour: usize,
     pub stroke: Stroke,
     pub points: Vec<(f64, f64)>,
+}
+
+impl Line {
+    pub fn new(name: impl Into<String>, colour: usize, stroke: Stroke, points: Vec<(f64, f64)>) -> Self {
+        Line { name: name.into(), colour, stroke, points }
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -59,11 +59,8 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
             as_shipped: format!("{:.0} ms", late(&pre_vote)),
             agrees: Some(late(&basic) <= 1.1 * longest),
         });
-        let line = |times: &Times, variant: &str, stroke| Line {
-            name: format!("{down} of 5 down, {variant}"),
-            colour,
-            stroke,
-            points: times.distribution(300),
+        let line = |times: &Times, variant: &str, stroke| {
+            Line::new(format!("{down} of 5 down, {variant}"), colour, stroke, times.distribution(300))
         };
         lines.push(line(&basic, "without PreVote", Stroke::Solid));
         lines.push(line(&pre_vote, "with PreVote", Stroke::Dashed));
@@ -76,7 +73,7 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
             &[300.0, 500.0, 750.0, 1_000.0, 1_250.0, 1_500.0, 1_750.0, 2_000.0],
             " ms",
         ),
-        y: Axis::new("elections completed", Scale::Linear(0.0, 1.0), &[0.0, 0.2, 0.4, 0.6, 0.8, 1.0], ""),
+        y: Axis::linear("elections completed", 0.0..1.0, 0.2, ""),
         lines,
     };
     report.draw("election-wan.svg", &chart);

@@ -17,7 +17,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
-use quorate_protocol::codec::{Encode, Writer};
+use quorate_protocol::codec::Writer;
 use quorate_protocol::{Consensus, Effect, Effects, Event, NodeId, Outbox, Random, Role, Seq};
 
 /// Nanoseconds.
@@ -322,10 +322,8 @@ impl<C: Consensus> World<C> {
 
     fn send(&mut self, at: usize, to: NodeId, message: C::Message) {
         if let Some(traffic) = &mut self.traffic {
-            let mut out = Writer::new();
-            message.encode(&mut out);
             traffic.messages += 1;
-            traffic.bytes += out.into_bytes().len() as u64;
+            traffic.bytes += Writer::whole(&message).len() as u64;
         }
         let environment = &self.environment;
         let delay = if (environment.is_request)(&message) { environment.request } else { environment.reply };
