@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use crate::tree::root;
 
-/// What cargo tells this program about its own package. Some build scripts look at these variables: with them, libraries would
+/// Cargo's description of this program's package. Some build scripts look at these variables: with them, libraries would
 /// be compiled again whenever cargo is called from here after a call from a shell.
 const OWN: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
 

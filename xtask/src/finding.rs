@@ -1,4 +1,4 @@
-//! What a check found: where, what, and what to do about it.
+//! A finding of a check: location, problem and remedy.
 
 use std::fmt;
 

@@ -16,7 +16,7 @@ const TARGET: &str = "wasm32-unknown-unknown";
 /// Where the page is built, apart from what Cargo builds.
 const OUTPUT: &str = "target/lab-page";
 
-/// What the page consists of: a folder here, and one in the page.
+/// The parts of the page: a folder here, and one in the page.
 const FOLDERS: [(&str, &str); 2] = [("web/lab", "lab"), ("web/style", "style")];
 
 /// Where the page expects the module. It is not committed; the tests in `web/tests` use it there, too.
@@ -27,7 +27,7 @@ const PORT: u16 = 8931;
 /// Builds the page, and serves it until Ctrl-C, unless told not to.
 ///
 /// # Errors
-/// What is missing, and how to get it.
+/// The missing prerequisite, and how to get it.
 pub fn run(arguments: &[&str]) -> Result<(), String> {
     let port = match arguments {
         [] => Some(PORT),

@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::cargo::cargo;
 use crate::tree::root;
 
-/// What the tests of the pages need beside Node.js: their packages, and the module of the lab.
+/// The prerequisites of the pages' tests beside Node.js: their packages, and the module of the lab.
 const PAGES_NEED: [&str; 2] = ["web/node_modules", "web/lab/lab.wasm"];
 
 /// # Errors

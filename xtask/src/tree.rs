@@ -17,7 +17,7 @@ pub const CRATE_FOLDERS: [&str; 3] = ["protocols/", "store/", "proof/"];
 
 const LOCKS: &str = "Cargo.lock";
 
-/// What the checks look at.
+/// The input of the checks.
 #[derive(Debug, Default)]
 pub struct Tree {
     /// Text by path relative to the root.

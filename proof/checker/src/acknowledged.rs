@@ -20,11 +20,11 @@ use bytes::Bytes;
 const PROPERTY: &str = "Acknowledged";
 
 /// Events by key, revision and value (`None`: a delete), counted.
-type Found<'a> = BTreeMap<(&'a Bytes, u64, Option<&'a Bytes>), u64>;
+type EventCounts<'a> = BTreeMap<(&'a Bytes, u64, Option<&'a Bytes>), u64>;
 
 /// Checks the operations of all clients against the store's full history.
 pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation> {
-    let mut found: Found<'_> = BTreeMap::new();
+    let mut found: EventCounts<'_> = BTreeMap::new();
     let mut applied: BTreeMap<(&Bytes, &Bytes), u64> = BTreeMap::new();
     for event in events {
         let value = match &event.change {
@@ -42,7 +42,7 @@ pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation
     at_most_once(operations, &applied, events)
 }
 
-fn present(operation: &Operation, found: &Found<'_>, events: &[Event]) -> Result<(), Violation> {
+fn present(operation: &Operation, found: &EventCounts<'_>, events: &[Event]) -> Result<(), Violation> {
     let Some(answer) = operation.answer().filter(|answer| answer.wrote()) else { return Ok(()) };
     let value = match answer {
         Answer::Delete { .. } => None,

@@ -175,11 +175,13 @@ impl fmt::Display for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Put { revision } => write!(f, "revision {revision}"),
-            Self::Get { revision, record } => write!(f, "{} at revision {revision}", Found(record.as_ref())),
+            Self::Get { revision, record } => {
+                write!(f, "{} at revision {revision}", DisplayRecord(record.as_ref()))
+            }
             Self::Delete { revision, deleted } => write!(f, "deleted {deleted} at revision {revision}"),
             Self::Cas { revision, succeeded: true, .. } => write!(f, "done at revision {revision}"),
             Self::Cas { revision, found, .. } => {
-                write!(f, "refused, {} at revision {revision}", Found(found.as_ref()))
+                write!(f, "refused, {} at revision {revision}", DisplayRecord(found.as_ref()))
             }
         }
     }
@@ -199,9 +201,9 @@ impl fmt::Display for Record {
 }
 
 /// Display a record or its absence.
-struct Found<'a>(Option<&'a Record>);
+struct DisplayRecord<'a>(Option<&'a Record>);
 
-impl fmt::Display for Found<'_> {
+impl fmt::Display for DisplayRecord<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(record) => write!(f, "found {record}"),

@@ -41,10 +41,10 @@ use crate::svg::{Axis, Chart, Line, Stroke};
 pub(crate) struct Contender {
     name: &'static str,
     cost: fn(&cost::Setting) -> cost::Cost,
-    crash: fn(&crash::Setting, Effort) -> crash::Outcome,
-    partial: fn(partial::Partition, u64) -> partial::Outcome,
-    recovery: fn(u64) -> recovery::Outcome,
-    catch_up: fn(u64) -> recovery::Outcome,
+    crash: fn(&crash::Setting, Effort) -> crash::Failover,
+    partial: fn(partial::Partition, u64) -> partial::Availability,
+    recovery: fn(u64) -> recovery::RecoveryCost,
+    catch_up: fn(u64) -> recovery::RecoveryCost,
 }
 
 impl Contender {

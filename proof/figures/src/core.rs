@@ -12,9 +12,9 @@ use quorate_raft::{Body, Message, Raft, Rules, Term};
 use quorate_zab::Zab;
 
 use crate::compare::Contender;
-use crate::election::{Election, Outcome, elect};
+use crate::election::{Election, ElectionResult, elect};
+use crate::experiment::ExperimentCore;
 use crate::fsync::{Timing, one_at_a_time};
-use crate::measured::ExperimentCore;
 
 /// The basic algorithm. Timeouts are uniform over `SPREAD` ticks above the shortest.
 struct Basic<const SPREAD: u32>;
@@ -55,7 +55,7 @@ pub(crate) enum Variant {
 }
 
 /// One election with timeouts spread over `SPREAD` ticks.
-pub(crate) fn election<const SPREAD: u32>(variant: Variant, setup: &Election, seed: u64) -> Outcome {
+pub(crate) fn election<const SPREAD: u32>(variant: Variant, setup: &Election, seed: u64) -> ElectionResult {
     match variant {
         Variant::Basic => elect::<Raft<Basic<SPREAD>>>(setup, seed),
         Variant::PreVote => elect::<Raft<PreVoting<SPREAD>>>(setup, seed),

@@ -31,7 +31,7 @@ use quorate_protocol::Random;
 
 use crate::Effort;
 use crate::core::{Variant, election};
-use crate::election::{Election, Outcome};
+use crate::election::{Election, ElectionResult};
 use crate::report::{Report, Row};
 use crate::stats::{Times, trials};
 use crate::svg::{Axis, Chart, Line, Scale, Stroke};
@@ -58,7 +58,7 @@ struct Timeouts {
     name: &'static str,
     least_ticks: u32,
     range_ticks: u32,
-    trial: fn(Variant, &Election, u64) -> Outcome,
+    trial: fn(Variant, &Election, u64) -> ElectionResult,
 }
 
 const fn timeouts<const RANGE: u32>(name: &'static str, least_ticks: u32) -> Timeouts {

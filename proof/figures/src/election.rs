@@ -5,7 +5,7 @@
 
 use quorate_protocol::{Config, NodeId, Random};
 
-use crate::measured::{ExperimentCore, node};
+use crate::experiment::{ExperimentCore, node};
 use crate::world::{Delay, Environment, Time, World};
 
 #[derive(Clone, Debug)]
@@ -28,14 +28,14 @@ pub(crate) struct Election {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Outcome {
+pub(crate) struct ElectionResult {
     /// The time of the election, unless the time limit passed before.
     pub elected: Option<Time>,
     /// The first new term had no leader.
     pub split: bool,
 }
 
-pub(crate) fn elect<C: ExperimentCore>(setup: &Election, seed: u64) -> Outcome {
+pub(crate) fn elect<C: ExperimentCore>(setup: &Election, seed: u64) -> ElectionResult {
     let mut random = Random::new(seed);
     let voters: Vec<NodeId> = (1..=setup.nodes).map(NodeId).collect();
     let up = &voters[1..voters.len() - setup.also_down as usize];
@@ -63,5 +63,5 @@ pub(crate) fn elect<C: ExperimentCore>(setup: &Election, seed: u64) -> Outcome {
     let decided = world.run(setup.time_limit, |world| world.leader().is_some() || world.round() > 2);
     let split = decided && world.round() > 2;
     let elected = world.run(setup.time_limit, |world| world.leader().is_some());
-    Outcome { elected: elected.then_some(world.now), split }
+    ElectionResult { elected: elected.then_some(world.now), split }
 }

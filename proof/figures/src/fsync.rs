@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use quorate_protocol::{Config, Event, NodeId, Random};
 
-use crate::measured::{ExperimentCore, node};
+use crate::experiment::{ExperimentCore, node};
 use crate::world::{Delay, Environment, MS, World};
 
 #[derive(Clone, Copy, Debug)]

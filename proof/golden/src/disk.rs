@@ -1,4 +1,4 @@
-//! What survives a crash.
+//! The state that survives a crash.
 
 use std::collections::BTreeSet;
 
@@ -158,7 +158,7 @@ impl Image {
     }
 }
 
-/// What a replica's disk holds.
+/// The content of a replica's disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     pub log: LogView,

@@ -12,7 +12,7 @@ use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
 /// How values are written and read.
 pub struct Form<T> {
-    /// What tells the kinds of values apart, mostly a [`variant`].
+    /// The kind of a value, mostly a [`variant`].
     pub kind: fn(&T) -> String,
     pub encode: fn(&T) -> Bytes,
     pub decode: fn(Bytes) -> T,

@@ -282,13 +282,13 @@ impl<D: CoreAdapter> Cluster<D> {
             return Err(format!("{id} goes back from {:?} to {shown:?} (promise, commit)", node.shown));
         }
         node.shown = shown;
-        let facts = [
+        let invariants = [
             (status.last == node.believed.last(), "its log ends where its writes do"),
             (status.base == node.believed.base, "its log starts where its writes do"),
             (status.commit == node.state.id.index, "what it has committed was handed out"),
         ];
-        match facts.iter().find(|(holds, _)| !holds) {
-            Some((_, fact)) => Err(format!("{id} breaks: {fact}")),
+        match invariants.iter().find(|(holds, _)| !holds) {
+            Some((_, invariant)) => Err(format!("{id} breaks: {invariant}")),
             None => Ok(()),
         }
     }

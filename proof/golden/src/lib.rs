@@ -70,7 +70,7 @@ use std::path::Path;
 
 use quorate_protocol::{Ballot, Consensus, Index, LogId, NodeId};
 
-/// What a message claims about its sender's disk; checked when the message is sent.
+/// A message's claims about its sender's disk; checked when the message is sent.
 #[derive(Clone, Debug, Default)]
 pub struct Claims {
     /// The sender's disk holds this promise, or one of a later round (of sparse logs: a later one).
@@ -115,7 +115,7 @@ impl Claims {
     }
 }
 
-/// What a core adds to the shared script vocabulary.
+/// A core's part of the shared script vocabulary.
 pub trait CoreAdapter {
     type Core: Consensus;
 

@@ -38,14 +38,14 @@ use std::cell::Cell;
 
 use crate::node::{Core, HostBugs};
 use crate::scenario::Scenario;
-use crate::search::{Bounds, Outcome, search};
+use crate::search::{Bounds, SearchReport, search};
 use crate::world::World;
 
 /// Every election timeout is two ticks, without randomness: after one tick a voter no longer protects its leader, after
 /// two it campaigns.
 const TIMEOUT_TICKS: u32 = 2;
 
-/// What differs between the rules of two searches.
+/// The difference between the rules of two searches.
 #[derive(Clone, Copy, Debug)]
 struct Variant {
     pre_vote: bool,
@@ -81,7 +81,7 @@ enum Bug {
 }
 
 /// Searches a scenario with one core.
-type Run = fn(&Scenario, HostBugs, Bounds, &mut dyn FnMut(usize, usize)) -> Outcome;
+type Run = fn(&Scenario, HostBugs, Bounds, &mut dyn FnMut(usize, usize)) -> SearchReport;
 
 /// A protocol that can be searched.
 #[derive(Clone, Copy, Debug)]
@@ -136,7 +136,7 @@ impl Searched {
         plant: Option<Plant>,
         bounds: Bounds,
         mut progress: impl FnMut(usize, usize),
-    ) -> Outcome {
+    ) -> SearchReport {
         let pre_vote = scenario.pre_vote && plant.is_none();
         VARIANT.set(Variant { pre_vote, bug: plant.and_then(|plant| plant.bug) });
         let host_bugs = plant.map_or(HostBugs::NONE, |plant| plant.host_bugs);
@@ -149,6 +149,6 @@ fn run_with<C: Core>(
     bugs: HostBugs,
     bounds: Bounds,
     progress: &mut dyn FnMut(usize, usize),
-) -> Outcome {
+) -> SearchReport {
     search(&mut World::<C>::new(scenario.limits, bugs), bounds, progress)
 }

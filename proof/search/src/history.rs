@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 
 pub(crate) type EntryNumber = u32;
 
-/// What the properties need to know about a node.
+/// A node as the properties see it.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     pub id: u64,

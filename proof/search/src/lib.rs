@@ -43,4 +43,4 @@ mod world;
 
 pub use core::{Plant, Searched};
 pub use scenario::Scenario;
-pub use search::{Bounds, Counterexample, Outcome, System, search};
+pub use search::{Bounds, Counterexample, SearchReport, System, search};

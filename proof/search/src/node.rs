@@ -1,7 +1,7 @@
 //! A node: a core and a minimal host, as a value.
 //!
 //! The host keeps what must survive a crash (promise and log), the writes that are not durable yet, and the messages
-//! that wait for them. An event turns a node into another node and produces messages and facts. Nothing else has an
+//! that wait for them. An event turns a node into another node and produces messages and other outputs. Nothing else has an
 //! influence, so the same node and event have the same result in every world, and each pair is tried only once (see
 //! `world`).
 //!
@@ -64,7 +64,7 @@ impl HostBugs {
     pub const NONE: HostBugs = HostBugs { sends_early: false, forgets_vote: false };
 }
 
-/// What survives a crash.
+/// The state that survives a crash.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub promised: Ballot,
@@ -128,7 +128,7 @@ pub(crate) enum Input<M> {
 
 /// The result of an input, besides the next state of the node.
 #[derive(Clone, Debug)]
-pub(crate) enum Fact<M> {
+pub(crate) enum Output<M> {
     Sent(NodeId, M),
     /// The node has become the leader of the ballot with this rank.
     Leads(u64),
@@ -205,29 +205,29 @@ impl<C: Core> Node<C> {
         input: Input<C::Message>,
         sync_at_once: bool,
         bugs: HostBugs,
-    ) -> (Self, Vec<Fact<C::Message>>) {
+    ) -> (Self, Vec<Output<C::Message>>) {
         let mut node = self.clone();
-        let mut facts = Vec::new();
+        let mut outputs = Vec::new();
         match input {
-            Input::Tick => node.step(Event::Tick, bugs, &mut facts),
+            Input::Tick => node.step(Event::Tick, bugs, &mut outputs),
             Input::Deliver(from, message) => {
-                node.step(Event::Receive { from, message }, bugs, &mut facts);
+                node.step(Event::Receive { from, message }, bugs, &mut outputs);
             }
-            Input::Sync => node.sync(bugs, &mut facts),
-            Input::Propose(data) => node.step(Event::Propose(vec![data]), bugs, &mut facts),
-            Input::Change(target) => node.step(Event::Change(target), bugs, &mut facts),
+            Input::Sync => node.sync(bugs, &mut outputs),
+            Input::Propose(data) => node.step(Event::Propose(vec![data]), bugs, &mut outputs),
+            Input::Change(target) => node.step(Event::Change(target), bugs, &mut outputs),
             Input::Crash(kept) => node = self.restarted(kept, bugs),
         }
         while sync_at_once && !node.pending.is_empty() {
-            node.sync(bugs, &mut facts);
+            node.sync(bugs, &mut outputs);
         }
         if let Some(round) = node.leads().filter(|_| node.leads() != self.leads()) {
-            facts.push(Fact::Leads(round));
+            outputs.push(Output::Leads(round));
         }
         if let Err(violation) = node.core.check() {
-            facts.push(Fact::Violation(format!("CoreInvariant: {}", violation.0)));
+            outputs.push(Output::Violation(format!("CoreInvariant: {}", violation.0)));
         }
-        (node, facts)
+        (node, outputs)
     }
 
     fn restarted(&self, kept: usize, bugs: HostBugs) -> Self {
@@ -245,19 +245,24 @@ impl<C: Core> Node<C> {
         Node::start(self.config.clone(), disk)
     }
 
-    fn step(&mut self, event: Event<C::Message>, bugs: HostBugs, facts: &mut Vec<Fact<C::Message>>) {
+    fn step(&mut self, event: Event<C::Message>, bugs: HostBugs, outputs: &mut Vec<Output<C::Message>>) {
         let mut effects = Vec::new();
         self.core.step(event, &mut effects);
         for effect in effects {
-            self.carry_out(effect, bugs, facts);
+            self.carry_out(effect, bugs, outputs);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect<C::Message>, bugs: HostBugs, facts: &mut Vec<Fact<C::Message>>) {
+    fn carry_out(
+        &mut self,
+        effect: Effect<C::Message>,
+        bugs: HostBugs,
+        outputs: &mut Vec<Output<C::Message>>,
+    ) {
         match effect {
             Effect::Write { seq, ops } => self.pending.push((seq, ops)),
             Effect::Send { to, message, after } => match after <= self.durable || bugs.sends_early {
-                true => facts.push(Fact::Sent(to, message)),
+                true => outputs.push(Output::Sent(to, message)),
                 false => {
                     let mut bytes = Writer::new();
                     message.encode(&mut bytes);
@@ -267,14 +272,15 @@ impl<C: Core> Node<C> {
             Effect::Commit(upto) => {
                 let entries = self.core.entries(self.applied.next(), upto);
                 if entries.len() as u64 != upto.0.saturating_sub(self.applied.0) {
-                    facts
-                        .push(Fact::Violation(format!("it commits up to {upto} without having the entries")));
+                    outputs.push(Output::Violation(format!(
+                        "it commits up to {upto} without having the entries"
+                    )));
                 }
-                facts.extend(entries.into_iter().map(Fact::Committed));
+                outputs.extend(entries.into_iter().map(Output::Committed));
                 self.applied = upto;
             }
             Effect::SendSnapshot(_) | Effect::InstallSnapshot(_) => {
-                facts.push(Fact::Violation("it requests an image, although no log was compacted".into()));
+                outputs.push(Output::Violation("it requests an image, although no log was compacted".into()));
             }
             Effect::Role { .. }
             | Effect::ReadReady { .. }
@@ -283,18 +289,18 @@ impl<C: Core> Node<C> {
         }
     }
 
-    fn sync(&mut self, bugs: HostBugs, facts: &mut Vec<Fact<C::Message>>) {
+    fn sync(&mut self, bugs: HostBugs, outputs: &mut Vec<Output<C::Message>>) {
         for (seq, ops) in std::mem::take(&mut self.pending) {
             for op in &ops {
                 if let Err(what) = self.disk.apply(op) {
-                    facts.push(Fact::Violation(format!("invalid write: {what}")));
+                    outputs.push(Output::Violation(format!("invalid write: {what}")));
                 }
             }
             self.durable = seq;
         }
         // A sync covers all pending writes, so all waiting messages are released.
         let released = std::mem::take(&mut self.waiting);
-        facts.extend(released.into_iter().map(|((_, to, _), message)| Fact::Sent(to, message)));
-        self.step(Event::Durable(self.durable), bugs, facts);
+        outputs.extend(released.into_iter().map(|((_, to, _), message)| Output::Sent(to, message)));
+        self.step(Event::Durable(self.durable), bugs, outputs);
     }
 }

@@ -58,7 +58,7 @@ impl Display for Counterexample {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub struct SearchReport {
     pub states: usize,
     /// Steps, including those to known states.
     pub steps: u64,
@@ -71,9 +71,13 @@ pub struct Outcome {
 
 /// Visits all states within the bounds, or until one violates a property. `progress` receives each depth and the number
 /// of states so far.
-pub fn search<S: System>(system: &mut S, bounds: Bounds, mut progress: impl FnMut(usize, usize)) -> Outcome {
-    let mut known = Known::new();
-    let mut outcome = Outcome { states: 0, steps: 0, depth: 0, complete: true, counterexample: None };
+pub fn search<S: System>(
+    system: &mut S,
+    bounds: Bounds,
+    mut progress: impl FnMut(usize, usize),
+) -> SearchReport {
+    let mut known = Visited::new();
+    let mut outcome = SearchReport { states: 0, steps: 0, depth: 0, complete: true, counterexample: None };
     let mut found = Vec::new();
     let start = system.start();
     for state in start {
@@ -112,7 +116,7 @@ pub fn search<S: System>(system: &mut S, bounds: Bounds, mut progress: impl FnMu
 }
 
 /// Checks the last state. If it violates a property, stores the path and returns true.
-fn is_violated<S: System>(system: &mut S, known: &Known<S::State>, outcome: &mut Outcome) -> bool {
+fn is_violated<S: System>(system: &mut S, known: &Visited<S::State>, outcome: &mut SearchReport) -> bool {
     let last = known.states.len() - 1;
     let Some(what) = system.violation(&known.states[last]) else { return false };
     let mut path = vec![last];
@@ -140,7 +144,7 @@ fn is_violated<S: System>(system: &mut S, known: &Known<S::State>, outcome: &mut
 const NO_PARENT: u32 = u32::MAX;
 
 /// The known states by number, with a hash table.
-struct Known<T> {
+struct Visited<T> {
     states: Vec<T>,
     parents: Vec<u32>,
     /// Open addressing with linear probing. The length is a power of two, and at most two thirds are used. Contains the
@@ -148,9 +152,9 @@ struct Known<T> {
     table: Vec<u32>,
 }
 
-impl<T: Eq + Hash> Known<T> {
+impl<T: Eq + Hash> Visited<T> {
     fn new() -> Self {
-        Known { states: Vec::new(), parents: Vec::new(), table: vec![0; 1024] }
+        Visited { states: Vec::new(), parents: Vec::new(), table: vec![0; 1024] }
     }
 
     /// The slot of a state in the table, or the free slot for it.

@@ -1,4 +1,4 @@
-//! What the properties need to know about a node, in numbers.
+//! A node as the properties see it, in numbers.
 
 use bytes::Bytes;
 use quorate_protocol::codec::Writer;

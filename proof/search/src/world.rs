@@ -36,7 +36,7 @@ use quorate_protocol::{Ballot, Config, Entry, EntryKind, Index, LogId, Membershi
 
 use crate::history::{History, View, ballots_agree, logs_match};
 use crate::intern::Interner;
-use crate::node::{Core, Disk, Fact, HostBugs, Input, Node, describe_entry};
+use crate::node::{Core, Disk, HostBugs, Input, Node, Output, describe_entry};
 use crate::search::System;
 use crate::view::{entry_number, view_of};
 
@@ -166,15 +166,15 @@ struct Packet<M> {
 struct Reaction {
     node: u32,
     sent: Box<[u32]>,
-    /// What the history must contain, in order.
-    facts: Box<[Noted]>,
+    /// The required content of the history, in order.
+    outputs: Box<[Noted]>,
     /// Whether it exceeds the limits.
     exceeds_limits: bool,
     /// Whether the node campaigns.
     campaigns: bool,
 }
 
-/// An interned fact.
+/// An interned output.
 #[derive(Clone, Debug)]
 enum Noted {
     Leads(u64),
@@ -182,7 +182,7 @@ enum Noted {
     Violation(String),
 }
 
-struct Known<C: Core> {
+struct InternedNode<C: Core> {
     node: Node<C>,
     view: View,
 }
@@ -190,7 +190,7 @@ struct Known<C: Core> {
 pub(crate) struct World<C: Core> {
     limits: Limits,
     targets: Vec<Membership>,
-    nodes: Interner<(u64, u128), Known<C>>,
+    nodes: Interner<(u64, u128), InternedNode<C>>,
     entries: Interner<Bytes, Entry>,
     packets: Interner<(NodeId, NodeId, Bytes), Packet<C::Message>>,
     networks: Interner<std::rc::Rc<[u32]>, std::rc::Rc<[u32]>>,
@@ -236,7 +236,7 @@ impl<C: Core> World<C> {
         let entries = &mut self.entries;
         self.nodes.number(key, || {
             let view = view_of(&node, id, entries);
-            Known { node, view }
+            InternedNode { node, view }
         })
     }
 
@@ -258,32 +258,32 @@ impl<C: Core> World<C> {
             Action::Change(target) => Input::Change(self.targets[target as usize].clone()),
             Action::Crash(kept) => Input::Crash(kept as usize),
         };
-        let (next, facts) = node.react(input, !self.limits.syncs, self.bugs);
+        let (next, outputs) = node.react(input, !self.limits.syncs, self.bugs);
         let node = self.known(next, id);
         let mut exceeds_limits = self.nodes.get(node).view.round_number > self.limits.rounds;
         let (mut sent, mut noted) = (Vec::new(), Vec::new());
-        for fact in facts {
-            match fact {
-                Fact::Sent(to, message) => {
+        for output in outputs {
+            match output {
+                Output::Sent(to, message) => {
                     exceeds_limits |= C::round(&message) > self.limits.rounds;
                     exceeds_limits |= C::repetitions(&message) > MAX_REPETITIONS;
                     if to.0 as usize <= NODES {
                         sent.push(self.packet(NodeId(id), to, message));
                     }
                 }
-                Fact::Leads(round) => noted.push(Noted::Leads(round)),
-                Fact::Committed(entry) => {
+                Output::Leads(round) => noted.push(Noted::Leads(round)),
+                Output::Committed(entry) => {
                     let number = entry_number::<C>(&mut self.entries, &entry);
                     noted.push(Noted::Committed(entry.id.index.0, number));
                 }
-                Fact::Violation(what) => noted.push(Noted::Violation(format!("{what} (at {id})"))),
+                Output::Violation(what) => noted.push(Noted::Violation(format!("{what} (at {id})"))),
             }
         }
         sent.sort_unstable();
         sent.dedup();
         let campaigns = !self.nodes.get(number).view.acts_as_leader
             && (!sent.is_empty() || self.nodes.get(node).view.round > self.nodes.get(number).view.round);
-        let reaction = Reaction { node, sent: sent.into(), facts: noted.into(), exceeds_limits, campaigns };
+        let reaction = Reaction { node, sent: sent.into(), outputs: noted.into(), exceeds_limits, campaigns };
         self.reactions.number(action.key(number), || reaction)
     }
 
@@ -314,7 +314,7 @@ impl<C: Core> World<C> {
             let all: std::rc::Rc<[u32]> = all.into();
             next.network = self.networks.number(all.clone(), || all);
         }
-        if !self.reactions.get(number).facts.is_empty() {
+        if !self.reactions.get(number).outputs.is_empty() {
             next.history = self.extend_history(&next, at, number);
         }
         (next != *state).then_some(next)
@@ -325,8 +325,8 @@ impl<C: Core> World<C> {
         let mut history = self.histories.get(next.history).clone();
         let nodes = next.nodes.map(|number| &self.nodes.get(number).view);
         let name = |entry: u32| describe_entry(self.entries.get(entry));
-        for fact in &self.reactions.get(reaction).facts {
-            match fact {
+        for output in &self.reactions.get(reaction).outputs {
+            match output {
                 Noted::Leads(round) => history.leads(nodes[at], *round, name),
                 Noted::Committed(index, entry) => history.commits(at, *index, *entry, &nodes, name),
                 Noted::Violation(what) => history.violate(what.clone()),

@@ -296,7 +296,7 @@ fn unreliable_prefix(slots: &Slots, applied: LogId) -> Option<LogId> {
     (at > slots.base().index).then_some(LogId { index: at, ..applied })
 }
 
-/// What decides a replica's further course, except chance, so that an exhaustive search recognises a state.
+/// The state that decides a replica's further course, except chance, so that an exhaustive search recognises a state.
 impl<R: Rules> core::hash::Hash for Paxos<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.promised, self.seen, &self.slots, &self.members).hash(state);

@@ -51,7 +51,7 @@ impl DerefMut for Leader {
     }
 }
 
-/// What Paxos adds to a peer.
+/// Paxos's own state of a peer.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Acceptor {
     /// Its disk has lost slots, and it promises nothing until it has them anew.

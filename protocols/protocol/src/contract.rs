@@ -221,10 +221,10 @@ pub struct Status {
 pub struct Violation(pub &'static str);
 
 impl Violation {
-    /// Returns the first fact that does not hold.
-    pub fn check_all(facts: impl IntoIterator<Item = (bool, &'static str)>) -> Result<(), Violation> {
-        match facts.into_iter().find(|(holds, _)| !holds) {
-            Some((_, fact)) => Err(Violation(fact)),
+    /// Returns the first invariant that does not hold.
+    pub fn check_all(invariants: impl IntoIterator<Item = (bool, &'static str)>) -> Result<(), Violation> {
+        match invariants.into_iter().find(|(holds, _)| !holds) {
+            Some((_, invariant)) => Err(Violation(invariant)),
             None => Ok(()),
         }
     }

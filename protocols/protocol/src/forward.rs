@@ -48,7 +48,7 @@ fn total_bytes(proposals: &[Bytes]) -> usize {
     proposals.iter().map(Bytes::len).sum()
 }
 
-/// What a node has forwarded.
+/// The proposals that a node has forwarded.
 #[derive(Clone, Debug)]
 pub struct Forwards {
     next_stream: u64,
@@ -176,7 +176,7 @@ impl Forwards {
             return Vec::new();
         }
         self.now = self.now.wrapping_add(1);
-        self.give_up_old(config.election_ticks * MAX_AGE_ELECTIONS);
+        self.expire_old(config.election_ticks * MAX_AGE_ELECTIONS);
         let mut again = Vec::new();
         for stream in self.streams.iter_mut().filter(|stream| !stream.pending.is_empty()) {
             let was_present = stream.is_present;
@@ -195,7 +195,7 @@ impl Forwards {
     }
 
     /// Empties old messages. Their numbers remain, since a stream has no gaps.
-    fn give_up_old(&mut self, max_age: u32) {
+    fn expire_old(&mut self, max_age: u32) {
         let now = self.now;
         for stream in &mut self.streams {
             let old = stream.pending.iter_mut().take_while(|(_, sent)| now.wrapping_sub(*sent) >= max_age);
@@ -211,7 +211,7 @@ impl Forwards {
     }
 }
 
-/// What is not acknowledged. Names and times are left out: they count what has been.
+/// The unacknowledged messages. Names and times are left out: they count what has been.
 impl Hash for Forwards {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for stream in &self.streams {
@@ -220,7 +220,7 @@ impl Hash for Forwards {
     }
 }
 
-/// What a node has taken of the streams of others, in its last leadership.
+/// The messages that a node has taken from the streams of others, in its last leadership.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TakenForwards {
     /// The last round that this node has led in this life; 0 for none.

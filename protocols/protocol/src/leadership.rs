@@ -1,4 +1,4 @@
-//! What a leader keeps, whatever the protocol: its peers' progress, its own writes under way, the reads and proposals
+//! A leader's state, whatever the protocol: its peers' progress, its own writes under way, the reads and proposals
 //! it has taken, its lease, and the transfer of its leadership.
 //!
 //! It is data with methods. Elections, acceptance and catching up are the protocols' own; so is the decision what

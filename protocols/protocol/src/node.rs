@@ -1,4 +1,4 @@
-//! What every core keeps for its own node, whether it leads or not: the election timer, the numbers of its writes, the
+//! Every core's state of its own node, whether it leads or not: the election timer, the numbers of its writes, the
 //! state it last announced to its host, and the reads and proposals it has passed on to the leader.
 
 use alloc::vec;
@@ -326,7 +326,7 @@ impl Node {
     }
 }
 
-/// What decides a node's further course, except chance, so that an exhaustive search recognises a state. Of writes only
+/// The state that decides a node's further course, except chance, so that an exhaustive search recognises a state. Of writes only
 /// those under way matter, and how many they are: their numbers count what has been.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {

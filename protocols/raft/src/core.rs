@@ -249,7 +249,7 @@ impl<R: Rules> Raft<R> {
     }
 }
 
-/// What decides a replica's further course, except chance, so that an exhaustive search recognises a state.
+/// The state that decides a replica's further course, except chance, so that an exhaustive search recognises a state.
 impl<R: Rules> core::hash::Hash for Raft<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.term, self.vote, &self.log, self.matched).hash(state);

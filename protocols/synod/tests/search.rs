@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 
 use quorate_protocol::{Ballot, Membership, NodeId};
-use quorate_search::{Bounds, Outcome, System, search};
+use quorate_search::{Bounds, SearchReport, System, search};
 use quorate_synod::{Acceptor, Learner, Message, Paper, Proposer, Quorums, Rules};
 
 type Value = u8;
@@ -152,7 +152,7 @@ impl<R: Rules + Clone + Eq + Hash + std::fmt::Debug> World<R> {
         }
     }
 
-    fn explore(shape: Shape, states: usize) -> Outcome {
+    fn explore(shape: Shape, states: usize) -> SearchReport {
         search(&mut Self::new(shape), Bounds { states, depth: usize::MAX }, |_, _| {})
     }
 

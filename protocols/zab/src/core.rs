@@ -292,7 +292,7 @@ impl<R: Rules> Zab<R> {
     }
 }
 
-/// What decides a replica's further course, except chance, so that an exhaustive search recognises a state.
+/// The state that decides a replica's further course, except chance, so that an exhaustive search recognises a state.
 impl<R: Rules> core::hash::Hash for Zab<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.promised, self.joined, &self.log, self.round).hash(state);

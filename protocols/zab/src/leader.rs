@@ -1,4 +1,4 @@
-//! What Zab adds to a leadership and to its peers: the establishment of the epoch, and sessions.
+//! Zab's own state of a leadership and of its peers: the establishment of the epoch, and sessions.
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -22,7 +22,7 @@ pub(crate) struct Leader {
     pub sessions: u64,
 }
 
-/// What Zab adds to a peer. [`Peer::counts`] is true once it has acknowledged NEWLEADER.
+/// Zab's own state of a peer. [`Peer::counts`] is true once it has acknowledged NEWLEADER.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Session {
     /// 0 if there is no session, and the peer must ask to be synchronised.

@@ -41,7 +41,7 @@ pub const ROOT: &str = "root";
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(pub Bytes);
 
-/// What is stored is copied: a slice would keep the whole buffer of its command alive.
+/// Stored bytes are copied: a slice would keep the whole buffer of its command alive.
 fn copy(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }

@@ -21,7 +21,7 @@ pub enum Load {
     Finish(Loaded),
 }
 
-/// What a store has besides its records.
+/// A store's content besides its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loaded {
     /// The [`Checksum`](crate::Checksum) of all records.

@@ -1,4 +1,4 @@
-//! What operators and members have declared about the whole cluster: alarms, and a downgrade in progress.
+//! Declarations of operators and members about the whole cluster: alarms, and a downgrade in progress.
 //!
 //! It is replicated, so that every member reports the same. It changes nothing in this state machine: what an alarm
 //! forbids, hosts refuse before they propose it.

@@ -83,7 +83,10 @@ impl<S: Storage> State<S> {
                 loading.get_or_insert_default().add(revision, &record);
                 return true;
             }
-            assert!(revision.main <= meta.revision, "the storage holds {revision:?}, beyond its own facts");
+            assert!(
+                revision.main <= meta.revision,
+                "the storage holds {revision:?}, beyond its own metadata"
+            );
             index.upsert(record.key(), |versions| versions.add(revision, &record));
             true
         });

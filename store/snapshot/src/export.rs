@@ -55,14 +55,14 @@ pub struct Lease {
     pub remaining_ttl: i64,
 }
 
-/// What must be known before a file can be written.
+/// The root page and the size of a file, needed before it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Measured {
+pub struct FilePlan {
     root: u64,
     pages: u64,
 }
 
-impl Measured {
+impl FilePlan {
     /// The length of the file without its hash.
     pub fn bytes(&self) -> u64 {
         self.pages * PAGE_BYTES as u64
@@ -73,20 +73,20 @@ impl Measured {
 ///
 /// # Errors
 /// The state cannot be read.
-pub fn measure(view: &View) -> Result<Measured, SnapshotError> {
+pub fn measure(view: &View) -> Result<FilePlan, SnapshotError> {
     let mut pages = Pages::new(io::sink(), FIRST_PAGE);
     let root = write_buckets(view, &mut pages)?;
-    Ok(Measured { root, pages: pages.next() })
+    Ok(FilePlan { root, pages: pages.next() })
 }
 
 /// Write the file. Returns its SHA-256, which follows it. `measured` is that of the same view.
 ///
 /// # Errors
 /// The state cannot be read, or `out` fails.
-pub fn write(view: &View, measured: &Measured, out: impl Write) -> Result<[u8; 32], SnapshotError> {
+pub fn write(view: &View, measured: &FilePlan, out: impl Write) -> Result<[u8; 32], SnapshotError> {
     let mut out = Hashed { out, hash: Sha256::new() };
     for id in 0..FIRST_PAGE {
-        let Measured { root, pages } = *measured;
+        let FilePlan { root, pages } = *measured;
         let meta = page::Meta { page_bytes: PAGE_BYTES as u32, root, pages, transaction: id };
         let mut first = meta.encode(id).to_vec();
         first.resize(PAGE_BYTES, 0);

@@ -31,7 +31,7 @@ pub mod load;
 pub mod page;
 pub mod tree;
 
-pub use export::{Measured, measure, write};
+pub use export::{FilePlan, measure, write};
 pub use import::{Revisions, read};
 pub use load::commands;
 

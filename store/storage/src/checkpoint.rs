@@ -71,7 +71,7 @@ impl Checkpoint {
         let mut tally = self.tally;
         self.write_records(&txn, &mut tally)?;
         self.write_leases(&txn, &mut tally)?;
-        database::put_facts(&txn, &self.layer.meta, &tally)?;
+        database::put_metadata(&txn, &self.layer.meta, &tally)?;
         txn.commit()?;
         Ok(())
     }

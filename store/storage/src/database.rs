@@ -32,9 +32,10 @@ use crate::tally::{Kind, Tally};
 
 pub(crate) const RECORDS: TableDefinition<u128, &[u8]> = TableDefinition::new("records");
 pub(crate) const LEASES: TableDefinition<LeaseId, &[u8]> = TableDefinition::new("leases");
-pub(crate) const FACTS: TableDefinition<u128, &[u8]> = TableDefinition::new("facts");
+/// The table's name is part of the file format.
+pub(crate) const METADATA: TableDefinition<u128, &[u8]> = TableDefinition::new("facts");
 
-/// Keys of `facts`.
+/// Keys of [`METADATA`].
 const FORMAT: u128 = 1;
 const META: u128 = 2;
 const TALLY: u128 = 3;
@@ -128,15 +129,15 @@ impl Db {
             let txn = self.engine.begin_write()?;
             txn.open_table(RECORDS)?;
             txn.open_table(LEASES)?;
-            put_fact(&txn, FORMAT, &layout::FORMAT.to_le_bytes())?;
-            put_facts(&txn, &Meta::default(), &Tally::default())?;
+            put_item(&txn, FORMAT, &layout::FORMAT.to_le_bytes())?;
+            put_metadata(&txn, &Meta::default(), &Tally::default())?;
             Ok(txn.commit()?)
         };
         write().map_err(|error| StorageError::engine("write", &self.path, error))
     }
 
     fn check_format(&self) -> Result<(), StorageError> {
-        let bytes = self.fact(FORMAT, "format")?;
+        let bytes = self.item(FORMAT, "format")?;
         let found = bytes.get(..).and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes);
         match found {
             Some(layout::FORMAT) => Ok(()),
@@ -147,19 +148,19 @@ impl Db {
         }
     }
 
-    fn fact(&self, name: u128, what: &str) -> Result<Bytes, StorageError> {
+    fn item(&self, name: u128, what: &str) -> Result<Bytes, StorageError> {
         let txn = self.engine.begin_read().map_err(|error| self.failed("read", error))?;
-        let facts = txn.open_table(FACTS).map_err(|error| self.failed("read", error))?;
-        self.unseal_fact(&facts, name, what)
+        let metadata = txn.open_table(METADATA).map_err(|error| self.failed("read", error))?;
+        self.unseal_item(&metadata, name, what)
     }
 
-    fn unseal_fact(
+    fn unseal_item(
         &self,
-        facts: &impl ReadableTable<u128, &'static [u8]>,
+        metadata: &impl ReadableTable<u128, &'static [u8]>,
         name: u128,
         what: &str,
     ) -> Result<Bytes, StorageError> {
-        let value = facts.get(name).map_err(|error| self.failed("read", error))?;
+        let value = metadata.get(name).map_err(|error| self.failed("read", error))?;
         let value =
             value.ok_or_else(|| StorageError::damaged(&self.path, format!("its {what} is missing")))?;
         match layout::unseal(name, value.value()) {
@@ -176,12 +177,12 @@ impl Db {
     pub(crate) fn reading(&self) -> Result<Reading, StorageError> {
         let txn = self.engine.begin_read().map_err(|error| self.failed("read", error))?;
         let open = || -> Result<_, redb::Error> {
-            Ok((txn.open_table(RECORDS)?, txn.open_table(LEASES)?, txn.open_table(FACTS)?))
+            Ok((txn.open_table(RECORDS)?, txn.open_table(LEASES)?, txn.open_table(METADATA)?))
         };
-        let (records, leases, facts) = open().map_err(|error| self.failed("read", error))?;
-        let meta = layout::decode_meta(self.unseal_fact(&facts, META, "applied index")?)
+        let (records, leases, metadata) = open().map_err(|error| self.failed("read", error))?;
+        let meta = layout::decode_meta(self.unseal_item(&metadata, META, "applied index")?)
             .map_err(|error| StorageError::damaged(&self.path, error))?;
-        let tally = Tally::decode(self.unseal_fact(&facts, TALLY, "tally")?)
+        let tally = Tally::decode(self.unseal_item(&metadata, TALLY, "tally")?)
             .map_err(|error| StorageError::damaged(&self.path, error))?;
         // A backend that is not a file has no length; the size in use is the best estimate.
         let total = fs::metadata(&self.path).map_or(tally.in_use, |metadata| metadata.len());
@@ -218,17 +219,17 @@ fn builder(options: &Options) -> Builder {
     builder
 }
 
-fn put_fact(txn: &WriteTransaction, name: u128, body: &[u8]) -> Result<(), redb::Error> {
+fn put_item(txn: &WriteTransaction, name: u128, body: &[u8]) -> Result<(), redb::Error> {
     let mut sealed = Vec::new();
     layout::seal(&mut sealed, name, |out| out.extend_from_slice(body));
-    txn.open_table(FACTS)?.insert(name, &sealed[..])?;
+    txn.open_table(METADATA)?.insert(name, &sealed[..])?;
     Ok(())
 }
 
 /// Write the metadata of a checkpoint.
-pub(crate) fn put_facts(txn: &WriteTransaction, meta: &Meta, tally: &Tally) -> Result<(), redb::Error> {
-    put_fact(txn, META, &layout::encode_meta(meta))?;
-    put_fact(txn, TALLY, &tally.encode())
+pub(crate) fn put_metadata(txn: &WriteTransaction, meta: &Meta, tally: &Tally) -> Result<(), redb::Error> {
+    put_item(txn, META, &layout::encode_meta(meta))?;
+    put_item(txn, TALLY, &tally.encode())
 }
 
 /// The state as of one commit. Many threads may read through it concurrently.

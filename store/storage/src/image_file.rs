@@ -197,7 +197,7 @@ impl ImageWriter {
         self.decoder.finish().map_err(|error| self.faulty(error))?;
         let meta = self.meta.take().ok_or_else(|| self.faulty(ImageError::Length))?;
         let tally = self.tally;
-        self.transact(Durability::Immediate, |txn| database::put_facts(txn, &meta, &tally))?;
+        self.transact(Durability::Immediate, |txn| database::put_metadata(txn, &meta, &tally))?;
         if let Some(db) = self.db.take() {
             db.close()?;
         }

@@ -137,7 +137,7 @@ pub(crate) fn take_record(key: u128, value: &[u8]) -> Result<Record, Malformed> 
     take_body(Bytes::copy_from_slice(unseal(key, value)?))
 }
 
-/// What follows the members in the metadata, if it is there: a tag and its content, in ascending order of tags. What is
+/// The optional parts of the metadata, after the members: a tag and its content, in ascending order of tags. A part
 /// not in use is left out, so that earlier releases can read the file.
 const MAINTENANCE: u8 = 1;
 const AUTH: u8 = 2;
@@ -196,13 +196,13 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
     while input.remaining() > 0 {
         let tag = input.u8()?;
         match tag {
-            _ if tag <= last => return Err(Malformed("facts: the parts are out of order")),
+            _ if tag <= last => return Err(Malformed("metadata: the parts are out of order")),
             MAINTENANCE => meta.maintenance = Some(Arc::new(take_maintenance(&mut input)?)),
             AUTH => meta.auth = Arc::new(take_auth(&mut input)?),
             TRANSACTIONS => meta.transactions = input.bytes()?,
             LEVEL => meta.level = input.u32()?,
             DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
-            _ => return Err(Malformed("facts: unknown part")),
+            _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;
     }
@@ -224,7 +224,7 @@ fn take_maintenance(input: &mut Reader) -> Result<Maintenance, Malformed> {
 
 fn take_members(input: &mut Reader) -> Result<Members, Malformed> {
     Members::from_parts(input.list()?, BTreeSet::decode(input)?)
-        .ok_or(Malformed("facts: the members are out of order"))
+        .ok_or(Malformed("metadata: the members are out of order"))
 }
 
 fn put_auth(out: &mut Writer, auth: &Auth) {
@@ -239,7 +239,7 @@ fn take_auth(input: &mut Reader) -> Result<Auth, Malformed> {
     let user = |(name, ((password, set_at), roles))| (name, User::new(unpadded(password), set_at, roles));
     let users = BTreeMap::decode(input)?.into_iter().map(user).collect();
     Auth::from_parts(is_enabled, revision, users, BTreeMap::decode(input)?)
-        .ok_or(Malformed("facts: users and roles do not fit"))
+        .ok_or(Malformed("metadata: users and roles do not fit"))
 }
 
 fn put_directory(out: &mut Writer, directory: &Directory) {
@@ -310,7 +310,7 @@ mod tests {
 
     /// Releases that know no alarms have written this, and read it.
     #[test]
-    fn facts_without_maintenance_keep_their_layout() {
+    fn metadata_without_maintenance_keeps_its_layout() {
         let meta = Meta { applied_index: 7, ..Meta::default() };
         let numbers = [7i64, 0, 0, 1, -1, -1].iter().flat_map(|number| number.to_le_bytes());
         let bytes: Bytes = numbers.chain([0; 12]).collect();
@@ -375,7 +375,7 @@ mod tests {
         }
 
         #[test]
-        fn facts_are_read_back(
+        fn metadata_is_read_back(
             numbers: (u64, u64, u64), revisions: [i64; 3], at: prop::sample::Index,
             membership in text(), members in proptest::collection::vec(member(), 0..4),
             removed in proptest::collection::btree_set(0..4u64, 0..3),

@@ -18,7 +18,7 @@ const MIN_PORTION_BYTES: u64 = 128 << 10;
 /// Portions of a checkpoint, about.
 const PORTIONS: u64 = 64;
 
-/// What is written between two fdatasyncs, in bytes.
+/// Bytes written between two fdatasyncs.
 #[derive(Clone, Debug)]
 pub struct Portion(Arc<AtomicU64>);
 

@@ -24,7 +24,7 @@ pub enum WalError {
     )]
     Directory {
         dir: String,
-        /// What the system said.
+        /// The system's error.
         error: Arc<io::Error>,
     },
     /// Something other than a write or a sync failed. At open: nothing is lost, try again once the cause is
@@ -33,7 +33,7 @@ pub enum WalError {
     Io {
         action: &'static str,
         file: String,
-        /// What the system said.
+        /// The system's error.
         error: Arc<io::Error>,
     },
     /// A write failed. Acknowledged operations are intact; those in this write were never acknowledged.
@@ -43,7 +43,7 @@ pub enum WalError {
     )]
     Write {
         file: String,
-        /// What the system said.
+        /// The system's error.
         error: Arc<io::Error>,
     },
     /// A sync failed. The kernel may have dropped the data and will not report it again, so retrying is useless.
@@ -53,7 +53,7 @@ pub enum WalError {
     )]
     Sync {
         file: String,
-        /// What the system said.
+        /// The system's error.
         error: Arc<io::Error>,
     },
     /// The disk is full. Acknowledged operations are intact.
@@ -78,7 +78,7 @@ pub enum WalError {
         offset: u64,
         /// The sequence number of the frame that should be there.
         sequence: u64,
-        /// What is wrong, and why it is not a torn tail.
+        /// The defect, and why it is not a torn tail.
         why: String,
     },
     /// No copy of the superblock can be read, or both are missing although there is a log. Nothing was changed.

@@ -16,7 +16,7 @@ static PADDING: [u8; SECTOR as usize] = [0; SECTOR as usize];
 
 /// The position of a frame; part of its header's checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct FrameAddress {
     /// From the log's identity: a file of another node's log is never valid.
     pub salt: u32,
     pub segment: u64,
@@ -86,7 +86,7 @@ pub struct Header {
 
 impl Header {
     /// The header's bytes at `place`, and its checksum (the next frame's `previous`).
-    pub fn encode(&self, place: Place) -> ([u8; HEADER_BYTES], u32) {
+    pub fn encode(&self, place: FrameAddress) -> ([u8; HEADER_BYTES], u32) {
         let mut bytes = [0; HEADER_BYTES];
         bytes[4..8].copy_from_slice(&self.payload.to_le_bytes());
         bytes[8..12].copy_from_slice(&self.previous.to_le_bytes());
@@ -102,7 +102,7 @@ impl Header {
     }
 
     /// The header in `bytes`, and its checksum, if it is one that belongs at `place`.
-    pub fn decode(bytes: &[u8], place: Place) -> Option<(Header, u32)> {
+    pub fn decode(bytes: &[u8], place: FrameAddress) -> Option<(Header, u32)> {
         let bytes: &[u8; HEADER_BYTES] = bytes.get(..HEADER_BYTES)?.try_into().ok()?;
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         // Cheap, and enough for nearly all sectors of a scan; the checksum covers it as well.
@@ -146,11 +146,11 @@ pub fn payload_checksum(parts: &[Bytes]) -> u32 {
     parts.iter().fold(0, |sum, part| crc32c::crc32c_append(sum, part))
 }
 
-fn generation(place: Place) -> u32 {
+fn generation(place: FrameAddress) -> u32 {
     place.segment as u32
 }
 
-fn checksum(bytes: &[u8; HEADER_BYTES], place: Place) -> u32 {
+fn checksum(bytes: &[u8; HEADER_BYTES], place: FrameAddress) -> u32 {
     let mut all = [0; 20 + HEADER_BYTES - 4];
     all[0..4].copy_from_slice(&place.salt.to_le_bytes());
     all[4..12].copy_from_slice(&place.segment.to_le_bytes());
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const PLACE: Place = Place { salt: 7, segment: 3, offset: 1024 };
+    const PLACE: FrameAddress = FrameAddress { salt: 7, segment: 3, offset: 1024 };
 
     fn header() -> Header {
         Header {
@@ -183,10 +183,10 @@ mod tests {
         let (bytes, sum) = header().encode(PLACE);
         assert_eq!(Header::decode(&bytes, PLACE), Some((header(), sum)));
         for elsewhere in [
-            Place { salt: 8, ..PLACE },
-            Place { segment: 4, ..PLACE },
-            Place { segment: 3 + (1 << 32), ..PLACE },
-            Place { offset: 512, ..PLACE },
+            FrameAddress { salt: 8, ..PLACE },
+            FrameAddress { segment: 4, ..PLACE },
+            FrameAddress { segment: 3 + (1 << 32), ..PLACE },
+            FrameAddress { offset: 512, ..PLACE },
         ] {
             assert_eq!(Header::decode(&bytes, elsewhere), None, "{elsewhere:?}");
         }

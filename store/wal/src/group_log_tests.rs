@@ -1,4 +1,4 @@
-//! What a track keeps, refuses and says of a gap.
+//! The state of a group's log: changes, refusals and gaps.
 
 use super::*;
 use bytes::Bytes;

@@ -14,7 +14,7 @@ use crate::GroupId;
 use crate::damage::Damage;
 use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
-use crate::frame::{Header, Kind, Place, Tip, padding, payload_checksum, span};
+use crate::frame::{FrameAddress, Header, Kind, Tip, padding, payload_checksum, span};
 use crate::groups::{GroupLogs, Summary};
 use crate::replay::Missing;
 use crate::segment::{self, Extent, NEXT, Segment, file_name, number_of};
@@ -22,7 +22,7 @@ use crate::superblock;
 use crate::walk::Walk;
 
 /// A log read back.
-pub struct Found<D: Disk> {
+pub struct RecoveredLog<D: Disk> {
     pub tip: Tip,
     pub segments: VecDeque<Segment>,
     pub file: D::File,
@@ -42,7 +42,7 @@ pub fn recover<D: Disk>(
     newest: u64,
     doubtful: bool,
     applied: &BTreeMap<GroupId, LogId>,
-) -> Result<Option<Found<D>>, WalError> {
+) -> Result<Option<RecoveredLog<D>>, WalError> {
     let extent = Extent { numbers: list(disk)?, newest, doubtful };
     if newest == 0 {
         return Ok(None);
@@ -60,11 +60,11 @@ pub fn recover<D: Disk>(
     let (tip, last) = (walk.tip, walk.last);
     let (segments, damage) = (std::mem::take(&mut walk.segments), std::mem::take(&mut walk.damage));
     let file = walk.into_file();
-    Ok(Some(Found { tip, segments, file, last, logs, recovered, damage, missing }))
+    Ok(Some(RecoveredLog { tip, segments, file, last, logs, recovered, damage, missing }))
 }
 
 /// Make the recovered log durable, remove leftovers, and seal it.
-pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &Found<D>) -> Result<(), WalError> {
+pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Result<(), WalError> {
     remove_unwanted(disk, |number| number > found.tip.segment)?;
     let path = || disk.path(&file_name(found.tip.segment));
     let write = |parts: &[Bytes], offset| {
@@ -90,7 +90,7 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &Found<D>) -> Result<()
 
 /// The bytes of a seal at `tip`.
 pub fn seal(salt: u32, tip: Tip, summary: &Summary) -> [Bytes; 3] {
-    let place = Place { salt, segment: tip.segment, offset: tip.offset };
+    let place = FrameAddress { salt, segment: tip.segment, offset: tip.offset };
     let (header, summary, _) = frame(place, Kind::Seal, tip, summary, &[]);
     let padding = padding(summary.len() as u64);
     [header, summary, padding]
@@ -98,7 +98,7 @@ pub fn seal(salt: u32, tip: Tip, summary: &Summary) -> [Bytes; 3] {
 
 /// A frame's header and summary as bytes; and the header with its checksum.
 pub fn frame(
-    place: Place,
+    place: FrameAddress,
     kind: Kind,
     tip: Tip,
     summary: &Summary,

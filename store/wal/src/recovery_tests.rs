@@ -22,7 +22,7 @@ fn read_back(segments: &[&[Frame]]) -> Result<Tip, String> {
         let mut offset = 0;
         for (kind, summary, payload) in *frames {
             let tip = Tip { segment: number, offset, sequence, previous };
-            let place = Place { salt: 0, segment: number, offset };
+            let place = FrameAddress { salt: 0, segment: number, offset };
             let (bytes, summary, (header, sum)) =
                 frame(place, *kind, tip, summary, std::slice::from_ref(payload));
             file.write_at(&[bytes, summary, payload.clone()], offset).unwrap();
@@ -106,7 +106,7 @@ fn unknown_kinds_and_malformed_payloads_are_reported() {
 fn lengths_beyond_the_file_are_ignored() {
     let file = MemoryDisk::new().create("f").unwrap();
     file.allocate(SIZE).unwrap();
-    let place = Place { salt: 0, segment: 1, offset: 0 };
+    let place = FrameAddress { salt: 0, segment: 1, offset: 0 };
     for (length, summary_length) in [(u32::MAX, 0), (0, u32::MAX), (u32::MAX, u32::MAX)] {
         let (kind, sequence, previous, payload, summary) = (Kind::Operations, 1, 0, 0, 0);
         let header = Header { kind, sequence, previous, length, payload, summary_length, summary };

@@ -8,7 +8,7 @@
 use crate::damage::Damage;
 use crate::disk::Disk;
 use crate::error::WalError;
-use crate::frame::{Kind, Place, SECTOR};
+use crate::frame::{FrameAddress, Kind, SECTOR};
 use crate::segment::{WINDOW_BYTES, Window, file_name};
 use crate::wal::Wal;
 use crate::walk::{FrameParts, read_frame};
@@ -85,7 +85,7 @@ impl<D: Disk> Wal<D> {
         let begin = cursor.offset;
         let mut found = Vec::new();
         while cursor.offset < stop {
-            let place = Place { salt: self.salt, segment: cursor.segment, offset: cursor.offset };
+            let place = FrameAddress { salt: self.salt, segment: cursor.segment, offset: cursor.offset };
             found.extend(cursor.step(read_frame(&mut window, place)?).into_iter().flatten());
         }
         self.metrics.scrubbed_bytes += cursor.offset - begin;

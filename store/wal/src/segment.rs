@@ -78,7 +78,7 @@ impl Segment {
     }
 }
 
-/// What is known before any segment has been read.
+/// The state before any segment has been read.
 pub struct Extent {
     /// The segments there are, ascending.
     pub numbers: Vec<u64>,

@@ -14,11 +14,11 @@ use crate::GroupId;
 use crate::damage::Damage;
 use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
-use crate::frame::{Kind, MAX_PAYLOAD_BYTES, Place, SECTOR, Tip, padding, span};
+use crate::frame::{FrameAddress, Kind, MAX_PAYLOAD_BYTES, SECTOR, Tip, padding, span};
 use crate::group_log::{BallotStarts, Change, GroupLog};
 use crate::groups::{GroupLogs, Summary, encode_operations};
 use crate::pool::{Prepared, Preparer};
-use crate::recovery::{Found, frame, make_durable, recover, remove_unwanted, seal};
+use crate::recovery::{RecoveredLog, frame, make_durable, recover, remove_unwanted, seal};
 use crate::replay::Missing;
 use crate::scrub::Cursor;
 use crate::segment::{Segment, file_name};
@@ -404,7 +404,7 @@ impl<D: Disk> Wal<D> {
         let Tip { segment, offset, sequence, .. } = self.tip;
         // A segment must be readable without those before it, so its first summary covers all groups.
         let summary = if kind == Kind::Start { Summary::all(&self.durable) } else { self.summary() };
-        let place = Place { salt: self.salt, segment, offset };
+        let place = FrameAddress { salt: self.salt, segment, offset };
         let (bytes, summary_bytes, (header, sum)) = frame(place, kind, self.tip, &summary, &payload);
         let after = u64::from(header.summary_length) + u64::from(header.length);
         let tip = Tip { segment, offset: offset + header.span(), sequence: sequence + 1, previous: sum };
@@ -469,10 +469,10 @@ impl<D: Disk> Wal<D> {
 }
 
 /// Create the first segment of a new log, after removing the remains of an unfinished attempt.
-fn create_first<D: Disk>(disk: &D, pool: &Preparer<D>) -> Result<Found<D>, WalError> {
+fn create_first<D: Disk>(disk: &D, pool: &Preparer<D>) -> Result<RecoveredLog<D>, WalError> {
     remove_unwanted(disk, |_| true)?;
     let (Prepared { number, file, size }, _) = pool.take()?;
-    Ok(Found {
+    Ok(RecoveredLog {
         tip: Tip { segment: number, offset: 0, sequence: 1, previous: 0 },
         segments: VecDeque::from([Segment::new(number, size)]),
         file,

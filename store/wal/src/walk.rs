@@ -19,7 +19,7 @@ use crate::GroupId;
 use crate::damage::Damage;
 use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
-use crate::frame::{HEADER_BYTES, Header, Kind, Place, SECTOR, Tip, payload_checksum};
+use crate::frame::{FrameAddress, HEADER_BYTES, Header, Kind, SECTOR, Tip, payload_checksum};
 use crate::group_log::Change;
 use crate::groups::{Summary, decode_operations};
 use crate::replay::{Gap, Replay};
@@ -34,7 +34,10 @@ pub struct FrameParts {
 }
 
 /// Read the frame at `place`; `None` without a valid header.
-pub fn read_frame<F: DiskFile>(window: &mut Window<F>, place: Place) -> Result<Option<FrameParts>, WalError> {
+pub fn read_frame<F: DiskFile>(
+    window: &mut Window<F>,
+    place: FrameAddress,
+) -> Result<Option<FrameParts>, WalError> {
     let Some(bytes) = window.get(place.offset, HEADER_BYTES as u64)? else { return Ok(None) };
     let Some((header, sum)) = Header::decode(bytes, place) else { return Ok(None) };
     let mut part = |offset: u64, length: u32, sum: u32| {
@@ -121,8 +124,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         self.window.into_file()
     }
 
-    fn place(&self, segment: u64, offset: u64) -> Place {
-        Place { salt: self.salt, segment, offset }
+    fn place(&self, segment: u64, offset: u64) -> FrameAddress {
+        FrameAddress { salt: self.salt, segment, offset }
     }
 
     /// Read the frame at the tip and advance.
@@ -422,7 +425,7 @@ struct Unreadable {
 impl Unreadable {
     /// The description, given a later frame.
     fn described_by(&self, witness: &Witness) -> String {
-        let Witness { place: Place { segment, offset, .. }, header } = witness;
+        let Witness { place: FrameAddress { segment, offset, .. }, header } = witness;
         let (why, file, sequence) = (self.why, file_name(*segment), header.sequence);
         format!("{why}, yet frame {sequence} in {file} at byte {offset} was written after it was durable")
     }
@@ -431,7 +434,7 @@ impl Unreadable {
 /// A later frame's header: proof that the frames before it had been durable.
 #[derive(Clone, Copy)]
 struct Witness {
-    place: Place,
+    place: FrameAddress,
     header: Header,
 }
 
@@ -453,7 +456,7 @@ impl Search {
         segment: u64,
         offsets: Range<u64>,
     ) -> Result<Option<Witness>, WalError> {
-        let mut place = Place { salt: self.salt, segment, offset: offsets.start };
+        let mut place = FrameAddress { salt: self.salt, segment, offset: offsets.start };
         while place.offset < offsets.end
             && let Some(bytes) = window.get(place.offset, HEADER_BYTES as u64)?
         {

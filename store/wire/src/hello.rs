@@ -24,7 +24,7 @@ const WITHOUT_LEVELS: u32 = 3;
 /// The first packet in each direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// What the sender can do. `None` in the greeting of level 3, which does not say.
+    /// The sender's levels. `None` in the greeting of level 3, which does not say.
     pub levels: Option<Levels>,
     /// The name of the consensus protocol.
     pub protocol: String,

@@ -46,7 +46,7 @@ pub enum PeerRequest {
         /// The last entry, which is committed.
         last: u64,
     },
-    /// What leaders send each other about transactions across keyspaces.
+    /// A message between leaders about transactions across keyspaces.
     Commit {
         /// Opaque here.
         parcel: Bytes,
@@ -134,7 +134,7 @@ pub enum PeerResponse {
     },
 }
 
-/// What a member's data are, to compare them with those of others.
+/// The hash of a member's data, for comparison with those of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateHash {
     /// The last entry that was applied when the hash was begun.

@@ -58,7 +58,7 @@ fn answer(folder: &Path, mut socket: TcpStream) -> std::io::Result<()> {
     socket.write_all(&body)
 }
 
-/// What a path of a URL names, if that is below the folder.
+/// The file that a URL's path names, if that is below the folder.
 fn below(folder: &Path, target: &str) -> Option<PathBuf> {
     let path = Path::new(target.trim_start_matches('/'));
     path.components().all(|part| matches!(part, Component::Normal(_))).then(|| folder.join(path))

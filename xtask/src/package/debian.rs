@@ -17,7 +17,7 @@ const MAINTAINER: &str = "The Quorate authors <authors@quorate.invalid>";
 /// Builds the package from a tree as it will be in `/usr`.
 ///
 /// # Errors
-/// What failed, and which program is missing.
+/// The failure, and the missing program.
 pub fn build(output: &Path, tree: &Path) -> Result<(), String> {
     let missing = |error| format!("{error}\nthis needs Debian's packages dpkg and binutils");
     let architecture = capture(Command::new("dpkg").arg("--print-architecture")).map_err(missing)?;
@@ -48,7 +48,7 @@ pub fn build(output: &Path, tree: &Path) -> Result<(), String> {
     fs::remove_dir_all(staged).map_err(|error| format!("cannot remove the tree: {error}"))
 }
 
-/// What Debian has in other places than `/usr/local`.
+/// Paths that Debian has outside `/usr/local`.
 fn follow_policy(staged: &Path) -> Result<(), String> {
     copy(&root().join("packaging/debian/default"), &staged.join("etc/default/quorate"), false)?;
     let shared = staged.join("usr/share");

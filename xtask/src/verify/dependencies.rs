@@ -7,7 +7,7 @@ use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
 use crate::tree::{CRATE_FOLDERS, Tree};
 
-/// What each crate may depend on. `golden` and `harness` are test support: no part of the product lists them.
+/// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product lists them.
 const EDGES: [(&str, &[&str]); 27] = [
     ("protocol", &[]),
     ("synod", &["protocol"]),
@@ -210,7 +210,7 @@ mod tests {
         check(&Tree::planted(files)).iter().map(ToString::to_string).collect()
     }
 
-    /// What is found when the crate's manifest has this under this table.
+    /// The findings when the crate's manifest has this under this table.
     fn with(package: &str, table: &str, line: &str) -> Vec<String> {
         let manifest = format!("[package]\nversion = \"1\"\n\n[{table}]\n{line}\n");
         let (path, library) = (format!("store/{package}/Cargo.toml"), format!("store/{package}/src/lib.rs"));

@@ -139,7 +139,7 @@ fn resolve(document: &str, target: &str) -> Option<String> {
     Some(at.join("/"))
 }
 
-/// What a heading is linked by.
+/// The anchor of a heading.
 fn slug(heading: &str) -> String {
     let words = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = words.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));

@@ -71,7 +71,7 @@ pub fn anomalies(history: &[Transaction], level: Level) -> Vec<Anomaly> {
     let mut index = index::Index::new(history);
     let mut found = core::mem::take(&mut index.anomalies);
     let graph = edges::graph(&index, &mut found, time);
-    found.extend(cycles::find(&graph, time).iter().map(|cycle| story::tell(&index, cycle)));
+    found.extend(cycles::find(&graph, time).iter().map(|cycle| story::describe(&index, cycle)));
     found.sort_by_key(|anomaly| (anomaly.time, anomaly.kind));
     found.dedup();
     found

@@ -10,7 +10,7 @@ use super::history::Name;
 use super::index::Index;
 
 /// The cycle as an anomaly.
-pub(super) fn tell(index: &Index, cycle: &Cycle) -> Anomaly {
+pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
     // Start with a transaction: a helper is described with the edge before it.
     let transaction = |(node, _): &(u32, Edge)| (*node as usize) < index.history.len();
     let first = cycle.steps.iter().position(transaction).unwrap_or(0);

@@ -164,7 +164,7 @@ impl<'a> Search<'a> {
                     self.push(at, next, Some(class));
                 }
             } else {
-                self.give_up();
+                self.backtrack();
             }
         }
         Err(Violation::new(PROPERTY, self.explain("undecided within the bound of the search:")))
@@ -199,7 +199,7 @@ impl<'a> Search<'a> {
         self.stack.push(Frame { at, state, inserted, choice: 0 });
     }
 
-    fn give_up(&mut self) {
+    fn backtrack(&mut self) {
         let Some(frame) = self.stack.pop() else { return };
         let used = self.used.iter().enumerate().filter(|(_, count)| **count > 0);
         let used: Used = used.map(|(class, count)| (class, *count)).collect();
@@ -242,7 +242,7 @@ impl<'a> Search<'a> {
         is_shown || (free && (wanted || needed))
     }
 
-    /// What the nearest answer at or after `at` shows of the record, if one shows that it exists.
+    /// The record as the nearest answer at or after `at` shows it, if one shows that it exists.
     fn shown_next(&self, at: usize) -> Option<Shown> {
         let next = self.order.steps.get(at)?.next_shown;
         match self.order.steps.get(next)?.action {

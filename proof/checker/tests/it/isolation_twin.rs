@@ -63,7 +63,7 @@ fn explained(remaining: &[&Transaction], store: &Store, level: Level, versions: 
     })
 }
 
-/// What a transaction is made of, and how it goes.
+/// A transaction's operations, and its course.
 #[derive(Clone, Debug)]
 struct Plan {
     /// Kind, key, and how many transactions back a read looks.

@@ -102,7 +102,7 @@ fn twin(operations: &[Operation]) -> bool {
     brute(&operations, &Store { revision: 1, live: None }, newest.unwrap_or(0))
 }
 
-/// What one client does: the call, how long it takes before and after its effect, and whether it is answered.
+/// One client's operation: the call, how long it takes before and after its effect, and whether it is answered.
 #[derive(Clone, Debug)]
 struct Plan {
     kind: u8,

@@ -27,7 +27,7 @@ pub(crate) struct Setting {
 
 /// The results of all trials.
 #[derive(Clone, Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct Failover {
     /// In election timeouts.
     downtime: Times,
     /// The share of elections with more than one round.
@@ -36,7 +36,7 @@ pub(crate) struct Outcome {
     messages: f64,
 }
 
-pub(super) fn measure<C: Consensus>(setting: &Setting, effort: Effort) -> Outcome {
+pub(super) fn measure<C: Consensus>(setting: &Setting, effort: Effort) -> Failover {
     let trial = |seed: u64| {
         let (mut world, leader) = with_leader::<C>(5, setting.delay, seed);
         let moment = Random::new(!seed).below(ELECTION / 10);
@@ -51,7 +51,7 @@ pub(super) fn measure<C: Consensus>(setting: &Setting, effort: Effort) -> Outcom
     };
     let all = trials(effort.of(5_000), trial);
     let count = all.len() as f64;
-    Outcome {
+    Failover {
         contested: all.iter().filter(|(_, contested, _)| *contested).count() as f64 / count,
         messages: all.iter().map(|(_, _, messages)| *messages as f64).sum::<f64>() / count,
         downtime: Times::new(all.into_iter().map(|(downtime, _, _)| downtime)),
@@ -71,8 +71,8 @@ pub(super) fn table(contenders: &[Contender], effort: Effort, head: Vec<String>)
     let mut rows = Vec::new();
     let mut lines = Vec::new();
     for (at, (name, setting)) in settings.iter().enumerate() {
-        let outcomes: Vec<Outcome> = contenders.iter().map(|c| (c.crash)(setting, effort)).collect();
-        let mut push = |what: &str, show: &dyn Fn(&Outcome) -> String| {
+        let outcomes: Vec<Failover> = contenders.iter().map(|c| (c.crash)(setting, effort)).collect();
+        let mut push = |what: &str, show: &dyn Fn(&Failover) -> String| {
             let cells = outcomes.iter().map(show);
             rows.push(std::iter::once(format!("{name}: {what}")).chain(cells).collect::<Vec<String>>());
         };

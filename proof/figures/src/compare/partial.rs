@@ -38,7 +38,7 @@ pub(crate) enum Partition {
 
 /// The result of a trial.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct Availability {
     /// The time until an entry is committed that was proposed after the links failed, in election timeouts.
     recovery: Option<f64>,
     elections: u64,
@@ -46,7 +46,7 @@ pub(crate) struct Outcome {
     availability: f64,
 }
 
-pub(super) fn measure<C: Consensus>(partition: Partition, seed: u64) -> Outcome {
+pub(super) fn measure<C: Consensus>(partition: Partition, seed: u64) -> Availability {
     let count = if partition == Partition::Chained { 3 } else { 5 };
     let (mut world, leader) = with_leader::<C>(count, Delay::Fixed(DELAY), seed);
     let others: Vec<NodeId> = world.up().into_iter().filter(|&node| node != leader).collect();
@@ -79,7 +79,7 @@ fn cut<C: Consensus>(world: &mut World<C>, partition: Partition, leader: NodeId,
     }
 }
 
-fn measure_recovery<C: Consensus>(world: &mut World<C>) -> Outcome {
+fn measure_recovery<C: Consensus>(world: &mut World<C>) -> Availability {
     let (start, elections) = (world.now, world.elections());
     let steps = DURATION / STEP;
     let mut recovery = None;
@@ -95,7 +95,7 @@ fn measure_recovery<C: Consensus>(world: &mut World<C>) -> Outcome {
         }
     }
     let since = steps - recovery.unwrap_or(0);
-    Outcome {
+    Availability {
         recovery: recovery.map(|step| (step * STEP) as f64 / ELECTION as f64),
         elections: world.elections() - elections,
         availability: served as f64 / since as f64,
@@ -109,9 +109,9 @@ pub(super) fn table(contenders: &[Contender], effort: Effort, head: Vec<String>)
         ("constrained election", Partition::Constrained),
         ("chained", Partition::Chained),
     ] {
-        let outcomes: Vec<Vec<Outcome>> =
+        let outcomes: Vec<Vec<Availability>> =
             contenders.iter().map(|c| trials(effort.of(500), |seed| (c.partial)(partition, seed))).collect();
-        let mut push = |what: &str, show: &dyn Fn(&[Outcome]) -> String| {
+        let mut push = |what: &str, show: &dyn Fn(&[Availability]) -> String| {
             let cells = outcomes.iter().map(|all| show(all));
             rows.push(std::iter::once(format!("{name}: {what}")).chain(cells).collect::<Vec<String>>());
         };
@@ -122,8 +122,9 @@ pub(super) fn table(contenders: &[Contender], effort: Effort, head: Vec<String>)
             let never = all.iter().filter(|one| one.recovery.is_none()).count();
             format!("{:.1} %", 100.0 * never as f64 / all.len() as f64)
         });
-        let mean =
-            |all: &[Outcome], of: fn(&Outcome) -> f64| all.iter().map(of).sum::<f64>() / all.len() as f64;
+        let mean = |all: &[Availability], of: fn(&Availability) -> f64| {
+            all.iter().map(of).sum::<f64>() / all.len() as f64
+        };
         push("leaders elected within 50 timeouts", &|all| {
             format!("{:.1}", mean(all, |one| one.elections as f64))
         });

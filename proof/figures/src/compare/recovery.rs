@@ -16,7 +16,7 @@ use crate::svg::{Axis, Scale};
 use crate::world::Delay;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct RecoveryCost {
     messages: u64,
     bytes: u64,
     /// Message delays since the election, or since the follower is reachable again.
@@ -24,7 +24,7 @@ pub(crate) struct Outcome {
 }
 
 /// A new leader commits this number of uncertain entries.
-pub(super) fn recover<C: Consensus>(entries: u64) -> Outcome {
+pub(super) fn recover<C: Consensus>(entries: u64) -> RecoveryCost {
     let (mut world, leader) = with_leader::<C>(3, Delay::Fixed(DELAY), 1);
     let known = world.commit(leader);
     world.inject(leader, Event::Propose(vec![command(); entries as usize]));
@@ -42,11 +42,11 @@ pub(super) fn recover<C: Consensus>(entries: u64) -> Outcome {
     let done = world.run(limit, |world| committed(world) > known + entries);
     assert!(elected && done, "the next leader commits what a majority has");
     let (traffic, delays) = (world.traffic(), (world.now - since) as f64 / DELAY as f64);
-    Outcome { messages: traffic.messages, bytes: traffic.bytes, delays }
+    RecoveryCost { messages: traffic.messages, bytes: traffic.bytes, delays }
 }
 
 /// A follower that missed this number of entries catches up.
-pub(super) fn catch_up<C: Consensus>(entries: u64) -> Outcome {
+pub(super) fn catch_up<C: Consensus>(entries: u64) -> RecoveryCost {
     let (mut world, leader) = with_leader::<C>(3, Delay::Fixed(DELAY), 1);
     let away = world.up().into_iter().find(|&node| node != leader).expect("there are three nodes");
     world.up().into_iter().filter(|&node| node != away).for_each(|node| world.cut(away, node));
@@ -65,7 +65,7 @@ pub(super) fn catch_up<C: Consensus>(entries: u64) -> Outcome {
         "the follower catches up"
     );
     let (traffic, delays) = (world.traffic(), (world.now - since) as f64 / DELAY as f64);
-    Outcome { messages: traffic.messages, bytes: traffic.bytes, delays }
+    RecoveryCost { messages: traffic.messages, bytes: traffic.bytes, delays }
 }
 
 /// Entries in doubt, in the table and along the chart.
@@ -74,11 +74,11 @@ const SIZES: [u64; 5] = [1, 10, 100, 1_000, 10_000];
 pub(super) fn table(contenders: &[Contender], head: Vec<String>) -> (Table, Drawing) {
     let mut rows = Vec::new();
     let mut points: Vec<Vec<(f64, f64)>> = contenders.iter().map(|_| Vec::new()).collect();
-    let mut push = |name: String, outcomes: &[Outcome], show: fn(&Outcome) -> String| {
+    let mut push = |name: String, outcomes: &[RecoveryCost], show: fn(&RecoveryCost) -> String| {
         rows.push(std::iter::once(name).chain(outcomes.iter().map(show)).collect::<Vec<String>>());
     };
     for entries in SIZES {
-        let outcomes: Vec<Outcome> = contenders.iter().map(|c| (c.recovery)(entries)).collect();
+        let outcomes: Vec<RecoveryCost> = contenders.iter().map(|c| (c.recovery)(entries)).collect();
         for (line, outcome) in points.iter_mut().zip(&outcomes) {
             line.push((entries as f64, outcome.bytes as f64));
         }
@@ -90,7 +90,7 @@ pub(super) fn table(contenders: &[Contender], head: Vec<String>) -> (Table, Draw
             format!("{:.0}", one.delays)
         });
     }
-    let outcomes: Vec<Outcome> = contenders.iter().map(|c| (c.catch_up)(10_000)).collect();
+    let outcomes: Vec<RecoveryCost> = contenders.iter().map(|c| (c.catch_up)(10_000)).collect();
     push("follower 10000 entries behind: messages".into(), &outcomes, |one| one.messages.to_string());
     push("follower 10000 entries behind: KiB".into(), &outcomes, |one| {
         format!("{:.1}", one.bytes as f64 / 1024.0)

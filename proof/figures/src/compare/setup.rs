@@ -1,4 +1,4 @@
-//! What the experiments of the comparison share: groups with and without a leader, and a command.
+//! The common setup of the comparison: groups with and without a leader, and a command.
 
 use bytes::Bytes;
 use quorate_protocol::{Config, Consensus, Event, NodeId, Random, Recovered};

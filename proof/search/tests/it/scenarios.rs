@@ -1,8 +1,8 @@
 //! The small worlds have no violation, and the documented numbers of states.
 
-use quorate_search::{Bounds, Outcome, Scenario, Searched};
+use quorate_search::{Bounds, Scenario, SearchReport, Searched};
 
-fn searched(protocol: &str, name: &str, states: usize) -> Outcome {
+fn searched(protocol: &str, name: &str, states: usize) -> SearchReport {
     let protocol = Searched::named(protocol).expect("the protocol exists");
     let scenario = Scenario::named(name).expect("the scenario exists");
     protocol.run(&scenario, None, Bounds { states, depth: 1_000 }, |_, _| {})

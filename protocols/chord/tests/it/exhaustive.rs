@@ -15,7 +15,7 @@ use crate::common::{peer, wrong};
 use quorate_checker::chord_ring::{self, Node};
 use quorate_chord::{Chord, Config, Corrected, Effect, Event, Message, Phase, Rules, Token, View};
 use quorate_protocol::NodeId;
-use quorate_search::{Bounds, Outcome, System, search};
+use quorate_search::{Bounds, SearchReport, System, search};
 
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
@@ -388,7 +388,7 @@ impl<R: Rules + Clone + Debug> System for Rings<R> {
 /// More states than any of these searches has.
 const STATES: usize = 3_000_000;
 
-fn run<R: Rules + Clone + Debug>(scenario: Scenario) -> Outcome {
+fn run<R: Rules + Clone + Debug>(scenario: Scenario) -> SearchReport {
     let outcome = search(&mut Rings::<R>::new(scenario), Bounds { states: STATES, depth: 1_000 }, |_, _| {});
     println!("{scenario:?}: {} states, {} steps, depth {}", outcome.states, outcome.steps, outcome.depth);
     outcome

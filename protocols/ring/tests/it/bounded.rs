@@ -85,7 +85,7 @@ fn first_with_room_uses_current_loads() {
     assert_eq!(ring.first_with_room(key, |_| false), None);
 }
 
-/// What happens to a directory.
+/// An operation on a directory.
 #[derive(Clone, Debug)]
 enum Change {
     Insert(Vec<u8>),

@@ -43,7 +43,7 @@ fn left<P: Placement>(mut placement: P, node: NodeId) -> (f64, f64) {
     (had / KEYS as f64, others / KEYS as f64)
 }
 
-/// What every method promises of small sets of nodes.
+/// The guarantees of every method for small sets of nodes.
 fn promises<P: Placement>(make: impl Fn(&[Node]) -> P) {
     let mut none = make(&[]);
     assert_eq!((none.owner(Key(7)), none.walk(Key(7)).count()), (None, 0));
@@ -61,7 +61,7 @@ fn promises<P: Placement>(make: impl Fn(&[Node]) -> P) {
     }
 }
 
-/// What must hold of a key's preference lists.
+/// The invariants of a key's preference lists.
 fn preferences(placement: &impl Placement, key: Key) {
     let zone_of: BTreeMap<NodeId, Zone> = placement.nodes().iter().map(|node| (node.id, node.zone)).collect();
     let walk: Vec<NodeId> = placement.walk(key).map(|node| node.id).collect();
@@ -223,7 +223,7 @@ fn recorded_results_never_change() {
     assert_eq!(digits(Maglev::of(&weighted).unwrap()), "7abb815b2794ba758bb5162ab31117a6984b4143");
 }
 
-/// What happens to a set of nodes.
+/// A change of a set of nodes.
 #[derive(Clone, Debug)]
 enum Change {
     Add(u64, u32),

@@ -1,4 +1,4 @@
-//! What a principal may do.
+//! The rights of a principal.
 //!
 //! The rules and the order of refusals are etcd's (`server/auth/store.go`, `server/etcdserver/apply/apply_auth.go`), with
 //! one difference: a put within a transaction needs the same rights as one on its own.

@@ -31,7 +31,7 @@ impl<S: Storage> State<S> {
             return Err("there is a record newer than the newest revision");
         }
         if self.storage.meta() != self.meta {
-            return Err("the storage has other facts than the state");
+            return Err("the storage has other metadata than the state");
         }
         self.check_index(&index)?;
         self.check_leases()

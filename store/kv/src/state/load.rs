@@ -21,7 +21,7 @@ use crate::versions::{Version, Versions};
 /// The revision of an empty store.
 pub const EMPTY: i64 = 1;
 
-/// What an unfinished load has brought.
+/// The progress of an unfinished load.
 #[derive(Clone, Debug)]
 pub struct Loading {
     pub index: CountedTree<Versions>,

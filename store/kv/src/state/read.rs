@@ -25,7 +25,7 @@ use crate::versions::{Head, LATEST, Versions};
 const WALK_COST: usize = 8;
 
 /// A record found by a range: its revision, and the fields known so far.
-struct Found<'a> {
+struct RangeHit<'a> {
     key: &'a [u8],
     revision: Revision,
     /// Available if this is the key's newest version.
@@ -130,7 +130,7 @@ impl<S: Storage> State<S> {
 
     /// The records of a query before sorting, in key order (descending only if sorted so by key). Stops one beyond the
     /// limit, which shows that there are more.
-    fn find<'a>(&'a self, query: &Range, span: Span<'_>, at: i64) -> Vec<Found<'a>> {
+    fn find<'a>(&'a self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit<'a>> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
         // Without an order and with another target than the key, etcd applies the limit before it sorts; the page then
@@ -147,7 +147,7 @@ impl<S: Storage> State<S> {
             let Some(version) = versions.at(at).filter(|version| !version.tombstone) else { return true };
             let revision = version.revision();
             let head = versions.head().filter(|head| head.revision == revision);
-            let mut entry = Found { key, revision, head, record: None };
+            let mut entry = RangeHit { key, revision, head, record: None };
             if filters.admit(self, &mut entry) {
                 found.push(entry);
             }
@@ -156,8 +156,8 @@ impl<S: Storage> State<S> {
         found
     }
 
-    fn sort(&self, query: &Range, found: &mut [Found<'_>]) {
-        let target: fn(&Found<'_>, &Found<'_>) -> Ordering = match query.sort_target {
+    fn sort(&self, query: &Range, found: &mut [RangeHit<'_>]) {
+        let target: fn(&RangeHit<'_>, &RangeHit<'_>) -> Ordering = match query.sort_target {
             SortTarget::Key => return,
             SortTarget::Version => |a, b| a.version().cmp(&b.version()),
             SortTarget::Create => |a, b| a.create().cmp(&b.create()),
@@ -177,13 +177,13 @@ impl<S: Storage> State<S> {
         }
     }
 
-    fn fetch(&self, found: &mut Found<'_>) {
+    fn fetch(&self, found: &mut RangeHit<'_>) {
         if found.record.is_none() {
             found.record = Some(self.record(found.revision));
         }
     }
 
-    fn materialise(&self, mut found: Found<'_>, keys_only: bool) -> KeyValue {
+    fn materialise(&self, mut found: RangeHit<'_>, keys_only: bool) -> KeyValue {
         if let Some(head) = found.head
             && keys_only
         {
@@ -241,7 +241,7 @@ impl<S: Storage> State<S> {
 }
 
 /// The accessors require `head` or `record`, which `sort` has loaded.
-impl Found<'_> {
+impl RangeHit<'_> {
     fn create(&self) -> i64 {
         let fetched = || self.record.as_ref().map_or(0, |kv| kv.create_revision);
         self.head.map_or_else(fetched, |head| head.create)
@@ -279,7 +279,7 @@ impl Filters {
         [self.min_mod, self.max_mod, self.min_create, self.max_create] != [0; 4]
     }
 
-    fn admit<S: Storage>(&self, state: &State<S>, found: &mut Found<'_>) -> bool {
+    fn admit<S: Storage>(&self, state: &State<S>, found: &mut RangeHit<'_>) -> bool {
         let within =
             |value: i64, min: i64, max: i64| (min == 0 || value >= min) && (max == 0 || value <= max);
         if !within(found.revision.main, self.min_mod, self.max_mod) {

@@ -1,4 +1,4 @@
-//! What etcd 3.4.23 and 3.5.1 answered, as far as the state machine decides it. Assertions give the numbers of the rows; a
+//! Answers of etcd 3.4.23 and 3.5.1, as far as the state machine decides them. Assertions give the numbers of the rows; a
 //! letter after a number marks a related case. Each block runs in order, and the first begins with an empty store. r is the
 //! revision in the header.
 //!

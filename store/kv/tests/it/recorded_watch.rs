@@ -1,4 +1,4 @@
-//! What etcd 3.4.23 and 3.5.1 answered on one watch stream, at revision 28, compacted at 5, and related rules. Assertions
+//! Answers of etcd 3.4.23 and 3.5.1 on one watch stream, at revision 28, compacted at 5, and related rules. Assertions
 //! give the numbers of the rows. r is the revision in the header.
 //!
 //! | row | request | answer |

@@ -5,7 +5,7 @@ use crate::model::Model;
 use proptest::prelude::*;
 use quorate_kv::*;
 
-/// What happens to a store besides commands.
+/// A command, or another event in a store.
 #[derive(Clone, Debug)]
 enum Step {
     Command(Command),

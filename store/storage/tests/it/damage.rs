@@ -45,14 +45,14 @@ fn stopped() -> (Vec<u8>, Model) {
     (disk.bytes(), expected)
 }
 
-/// What became of the damaged files tried.
+/// The results of opening damaged files.
 #[derive(Debug, Default)]
-struct Verdicts {
+struct DamageCounts {
     equal: usize,
     damaged: usize,
 }
 
-impl Verdicts {
+impl DamageCounts {
     fn judge(&mut self, opened: Result<Store, StorageError>, expected: &Model, what: &str) {
         match opened {
             Ok(store) => {
@@ -75,8 +75,8 @@ impl Verdicts {
 #[test]
 fn a_flipped_bit_is_detected_or_in_unused_space() {
     let (good, expected) = stopped();
-    let mut header = Verdicts::default();
-    let mut pages = Verdicts::default();
+    let mut header = DamageCounts::default();
+    let mut pages = DamageCounts::default();
     for at in (0..320).chain((320..good.len()).step_by(23)) {
         for bit in 0..8 {
             if at >= 320 && bit != at % 8 {
@@ -84,8 +84,8 @@ fn a_flipped_bit_is_detected_or_in_unused_space() {
             }
             let mut bytes = good.clone();
             bytes[at] ^= 1 << bit;
-            let verdicts = if at < 320 { &mut header } else { &mut pages };
-            verdicts.bytes(bytes, &expected, &format!("byte {at}, bit {bit}"));
+            let counts = if at < 320 { &mut header } else { &mut pages };
+            counts.bytes(bytes, &expected, &format!("byte {at}, bit {bit}"));
         }
     }
     assert!(header.damaged > 500, "{header:?}");
@@ -97,7 +97,7 @@ fn a_flipped_bit_is_detected_or_in_unused_space() {
 fn a_misplaced_page_is_detected_or_unused() {
     let (good, expected) = stopped();
     let pages = good.len() / PAGE;
-    let mut verdicts = Verdicts::default();
+    let mut counts = DamageCounts::default();
     for to in 0..pages {
         for from in (0..=pages).filter(|from| *from != to) {
             let mut bytes = good.clone();
@@ -105,21 +105,21 @@ fn a_misplaced_page_is_detected_or_unused() {
                 true => bytes.copy_within(from * PAGE..(from + 1) * PAGE, to * PAGE),
                 false => bytes[to * PAGE..(to + 1) * PAGE].fill(0),
             }
-            verdicts.bytes(bytes, &expected, &format!("page {from} in the place of {to}"));
+            counts.bytes(bytes, &expected, &format!("page {from} in the place of {to}"));
         }
     }
-    assert!(verdicts.damaged > 50 && verdicts.equal > 10, "{verdicts:?}");
+    assert!(counts.damaged > 50 && counts.equal > 10, "{counts:?}");
 }
 
 #[test]
 fn a_truncated_or_extended_file_is_detected_or_complete() {
     let (good, expected) = stopped();
-    let mut cut = Verdicts::default();
+    let mut cut = DamageCounts::default();
     for len in (1..good.len()).step_by(509).chain((PAGE..good.len()).step_by(PAGE)) {
         cut.bytes(good[..len].to_vec(), &expected, &format!("cut to {len} bytes"));
     }
     assert!(cut.damaged > 100, "{cut:?}");
-    let mut longer = Verdicts::default();
+    let mut longer = DamageCounts::default();
     for len in [1, 511, PAGE, 10 * PAGE] {
         let bytes = [&good[..], &vec![0xa5; len]].concat();
         longer.bytes(bytes, &expected, &format!("{len} bytes too long"));
@@ -138,23 +138,23 @@ fn damage_of_real_files_is_detected() {
     drop(store);
     let (file, pointer) = (generation::path(&dir, 1), dir.join("CURRENT"));
     let (good, named) = (fs::read(&file).unwrap(), fs::read(&pointer).unwrap());
-    let mut verdicts = Verdicts::default();
+    let mut counts = DamageCounts::default();
     for at in (0..good.len()).step_by(307) {
         let mut bytes = good.clone();
         bytes[at] ^= 1 << (at % 8);
         fs::write(&file, bytes).unwrap();
-        verdicts.judge(Store::open(&dir, &options()), &expected, &format!("byte {at}"));
+        counts.judge(Store::open(&dir, &options()), &expected, &format!("byte {at}"));
     }
-    assert!(verdicts.damaged > 20 && verdicts.equal > 20, "{verdicts:?}");
+    assert!(counts.damaged > 20 && counts.equal > 20, "{counts:?}");
     fs::write(&file, &good).unwrap();
-    let mut verdicts = Verdicts::default();
+    let mut counts = DamageCounts::default();
     for at in 0..named.len() * 8 {
         let mut bytes = named.clone();
         bytes[at / 8] ^= 1 << (at % 8);
         fs::write(&pointer, bytes).unwrap();
-        verdicts.judge(Store::open(&dir, &options()), &expected, &format!("bit {at} of CURRENT"));
+        counts.judge(Store::open(&dir, &options()), &expected, &format!("bit {at} of CURRENT"));
     }
-    assert!(verdicts.damaged >= named.len() * 7, "{verdicts:?}");
+    assert!(counts.damaged >= named.len() * 7, "{counts:?}");
     for (bytes, what) in [(&b""[..], "nothing"), (b"garbage", "garbage"), (&[0xff; 9000], "a file of ones")] {
         fs::write(&pointer, &named).unwrap();
         fs::write(&file, bytes).unwrap();

@@ -12,7 +12,7 @@ use quorate_storage::{
 };
 use redb::{TableDefinition, WriteTransaction};
 
-const FACTS: TableDefinition<u128, &[u8]> = TableDefinition::new("facts");
+const METADATA: TableDefinition<u128, &[u8]> = TableDefinition::new("facts");
 const LEASES: TableDefinition<i64, &[u8]> = TableDefinition::new("leases");
 
 fn filled() -> Disk {
@@ -31,7 +31,7 @@ fn sealed(key: u128, body: &[u8]) -> Vec<u8> {
     [&crc.to_le_bytes(), body].concat()
 }
 
-/// What is said of a store whose file was changed by this.
+/// Opens a store after this change of its file.
 fn open_changed(change: impl FnOnce(&WriteTransaction), options: &Options) -> Result<Store, StorageError> {
     let disk = filled();
     let engine = redb::Builder::new().create_with_backend(disk.clone()).unwrap();
@@ -45,7 +45,7 @@ fn open_changed(change: impl FnOnce(&WriteTransaction), options: &Options) -> Re
 /// The error of a store with one item of its metadata replaced, or gone.
 fn with_item(name: u128, value: Option<&[u8]>) -> StorageError {
     let change = |txn: &WriteTransaction| {
-        let mut table = txn.open_table(FACTS).unwrap();
+        let mut table = txn.open_table(METADATA).unwrap();
         match value {
             Some(value) => drop(table.insert(name, value).unwrap()),
             None => assert!(table.remove(name).unwrap().is_some()),
@@ -119,7 +119,7 @@ fn lease(id: i64) -> Vec<u8> {
     [id.to_le_bytes(), 60i64.to_le_bytes()].concat()
 }
 
-/// What a sender with a fault of its own may send: each block arrives as it was sent, and the image is none.
+/// Images from a faulty sender: each block arrives as it was sent, and the image is none.
 #[test]
 fn an_invalid_image_is_refused() {
     let begin = image::encode(&Model::default()).remove(0);
@@ -139,7 +139,7 @@ fn an_invalid_image_is_refused() {
     refused(&[block(2, 0, &record(2, &dead))], "the begin block comes first");
     refused(&[begin.clone(), block(1, 1, &[])], "the begin block comes first and once");
     refused(&[begin.clone(), block(9, 1, &[])], "unknown kind of block");
-    refused(&[block(1, 0, b"no facts")], "malformed");
+    refused(&[block(1, 0, b"no metadata")], "malformed");
     let twice = [record(2, &dead), record(2, &dead)].concat();
     refused(&[begin.clone(), block(2, 1, &twice)], "revisions are out of order");
     refused(&[begin.clone(), block(2, 1, &record(2, &[7, 7]))], "record: unknown kind");

@@ -167,7 +167,7 @@ fn an_image_does_not_change_with_the_store() {
     assert_eq!(copy, before);
 }
 
-/// What is only in memory is not in an image: it has no checkpoint's facts to go with it.
+/// Changes in memory are not in an image: no checkpoint's metadata covers them.
 #[test]
 fn an_image_is_of_the_last_checkpoint() {
     let before = large();

@@ -28,8 +28,8 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
             let at = format!("frames {from} to {to} of {frames:?}");
             let opened = open(&copy).unwrap_or_else(|error| panic!("{error} at {at}"));
             match repair(&copy, opened, &model, &at) {
-                Outcome::Whole => whole += 1,
-                Outcome::Less => less += 1,
+                Completeness::Whole => whole += 1,
+                Completeness::Less => less += 1,
             }
         }
         // If the last one is lost too, nothing shows its content, nor, within the newest segment, that it existed.
@@ -112,12 +112,12 @@ fn a_seal_or_a_restart_proves_that_the_last_frame_was_durable() {
 
     let (disk, models) = small_log(3, true);
     flip(&disk);
-    assert_eq!(around(&disk, &models[3]).1, Outcome::Less);
+    assert_eq!(around(&disk, &models[3]).1, Completeness::Less);
 
     let (disk, models) = small_log(3, false);
     assert_eq!(found(&disk).unwrap(), models[3]);
     flip(&disk);
-    assert_eq!(around(&disk, &models[3]).1, Outcome::Less);
+    assert_eq!(around(&disk, &models[3]).1, Completeness::Less);
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_torn_later_frame_proves_damage() {
     assert!(disk.flip(FIRST, 3 * 512 + 200, 0));
     let worse = disk.duplicate();
     let (said, outcome) = around(&disk, &models[3]);
-    assert!(said.contains("yet frame 5") && outcome == Outcome::Less, "{said}");
+    assert!(said.contains("yet frame 5") && outcome == Completeness::Less, "{said}");
     assert!(worse.flip(FIRST, 4 * 512 + 60, 0));
     let (_, offset, sequence, why) = refused(&worse);
     assert_eq!((offset, sequence), (3 * 512, 4), "{why}");
@@ -206,7 +206,7 @@ fn a_damaged_seal_does_not_affect_the_next_frame() {
         // The seal's header or its summary; then the start frame.
         let copy = disk.duplicate();
         assert!(copy.flip(FIRST, 4 * 512 + byte, 0));
-        assert_eq!(around(&copy, &model), (String::new(), Outcome::Whole), "that alone is no damage");
+        assert_eq!(around(&copy, &model), (String::new(), Completeness::Whole), "that alone is no damage");
         assert!(copy.flip(SECOND, 16, 0));
         let (said, _) = around(&copy, &model);
         assert!(said.contains("(frame 5)"), "{said}");
@@ -245,11 +245,11 @@ fn a_torn_or_lost_seal_is_no_damage() {
     for byte in [9, 60] {
         let (disk, models) = small_log(3, true);
         assert!(disk.flip(FIRST, 4 * 512 + byte, 0));
-        assert_eq!(around(&disk, &models[3]), (String::new(), Outcome::Whole));
+        assert_eq!(around(&disk, &models[3]), (String::new(), Completeness::Whole));
     }
     let (disk, models) = small_log(3, true);
     disk.crash(|_| 0);
-    assert_eq!(around(&disk, &models[3]), (String::new(), Outcome::Whole));
+    assert_eq!(around(&disk, &models[3]), (String::new(), Completeness::Whole));
 }
 
 /// Commit frame 5 of a log with a fault of the disk, then run `after`. Returns the durable content.
@@ -340,7 +340,7 @@ fn with_many_groups_one_lost_frame_is_covered_and_two_only_by_a_start_frame() {
         match open(&copy) {
             Ok((wal, found)) if told => {
                 let at = format!("{first} {count} {:?}", wal.damage());
-                assert_eq!(judge(&wal, &found, &model, &at), Outcome::Less);
+                assert_eq!(judge(&wal, &found, &model, &at), Completeness::Less);
                 assert_eq!(wal.damage()[0].frames > 2, count == 2, "{at}");
             }
             Err(WalError::Damaged { why, .. }) if !told => {

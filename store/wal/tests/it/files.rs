@@ -41,7 +41,7 @@ fn a_renamed_segment_counts_as_missing() {
     disk.rename(SECOND, "swap").unwrap();
     disk.rename("wal-0000000000000003.log", SECOND).unwrap();
     disk.rename("swap", "wal-0000000000000003.log").unwrap();
-    assert_eq!(around(&disk, &model).1, Outcome::Less);
+    assert_eq!(around(&disk, &model).1, Completeness::Less);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_truncated_segment_is_read_if_later_frames_exist() {
         if number < 4 {
             let (said, outcome) = around(&copy, &model);
             assert!(said.contains("the file has 1536 bytes and should have 4096"), "{said}");
-            assert_eq!(outcome, Outcome::Less);
+            assert_eq!(outcome, Completeness::Less);
         } else {
             assert_eq!(refused(&copy).3, "the file has 1536 bytes and should have 4096");
         }
@@ -96,11 +96,11 @@ fn just_begun() -> (MemoryDisk, Model) {
 fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     let (disk, model) = just_begun();
     let (once, twice) = (disk.duplicate(), disk.duplicate());
-    assert_eq!(around(&disk, &model), (String::new(), Outcome::Whole));
+    assert_eq!(around(&disk, &model), (String::new(), Completeness::Whole));
     // The seal written with it has the same summary.
     assert!(once.flip(SECOND, 20, 1));
     let (said, outcome) = around(&once, &model);
-    assert_eq!(outcome, Outcome::Whole);
+    assert_eq!(outcome, Completeness::Whole);
     assert_eq!(
         said,
         "memory/wal-0000000000000002.log is damaged at byte 0 (frame 3): there is no valid start frame"
@@ -116,7 +116,7 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
 fn an_emptied_segment_is_damage() {
     let (disk, model) = just_begun();
     assert!(disk.flip("superblock-b", 33, 0));
-    assert_eq!(around(&disk.duplicate(), &model).1, Outcome::Whole);
+    assert_eq!(around(&disk.duplicate(), &model).1, Completeness::Whole);
     for bytes in [0, 1, 60] {
         let copy = disk.duplicate();
         let left = copy.content(SECOND).unwrap()[..bytes].to_vec();
@@ -160,7 +160,7 @@ fn a_lost_superblock_copy_and_a_damaged_start_frame_are_detected() {
     let (said, outcome) = around(&disk, &model);
     assert!(said.contains("wal-0000000000000004.log is damaged at byte 0"), "{said}");
     assert!(said.contains(&format!("{lost} is damaged at byte 0: it cannot be read")), "{said}");
-    assert_eq!(outcome, Outcome::Whole);
+    assert_eq!(outcome, Completeness::Whole);
 }
 
 #[test]

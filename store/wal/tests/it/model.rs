@@ -185,7 +185,7 @@ impl World {
     }
 }
 
-/// What a log held counts only beyond its base: without the entries that a truncation has removed, it may be too great.
+/// `held` counts only beyond the base: without the entries that a truncation has removed, it may be too great.
 fn known(model: &Model) -> Model {
     let mut known = model.clone();
     for state in known.values_mut() {

@@ -288,7 +288,7 @@ impl World {
             let exact = |state: &Recovered| (state.promised, state.joined, state.base);
             assert_eq!(exact(seen), exact(&had));
             if is_put(group) {
-                self.stale += u64::from(judge_slots(seen, &had, "") == Outcome::Less);
+                self.stale += u64::from(judge_slots(seen, &had, "") == Completeness::Less);
                 continue;
             }
             assert_eq!(seen.held, had.held);

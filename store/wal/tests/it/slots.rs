@@ -148,7 +148,7 @@ fn a_lost_frame_affects_only_its_groups() {
     drop(wal);
     assert!(disk.flip(FIRST, 4 * 512 + 16, 0));
     let (wal, found) = open(&disk).unwrap();
-    assert_eq!(judge(&wal, &found, &model, "frame 5"), Outcome::Less);
+    assert_eq!(judge(&wal, &found, &model, "frame 5"), Completeness::Less);
     assert_eq!((&found[&PUT], found[&(PUT + 1)].held), (&model[&PUT], id(2, 4)));
 }
 

@@ -45,8 +45,8 @@ fn any_unreadable_sector_of_a_sealed_log_is_read_around() {
                 "{at}"
             );
             match repair(&copy, (wal, found), &model, &at) {
-                Outcome::Whole => whole += 1,
-                Outcome::Less => less += 1,
+                Completeness::Whole => whole += 1,
+                Completeness::Less => less += 1,
             }
         }
     }

@@ -359,7 +359,7 @@ fn a_command_waits_for_its_level() {
     assert_eq!(encode(3, &Command::Level(5)), Err(EncodeError::Level { needs: 4, level: 3 }));
 }
 
-/// What has a level of its own is recorded apart.
+/// Each level is recorded apart.
 #[test]
 fn an_encoding_never_changes() {
     let kind = |request: &Request| {

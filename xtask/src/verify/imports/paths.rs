@@ -112,7 +112,7 @@ fn blank(code: &mut String, range: Range<usize>) {
     code.replace_range(range, &blanks);
 }
 
-/// What the `use` declarations of a module bring in.
+/// The imports of a module.
 fn uses(code: &str, own: &[String]) -> Vec<Use> {
     let mut found = Vec::new();
     for at in words(code, "use") {

@@ -12,7 +12,7 @@ use quorate_commit::{
 use super::store::Store;
 
 #[derive(Clone, Debug)]
-pub struct Begun {
+pub struct StartedTxn {
     pub protocol: Protocol,
     pub works: BTreeMap<SiteId, Work>,
 }
@@ -21,7 +21,7 @@ pub struct Begun {
 pub struct Ghost {
     /// It checks only the consequences of a bug: not the core's own invariants, nor durability.
     pub blind: bool,
-    pub begun: BTreeMap<TxnId, Begun>,
+    pub begun: BTreeMap<TxnId, StartedTxn>,
     /// The sites that sent a Yes.
     pub yes: BTreeMap<TxnId, BTreeSet<SiteId>>,
     /// The first decision anywhere, and its site.
@@ -35,7 +35,7 @@ pub struct Ghost {
 impl Ghost {
     pub fn begins(&mut self, txn: TxnId, protocol: Protocol, works: &[(SiteId, Work)]) {
         let works = works.iter().cloned().collect();
-        self.begun.entry(txn).or_insert(Begun { protocol, works });
+        self.begun.entry(txn).or_insert(StartedTxn { protocol, works });
     }
 
     /// After a step of this site.

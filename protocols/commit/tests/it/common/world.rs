@@ -1,7 +1,7 @@
 //! A small simulator of sites, driven by scripts or at random. A message stays in the network until it is delivered, a
 //! record is lost in a crash until it is durable, and time advances only by ticks.
 //!
-//! A site is a [`Place`]: a permanent log, and replicas that apply it. A process is a place with one replica; a group
+//! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A process is a site with one replica; a group
 //! has several, of which any may drive, even two at once.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ pub struct Replica<R> {
 }
 
 /// A site: its log and its replicas.
-pub struct Place<R> {
+pub struct SiteHost<R> {
     pub log: Vec<Record>,
     /// Proposed records that are not durable yet, with their replicas.
     pub proposed: Vec<(usize, Record)>,
@@ -39,7 +39,7 @@ pub struct Place<R> {
 }
 
 pub struct World<R> {
-    pub places: BTreeMap<SiteId, Place<R>>,
+    pub places: BTreeMap<SiteId, SiteHost<R>>,
     pub net: Vec<Packet>,
     /// Links that lose all messages.
     pub cut: BTreeSet<(SiteId, SiteId)>,
@@ -73,7 +73,7 @@ impl<R: Rules> World<R> {
         };
         for id in (1..=sites).map(SiteId) {
             let replicas = (0..replicas).map(|_| None).collect();
-            let place = Place { log: Vec::new(), proposed: Vec::new(), replicas, config: config(id) };
+            let place = SiteHost { log: Vec::new(), proposed: Vec::new(), replicas, config: config(id) };
             world.places.insert(id, place);
             for at in 0..world.places[&id].replicas.len() {
                 world.restart(id, at).expect("an empty site starts");

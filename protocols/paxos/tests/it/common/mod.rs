@@ -1,4 +1,4 @@
-//! What Paxos adds to the shared script vocabulary.
+//! Paxos's part of the shared script vocabulary.
 
 use std::marker::PhantomData;
 

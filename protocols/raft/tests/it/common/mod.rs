@@ -1,4 +1,4 @@
-//! What Raft adds to the shared script vocabulary.
+//! Raft's part of the shared script vocabulary.
 
 use std::marker::PhantomData;
 

@@ -1,4 +1,4 @@
-//! What Zab adds to the shared script vocabulary.
+//! Zab's part of the shared script vocabulary.
 
 use std::marker::PhantomData;
 

@@ -6,7 +6,7 @@ use quorate_kv::*;
 
 use crate::model::{Model, inside};
 
-/// What the client knows of one of its watchers.
+/// The client's view of one of its watchers.
 #[derive(Clone, Debug)]
 struct Watched {
     request: WatchCreate,
@@ -34,7 +34,7 @@ pub struct Client {
     asked_progress: usize,
 }
 
-/// What a message is held against.
+/// The reference for checking a message.
 pub struct Truth<'a> {
     pub model: &'a Model,
     pub published: i64,

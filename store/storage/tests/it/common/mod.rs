@@ -1,4 +1,4 @@
-//! What the tests of the store share: a naive twin, and a disk in memory that loses power and runs full.
+//! Shared by the tests of the store: a naive twin, and a disk in memory that loses power and runs full.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -110,7 +110,7 @@ pub fn in_use(model: &Model) -> u64 {
 struct Inner {
     synced: Vec<u8>,
     seen: Vec<u8>,
-    /// What a crash may or may not keep, in the order written.
+    /// Changes that a crash may or may not keep, in the order written.
     unsynced: Vec<Change>,
     /// Writes that still succeed, and what the ones after them say.
     fault: Option<(u64, ErrorKind)>,

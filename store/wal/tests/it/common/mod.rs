@@ -212,7 +212,7 @@ pub fn contents(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
 
 /// The completeness of a recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub enum Completeness {
     Whole,
     /// Promises, `held`, and a prefix of the entries.
     Less,
@@ -220,8 +220,8 @@ pub enum Outcome {
 
 /// Check a recovery around damage: the same promises, the same last entry held, and a prefix of the entries. Exactly
 /// the missing entries must be reported as missing.
-pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) -> Outcome {
-    let mut outcome = Outcome::Whole;
+pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) -> Completeness {
+    let mut outcome = Completeness::Whole;
     assert!(found.keys().eq(durable.keys()), "{at}");
     for (group, state) in durable {
         let seen = &found[group];
@@ -242,14 +242,14 @@ pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) ->
         if let Some(missing) = missing {
             assert_eq!(Some(missing.last), state.entries.last().map(|entry| entry.id.index), "{at}");
             assert!(!wal.damage().is_empty(), "{at}");
-            outcome = Outcome::Less;
+            outcome = Completeness::Less;
         }
     }
     outcome
 }
 
 /// For a log of slots: every recovered entry was there once, and `held` covers those that are not up to date.
-pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Outcome {
+pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Completeness {
     let slot =
         |state: &Recovered, index: Index| state.entries.iter().find(|entry| entry.id.index == index).cloned();
     assert!(seen.held.ballot >= state.held.ballot && seen.held.index >= state.held.index, "{at}");
@@ -264,7 +264,7 @@ pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Outcome {
         let found = slot(seen, entry.id.index);
         assert!(found.as_ref() == Some(entry) || covered, "{} denied, held {} {at}", entry.id, seen.held);
     }
-    if seen.entries == state.entries { Outcome::Whole } else { Outcome::Less }
+    if seen.entries == state.entries { Completeness::Whole } else { Completeness::Less }
 }
 
 /// Append missing entries, a few at a time, like a replica that fetches them from its peers.
@@ -298,7 +298,7 @@ pub fn repair(
     (mut wal, found): (Wal<MemoryDisk>, Model),
     durable: &Model,
     at: &str,
-) -> Outcome {
+) -> Completeness {
     let outcome = judge(&wal, &found, durable, at);
     refill(&mut wal, &found, durable);
     drop(wal);
@@ -312,7 +312,7 @@ pub fn repair(
 }
 
 /// Check that recovery reads around the damage. Returns the reports, and how much of `durable` was recovered.
-pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Outcome) {
+pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Completeness) {
     let (wal, found) = open(disk).unwrap();
     let said = wal.damage().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     let outcome = repair(disk, (wal, found), durable, &said);
@@ -338,8 +338,8 @@ pub fn flip_every_byte((disk, before, model): (MemoryDisk, Model, Model), sealed
             }
             noticed += usize::from(!wal.damage().is_empty());
             match repair(&copy, (wal, found), &model, &at) {
-                Outcome::Whole => whole += 1,
-                Outcome::Less => less += 1,
+                Completeness::Whole => whole += 1,
+                Completeness::Less => less += 1,
             }
         }
     }

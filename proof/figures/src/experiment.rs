@@ -1,10 +1,10 @@
-//! What the experiments need from a core, whatever its protocol.
+//! The experiments' requirements of a core, whatever its protocol.
 
 use quorate_protocol::{
     Ballot, Config, Consensus, Entry, EntryKind, Index, LogId, NodeId, Random, Recovered,
 };
 
-/// What the experiments need from a core besides the contract.
+/// The experiments' requirements of a core besides the contract.
 pub(crate) trait ExperimentCore: Consensus {
     /// The heartbeat that the leader of round 1 sends.
     fn heartbeat() -> Self::Message;
