@@ -11,7 +11,7 @@
 
 use crate::Violation;
 use crate::events::{Change, Event};
-use crate::history::{Answer, Operation, Outcome};
+use crate::history::{Completion, Operation, Return};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::ToString;
@@ -45,7 +45,7 @@ pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation
 fn present(operation: &Operation, found: &EventCounts<'_>, events: &[Event]) -> Result<(), Violation> {
     let Some(answer) = operation.answer().filter(|answer| answer.wrote()) else { return Ok(()) };
     let value = match answer {
-        Answer::Delete { .. } => None,
+        Return::Delete { .. } => None,
         _ => operation.call.value(),
     };
     let key = operation.call.key();
@@ -73,9 +73,9 @@ fn at_most_once(
     for operation in operations {
         let Some(value) = operation.call.value() else { continue };
         let may_write = match &operation.outcome {
-            Outcome::Ok(answer) => answer.wrote(),
-            Outcome::Failed => false,
-            Outcome::Ambiguous => true,
+            Completion::Ok(answer) => answer.wrote(),
+            Completion::Failed => false,
+            Completion::Ambiguous => true,
         };
         writers.entry((operation.call.key(), value)).or_insert((0, operation)).0 += u64::from(may_write);
     }

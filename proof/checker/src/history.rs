@@ -3,10 +3,10 @@
 //! An [`Operation`] is one request of one client, with the times of invocation and response, and the result. Three
 //! outcomes must be distinguished:
 //!
-//! - [`Outcome::Ok`]: the response arrived; the operation took effect once, at one instant between the two times.
-//! - [`Outcome::Failed`]: the store refused the request and guarantees that nothing happened. It constrains nothing,
+//! - [`Completion::Ok`]: the response arrived; the operation took effect once, at one instant between the two times.
+//! - [`Completion::Failed`]: the store refused the request and guarantees that nothing happened. It constrains nothing,
 //!   except that its effect must never be seen.
-//! - [`Outcome::Ambiguous`]: a timeout, a lost connection, or an error without any guarantee. The operation may take
+//! - [`Completion::Ambiguous`]: a timeout, a lost connection, or an error without any guarantee. The operation may take
 //!   effect at any time after its invocation, even after the client's later operations, or never.
 //!
 //! If unsure, record `Ambiguous`: the checks remain sound, only weaker.
@@ -76,7 +76,7 @@ impl Call {
 /// The result of a call. `revision` is that of the response header: the store's revision at the operation's instant,
 /// which for a write is its own revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Return {
     Put {
         revision: u64,
     },
@@ -97,7 +97,7 @@ pub enum Answer {
     },
 }
 
-impl Answer {
+impl Return {
     pub fn revision(&self) -> u64 {
         match self {
             Self::Put { revision }
@@ -120,8 +120,8 @@ impl Answer {
 
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Ok(Answer),
+pub enum Completion {
+    Ok(Return),
     /// The operation did not take effect, and never will.
     Failed,
     /// The operation may have taken effect, or may yet do so.
@@ -136,14 +136,14 @@ pub struct Operation {
     /// When the outcome was known. Ignored for an ambiguous operation.
     pub answered: u64,
     pub call: Call,
-    pub outcome: Outcome,
+    pub outcome: Completion,
 }
 
 impl Operation {
-    pub fn answer(&self) -> Option<&Answer> {
+    pub fn answer(&self) -> Option<&Return> {
         match &self.outcome {
-            Outcome::Ok(answer) => Some(answer),
-            Outcome::Failed | Outcome::Ambiguous => None,
+            Completion::Ok(answer) => Some(answer),
+            Completion::Failed | Completion::Ambiguous => None,
         }
     }
 }
@@ -152,7 +152,7 @@ impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "client {} [{}..", self.client, self.invoked)?;
         match self.outcome {
-            Outcome::Ambiguous => write!(f, "?] ")?,
+            Completion::Ambiguous => write!(f, "?] ")?,
             _ => write!(f, "{}] ", self.answered)?,
         }
         match &self.call {
@@ -164,14 +164,14 @@ impl fmt::Display for Operation {
             }
         }
         match &self.outcome {
-            Outcome::Ok(answer) => write!(f, " -> {answer}"),
-            Outcome::Failed => write!(f, " -> failed"),
-            Outcome::Ambiguous => write!(f, " -> unknown"),
+            Completion::Ok(answer) => write!(f, " -> {answer}"),
+            Completion::Failed => write!(f, " -> failed"),
+            Completion::Ambiguous => write!(f, " -> unknown"),
         }
     }
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for Return {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Put { revision } => write!(f, "revision {revision}"),
@@ -245,20 +245,20 @@ impl Recorder {
     /// Record the invocation of `call` by `client`.
     pub fn invoke(&mut self, client: u64, call: Call) -> Ticket {
         let invoked = self.now();
-        let outcome = Outcome::Ambiguous;
+        let outcome = Completion::Ambiguous;
         self.operations.push(Operation { client, invoked, answered: u64::MAX, call, outcome });
         Ticket(self.operations.len() - 1)
     }
 
     /// Record the end of an operation. A second end of a ticket is ignored, as is `Ambiguous`, which is the initial
     /// state.
-    pub fn end(&mut self, ticket: Ticket, outcome: Outcome) {
+    pub fn end(&mut self, ticket: Ticket, outcome: Completion) {
         let answered = self.now();
-        if outcome == Outcome::Ambiguous {
+        if outcome == Completion::Ambiguous {
             return;
         }
         if let Some(operation) = self.operations.get_mut(ticket.0)
-            && operation.outcome == Outcome::Ambiguous
+            && operation.outcome == Completion::Ambiguous
         {
             operation.answered = answered;
             operation.outcome = outcome;

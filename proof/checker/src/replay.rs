@@ -9,7 +9,7 @@
 
 use crate::Violation;
 use crate::events::Event;
-use crate::history::{Answer, Call, Operation, Record};
+use crate::history::{Call, Operation, Record, Return};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
@@ -29,13 +29,13 @@ pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation
         let before = answer.revision() - u64::from(answer.wrote() && answer.revision() > 0);
         let due = at(&changes, key, before);
         let right = match (&operation.call, answer) {
-            (Call::Get { .. }, Answer::Get { record, .. }) => *record == due,
-            (Call::Delete { .. }, Answer::Delete { deleted, .. }) => *deleted == u64::from(due.is_some()),
-            (Call::Cas { expect, .. }, Answer::Cas { succeeded, found, .. }) => {
+            (Call::Get { .. }, Return::Get { record, .. }) => *record == due,
+            (Call::Delete { .. }, Return::Delete { deleted, .. }) => *deleted == u64::from(due.is_some()),
+            (Call::Cas { expect, .. }, Return::Cas { succeeded, found, .. }) => {
                 let holds = *expect == due.as_ref().map_or(0, |record| record.mod_revision);
                 *succeeded == holds && (holds || *found == due)
             }
-            (Call::Put { .. }, Answer::Put { .. }) => true,
+            (Call::Put { .. }, Return::Put { .. }) => true,
             _ => false,
         };
         if !right {

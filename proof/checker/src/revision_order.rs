@@ -13,7 +13,7 @@
 //! search in [`crate::linearizable`] short.
 
 use crate::Violation;
-use crate::history::{Answer, Operation};
+use crate::history::{Operation, Return};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
@@ -22,7 +22,7 @@ const PROPERTY: &str = "RevisionOrder";
 
 /// Checks the three rules over the operations on all keys.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
-    let answered: Vec<(&Operation, &Answer)> =
+    let answered: Vec<(&Operation, &Return)> =
         operations.iter().filter_map(|operation| Some((operation, operation.answer()?))).collect();
     for (operation, answer) in &answered {
         plausible(operation, answer)?;
@@ -31,11 +31,11 @@ pub fn check(operations: &[Operation]) -> Result<(), Violation> {
     in_real_time(&answered)
 }
 
-fn plausible(operation: &Operation, answer: &Answer) -> Result<(), Violation> {
+fn plausible(operation: &Operation, answer: &Return) -> Result<(), Violation> {
     if operation.answered < operation.invoked {
         return Err(Violation::new(PROPERTY, format!("answered before it was invoked: {operation}")));
     }
-    let (Answer::Get { record: Some(record), .. } | Answer::Cas { found: Some(record), .. }) = answer else {
+    let (Return::Get { record: Some(record), .. } | Return::Cas { found: Some(record), .. }) = answer else {
         return Ok(());
     };
     if record.create_revision > record.mod_revision || record.mod_revision > answer.revision() {
@@ -44,7 +44,7 @@ fn plausible(operation: &Operation, answer: &Answer) -> Result<(), Violation> {
     Ok(())
 }
 
-fn unique(answered: &[(&Operation, &Answer)]) -> Result<(), Violation> {
+fn unique(answered: &[(&Operation, &Return)]) -> Result<(), Violation> {
     let mut writers: BTreeMap<u64, &Operation> = BTreeMap::new();
     for (operation, answer) in answered.iter().filter(|(_, answer)| answer.wrote()) {
         let Some(other) = writers.insert(answer.revision(), operation) else { continue };
@@ -62,7 +62,7 @@ fn unique(answered: &[(&Operation, &Answer)]) -> Result<(), Violation> {
     Ok(())
 }
 
-fn in_real_time(answered: &[(&Operation, &Answer)]) -> Result<(), Violation> {
+fn in_real_time(answered: &[(&Operation, &Return)]) -> Result<(), Violation> {
     let mut by_invocation = answered.to_vec();
     by_invocation.sort_by_key(|(operation, _)| operation.invoked);
     let mut by_end = answered.to_vec();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, ResponseHeader, Txn, TxnOp, TxnOpResponse};
-use quorate_checker::history::{Answer, Call, Outcome, Record, Recorder, Ticket};
+use quorate_checker::history::{Call, Completion, Record, Recorder, Return, Ticket};
 use quorate_protocol::Random;
 
 use crate::records;
@@ -58,9 +58,9 @@ impl Load {
         self.recorder.lock().expect("writers do not panic").invoke(client, call)
     }
 
-    fn end(&self, ticket: Ticket, outcome: Outcome) {
+    fn end(&self, ticket: Ticket, outcome: Completion) {
         match outcome {
-            Outcome::Ambiguous => self.unknown.fetch_add(1, Ordering::Relaxed),
+            Completion::Ambiguous => self.unknown.fetch_add(1, Ordering::Relaxed),
             _ => self.answered.fetch_add(1, Ordering::Relaxed),
         };
         self.recorder.lock().expect("writers do not panic").end(ticket, outcome);
@@ -113,11 +113,11 @@ impl Writer {
         let ticket = self.load.invoke(self.number, call);
         let answer = tokio::time::timeout(ANSWER, self.client.put(key, value, None)).await;
         let outcome = match answer {
-            Ok(Ok(answer)) => Outcome::Ok(Answer::Put { revision: revision(answer.header()) }),
+            Ok(Ok(answer)) => Completion::Ok(Return::Put { revision: revision(answer.header()) }),
             Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Outcome::Ambiguous,
+            Err(_) => Completion::Ambiguous,
         };
-        let answered = matches!(outcome, Outcome::Ok(_));
+        let answered = matches!(outcome, Completion::Ok(_));
         self.load.end(ticket, outcome);
         answered
     }
@@ -142,12 +142,12 @@ impl Writer {
                     _ => None,
                 });
                 let revision = revision(answer.header());
-                Outcome::Ok(Answer::Cas { revision, succeeded: answer.succeeded(), found })
+                Completion::Ok(Return::Cas { revision, succeeded: answer.succeeded(), found })
             }
             Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Outcome::Ambiguous,
+            Err(_) => Completion::Ambiguous,
         };
-        let answered = matches!(outcome, Outcome::Ok(_));
+        let answered = matches!(outcome, Completion::Ok(_));
         self.load.end(ticket, outcome);
         answered
     }
@@ -175,10 +175,10 @@ impl Writer {
         let outcome = match tokio::time::timeout(ANSWER, self.client.delete(key, None)).await {
             Ok(Ok(answer)) => {
                 let (revision, deleted) = (revision(answer.header()), answer.deleted() as u64);
-                Outcome::Ok(Answer::Delete { revision, deleted })
+                Completion::Ok(Return::Delete { revision, deleted })
             }
             Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Outcome::Ambiguous,
+            Err(_) => Completion::Ambiguous,
         };
         self.load.end(ticket, outcome);
     }
@@ -189,13 +189,13 @@ impl Writer {
         let outcome = match tokio::time::timeout(ANSWER, self.client.get(key, None)).await {
             Ok(Ok(answer)) => {
                 let record = answer.kvs().first().map(record);
-                Outcome::Ok(Answer::Get { revision: revision(answer.header()), record })
+                Completion::Ok(Return::Get { revision: revision(answer.header()), record })
             }
             Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Outcome::Ambiguous,
+            Err(_) => Completion::Ambiguous,
         };
         let found = match &outcome {
-            Outcome::Ok(Answer::Get { record, .. }) => {
+            Completion::Ok(Return::Get { record, .. }) => {
                 Some(record.as_ref().map_or(0, |record| record.mod_revision))
             }
             _ => None,
@@ -205,7 +205,7 @@ impl Writer {
     }
 
     /// Records an unknown outcome. Any error but a lost server is a bug of the test or of the server.
-    async fn failed(&mut self, error: &Error) -> Outcome {
+    async fn failed(&mut self, error: &Error) -> Completion {
         use tonic::Code;
         match error {
             Error::GRpcStatus(status)
@@ -219,7 +219,7 @@ impl Writer {
             other => panic!("writer {}: an unexpected refusal: {other}", self.number),
         }
         tokio::time::sleep(Duration::from_millis(self.random.between(5, 50))).await;
-        Outcome::Ambiguous
+        Completion::Ambiguous
     }
 }
 

@@ -38,7 +38,7 @@ use quorate_group::Input;
 use quorate_kv::{Command, MemoryStorage};
 use quorate_protocol::codec::{Encode, Writer};
 use quorate_protocol::{Consensus, NodeId, Random, Role};
-use quorate_wal::{MemoryDisk, Verdict, WalError};
+use quorate_wal::{Injection, MemoryDisk, WalError};
 use quorate_wire::encode_message;
 
 use crate::base::env::Env;
@@ -396,7 +396,7 @@ impl Env {
         let percent = self.swarm.faults.level(FaultClass::CrashInRecovery);
         if percent > 0 && self.random.host.percent(percent) {
             let after = self.random.host.below(40);
-            let (verdict, fault) = (Verdict::Halt, Fault::DiskCrash);
+            let (verdict, fault) = (Injection::Halt, Fault::DiskCrash);
             faults.arm(DiskFault { operations: Operations::All, after, verdict, fault });
         }
     }

@@ -221,7 +221,7 @@ mod walk;
 pub use damage::Damage;
 pub use disk::{Disk, DiskFile};
 pub use error::WalError;
-pub use memory::{MemoryDisk, Operation, Verdict};
+pub use memory::{Injection, MemoryDisk, Operation};
 pub use memory_file::MemoryFile;
 pub use pool::Preparer;
 #[cfg(unix)]

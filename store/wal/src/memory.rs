@@ -3,7 +3,7 @@
 //! Used by this crate's tests and by the simulator. Handles are cheap to clone and share one disk; the simulator keeps
 //! one to cut the power ([`MemoryDisk::crash`]) under the node that holds another. There is no randomness here: a crash
 //! gets a function that picks a number below a bound, and faults come from a hook that sees every operation and returns
-//! a [`Verdict`]. The caller seeds both.
+//! an [`Injection`]. The caller seeds both.
 //!
 //! The model of a crash:
 //! - Unsynced bytes are decided *per sector of 512 bytes*: each has the content of any of the writes since the last
@@ -53,7 +53,7 @@ pub enum Operation {
 
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Injection {
     /// It succeeds.
     #[default]
     Pass,
@@ -72,7 +72,7 @@ pub enum Verdict {
 }
 
 /// Decides the outcome of each operation, given the operation, the file and the offset (0 if there is none).
-type Hook = Box<dyn FnMut(Operation, &str, u64) -> Verdict + Send>;
+type Hook = Box<dyn FnMut(Operation, &str, u64) -> Injection + Send>;
 
 /// A change of names that no `sync_dir` has made durable.
 #[derive(Clone, Debug)]
@@ -97,19 +97,19 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Call the hook. `Ok` is a verdict that the operation itself must implement.
-    pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Verdict> {
+    /// Call the hook. `Ok` is an injection that the operation itself must implement.
+    pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Injection> {
         if self.halted {
             return Err(io::Error::other("the power is off"));
         }
-        match self.hook.as_mut().map_or(Verdict::Pass, |hook| hook(operation, file, offset)) {
-            Verdict::IoError if operation != Operation::Sync => Err(io_error()),
-            Verdict::NoSpace => Err(no_space()),
-            Verdict::Halt => {
+        match self.hook.as_mut().map_or(Injection::Pass, |hook| hook(operation, file, offset)) {
+            Injection::IoError if operation != Operation::Sync => Err(io_error()),
+            Injection::NoSpace => Err(no_space()),
+            Injection::Halt => {
                 self.halted = true;
                 Err(io::Error::other("the power has failed"))
             }
-            verdict => Ok(verdict),
+            injection => Ok(injection),
         }
     }
 
@@ -119,7 +119,7 @@ impl State {
         operation: Operation,
         inode: u64,
         offset: u64,
-    ) -> io::Result<Verdict> {
+    ) -> io::Result<Injection> {
         if self.hook.is_none() {
             return self.judge(operation, "", offset);
         }
@@ -194,7 +194,7 @@ impl MemoryDisk {
     }
 
     /// Let `hook` decide the outcome of every operation from now on. It must not use the disk.
-    pub fn set_hook(&self, hook: impl FnMut(Operation, &str, u64) -> Verdict + Send + 'static) {
+    pub fn set_hook(&self, hook: impl FnMut(Operation, &str, u64) -> Injection + Send + 'static) {
         self.lock().hook = Some(Box::new(hook));
     }
 
@@ -203,19 +203,19 @@ impl MemoryDisk {
         self.lock().hook = None;
     }
 
-    /// Apply a verdict to the `nth` (from 0) of the operations like `operation` from now on, once.
-    pub fn strike(&self, operation: Operation, nth: u64, verdict: Verdict) {
+    /// Apply an injection to the `nth` (from 0) of the operations like `operation` from now on, once.
+    pub fn strike(&self, operation: Operation, nth: u64, injection: Injection) {
         let mut left = Some(nth);
         self.set_hook(move |seen, _, _| match left {
             Some(0) if seen == operation => {
                 left = None;
-                verdict
+                injection
             }
             Some(n) if seen == operation => {
                 left = Some(n - 1);
-                Verdict::Pass
+                Injection::Pass
             }
-            _ => Verdict::Pass,
+            _ => Injection::Pass,
         });
     }
 
@@ -371,7 +371,7 @@ impl Disk for MemoryDisk {
     fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.lock();
         match state.judge(Operation::SyncDir, "", 0)? {
-            Verdict::Lose => return Ok(()),
+            Injection::Lose => return Ok(()),
             _ => state.namings.clear(),
         }
         state.durable_names = state.names.clone();

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 
 use crate::disk::DiskFile;
-use crate::memory::{Operation, State, Verdict, io_error, no_space};
+use crate::memory::{Injection, Operation, State, io_error, no_space};
 
 const SECTOR: usize = 512;
 
@@ -154,15 +154,15 @@ impl MemoryFile {
         &self,
         operation: Operation,
         offset: u64,
-        act: impl FnOnce(&mut Inode, Verdict) -> io::Result<T>,
+        act: impl FnOnce(&mut Inode, Injection) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.lock();
         if state.life != self.life {
             return Err(io::Error::other("the file was opened before the last crash"));
         }
-        let verdict = state.judge_inode(operation, self.inode, offset)?;
+        let injection = state.judge_inode(operation, self.inode, offset)?;
         let inode = state.inodes.get_mut(&self.inode).ok_or(io::ErrorKind::NotFound)?;
-        act(inode, verdict)
+        act(inode, injection)
     }
 }
 
@@ -193,11 +193,11 @@ impl DiskFile for MemoryFile {
                 return Err(no_space());
             }
         }
-        self.on_inode(Operation::Write, offset, |inode, verdict| {
-            match verdict {
-                Verdict::Lose => {}
-                Verdict::Misdirect(elsewhere) => inode.write(&data, elsewhere),
-                Verdict::Short(bytes) => {
+        self.on_inode(Operation::Write, offset, |inode, injection| {
+            match injection {
+                Injection::Lose => {}
+                Injection::Misdirect(elsewhere) => inode.write(&data, elsewhere),
+                Injection::Short(bytes) => {
                     inode.write(&data[..bytes.min(data.len())], offset);
                     return Err(io_error());
                 }
@@ -223,9 +223,9 @@ impl DiskFile for MemoryFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.on_inode(Operation::Sync, 0, |inode, verdict| match verdict {
-            Verdict::Lose => Ok(()),
-            Verdict::Pass => {
+        self.on_inode(Operation::Sync, 0, |inode, injection| match injection {
+            Injection::Lose => Ok(()),
+            Injection::Pass => {
                 inode.sync();
                 Ok(())
             }

@@ -38,8 +38,8 @@ pub enum Kind {
     /// A part of a snapshot.
     SnapshotChunk = 3,
     /// A question to the node.
-    Ask = 4,
-    Answer = 5,
+    Request = 4,
+    Response = 5,
     /// Asks for a pong.
     Ping = 6,
     /// Returns a ping's token.
@@ -51,7 +51,7 @@ pub enum Kind {
 impl Kind {
     fn from_byte(byte: u8) -> Option<Kind> {
         use Kind::*;
-        [Hello, Message, SnapshotChunk, Ask, Answer, Ping, Pong, Tunnel]
+        [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel]
             .into_iter()
             .find(|kind| *kind as u8 == byte)
     }

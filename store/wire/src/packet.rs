@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `Message` | replica → replica of one group | a consensus core's own message, opaque here |
 //! | `SnapshotChunk` | leader → follower | a part of a state image; chunks of a stream go in order |
-//! | `Ask`, `Answer` | node ↔ node | see [`peer_request`](crate::peer_request); a token pairs them |
+//! | `Request`, `Response` | node ↔ node | see [`peer_request`](crate::peer_request); a token pairs them |
 //! | `Ping`, `Pong` | node ↔ node | round-trip time and liveness of the connection |
 //! | `Tunnel` | node → node | the last packet: the receiver answers with one byte, and then both speak HTTP/2 |
 //!
@@ -41,13 +41,13 @@ pub enum Packet {
     /// A part of a snapshot.
     SnapshotChunk(SnapshotChunk),
     /// A question; `body` is an encoded [`PeerRequest`].
-    Ask {
+    Request {
         /// Returned with the answer.
         token: u64,
         body: Bytes,
     },
     /// An answer; `body` is an encoded [`PeerResponse`].
-    Answer {
+    Response {
         token: u64,
         body: Bytes,
     },
@@ -73,12 +73,12 @@ pub fn encode_message(group: u32, message: &impl Encode) -> Result<Vec<Bytes>, F
 }
 
 impl Packet {
-    pub fn ask(token: u64, ask: &PeerRequest) -> Packet {
-        Packet::Ask { token, body: Writer::whole(ask) }
+    pub fn request(token: u64, request: &PeerRequest) -> Packet {
+        Packet::Request { token, body: Writer::whole(request) }
     }
 
-    pub fn answer(token: u64, answer: &PeerResponse) -> Packet {
-        Packet::Answer { token, body: Writer::whole(answer) }
+    pub fn response(token: u64, response: &PeerResponse) -> Packet {
+        Packet::Response { token, body: Writer::whole(response) }
     }
 
     /// Encode its frame as segments for a vectored write; a body is a separate segment, without a copy.
@@ -98,13 +98,13 @@ impl Packet {
                 out.bool(chunk.last);
                 (Kind::SnapshotChunk, Some(&chunk.bytes))
             }
-            Packet::Ask { token, body } => {
+            Packet::Request { token, body } => {
                 out.u64(*token);
-                (Kind::Ask, Some(body))
+                (Kind::Request, Some(body))
             }
-            Packet::Answer { token, body } => {
+            Packet::Response { token, body } => {
                 out.u64(*token);
-                (Kind::Answer, Some(body))
+                (Kind::Response, Some(body))
             }
             Packet::Ping { token } => {
                 out.u64(*token);
@@ -141,13 +141,13 @@ impl Packet {
                 let bytes = rest(&input);
                 return Ok(Packet::SnapshotChunk(SnapshotChunk { stream, offset, last, bytes }));
             }
-            Kind::Ask => {
+            Kind::Request => {
                 let token = input.u64()?;
-                return Ok(Packet::Ask { token, body: rest(&input) });
+                return Ok(Packet::Request { token, body: rest(&input) });
             }
-            Kind::Answer => {
+            Kind::Response => {
                 let token = input.u64()?;
-                return Ok(Packet::Answer { token, body: rest(&input) });
+                return Ok(Packet::Response { token, body: rest(&input) });
             }
             Kind::Ping => Packet::Ping { token: input.u64()? },
             Kind::Pong => Packet::Pong { token: input.u64()? },

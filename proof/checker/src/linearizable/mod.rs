@@ -34,7 +34,7 @@ mod order;
 mod search;
 
 use crate::Violation;
-use crate::history::{Operation, Outcome};
+use crate::history::{Completion, Operation};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -44,7 +44,7 @@ const PROPERTY: &str = "Linearizability";
 /// Check the operations on all keys, key by key in byte order.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
     let mut keys: BTreeMap<&Bytes, Vec<&Operation>> = BTreeMap::new();
-    for operation in operations.iter().filter(|operation| operation.outcome != Outcome::Failed) {
+    for operation in operations.iter().filter(|operation| operation.outcome != Completion::Failed) {
         keys.entry(operation.call.key()).or_default().push(operation);
     }
     for operations in keys.values() {
@@ -56,6 +56,6 @@ pub fn check(operations: &[Operation]) -> Result<(), Violation> {
 fn check_key(operations: &[&Operation]) -> Result<(), Violation> {
     let order = order::Order::new(operations)?;
     let ambiguous: Vec<&Operation> =
-        operations.iter().copied().filter(|operation| operation.outcome == Outcome::Ambiguous).collect();
+        operations.iter().copied().filter(|operation| operation.outcome == Completion::Ambiguous).collect();
     search::Search::new(&order, &ambiguous).run()
 }

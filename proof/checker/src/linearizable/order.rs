@@ -3,7 +3,7 @@
 use super::PROPERTY;
 use super::model::{Action, Shown, UNSEEN};
 use crate::Violation;
-use crate::history::{Answer, Call, Operation, Record};
+use crate::history::{Call, Operation, Record, Return};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
@@ -97,17 +97,17 @@ impl<'a> Order<'a> {
     }
 }
 
-fn shown(answer: &Answer) -> Option<&Record> {
+fn shown(answer: &Return) -> Option<&Record> {
     match answer {
-        Answer::Get { record, .. } => record.as_ref(),
-        Answer::Cas { succeeded: false, found, .. } => found.as_ref(),
+        Return::Get { record, .. } => record.as_ref(),
+        Return::Cas { succeeded: false, found, .. } => found.as_ref(),
         _ => None,
     }
 }
 
 fn action(
     operation: &Operation,
-    answer: &Answer,
+    answer: &Return,
     values: &BTreeMap<&Bytes, usize>,
 ) -> Result<Action, Violation> {
     let number = |value: &Bytes| values.get(value).copied().unwrap_or(UNSEEN);
@@ -125,14 +125,14 @@ fn action(
         return Err(impossible());
     }
     match (&operation.call, answer) {
-        (Call::Put { value, .. }, Answer::Put { .. }) => Ok(Action::Put { value: number(value) }),
-        (Call::Get { .. }, Answer::Get { record, .. }) => Ok(observed(record)),
-        (Call::Delete { .. }, Answer::Delete { deleted: 0, .. }) => Ok(Action::ShowsNothing),
-        (Call::Delete { .. }, Answer::Delete { deleted: 1, .. }) => Ok(Action::Delete),
-        (Call::Cas { expect, value, .. }, Answer::Cas { succeeded: true, .. }) => {
+        (Call::Put { value, .. }, Return::Put { .. }) => Ok(Action::Put { value: number(value) }),
+        (Call::Get { .. }, Return::Get { record, .. }) => Ok(observed(record)),
+        (Call::Delete { .. }, Return::Delete { deleted: 0, .. }) => Ok(Action::ShowsNothing),
+        (Call::Delete { .. }, Return::Delete { deleted: 1, .. }) => Ok(Action::Delete),
+        (Call::Cas { expect, value, .. }, Return::Cas { succeeded: true, .. }) => {
             Ok(Action::Swap { expect: *expect, value: number(value) })
         }
-        (Call::Cas { expect, .. }, Answer::Cas { found, .. })
+        (Call::Cas { expect, .. }, Return::Cas { found, .. })
             if *expect != found.as_ref().map_or(0, |record| record.mod_revision) =>
         {
             Ok(observed(found))

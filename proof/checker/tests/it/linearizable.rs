@@ -1,7 +1,7 @@
 //! The linearizability check against planted histories, and its speed on long ones.
 
 use crate::common::*;
-use quorate_checker::history::{Answer, Call, Operation, Outcome, Recorder};
+use quorate_checker::history::{Call, Completion, Operation, Recorder, Return};
 use quorate_checker::linearizable::check;
 use std::time::Instant;
 
@@ -63,7 +63,7 @@ fn impossible_answers_fail() {
     broken(check(&[delete((1, 2), 2, 2)]), NAME, "impossible in itself");
     broken(check(&[put((2, 1), "a", 2)]), NAME, "impossible in itself");
     broken(check(&[refused_cas((1, 2), 0, 2, None)]), NAME, "impossible in itself");
-    let answer = Outcome::Ok(Answer::Put { revision: 2 });
+    let answer = Completion::Ok(Return::Put { revision: 2 });
     broken(check(&[op(1, 2, Call::Get { key: b("k") }, answer)]), NAME, "impossible in itself");
     broken(check(&[put((1, 2), "a", 2), put((1, 2), "b", 2)]), NAME, "one revision for two writes");
     broken(check(&[put((1, 2), "a", 1)]), NAME, "no order explains");
@@ -134,7 +134,7 @@ fn ambiguous_write_follows_earlier_answers() {
 
 #[test]
 fn failed_operations_constrain_nothing_and_keys_are_separate() {
-    let failed = op(1, 2, Call::Put { key: b("k"), value: b("z") }, Outcome::Failed);
+    let failed = op(1, 2, Call::Put { key: b("k"), value: b("z") }, Completion::Failed);
     check(&[failed, get((3, 4), 1, None), on("other", put((5, 6), "z", 2)), get((7, 8), 2, None)]).unwrap();
     let hidden = [on("b", get((1, 2), 3, Some(record("ghost", 3, 3, 1)))), put((3, 4), "a", 4)];
     broken(check(&hidden), NAME, "ghost");
@@ -173,24 +173,24 @@ fn long_history(operations: u64, lose_one_in: u64, values: u64) -> Vec<Operation
         apply(kind, value, &mut revision, &mut live);
         revision += u64::from(kind > 5 && random(3) == 0); // another key's write
         let answer = match kind {
-            0..=4 => Answer::Put { revision },
-            5 => Answer::Delete { revision, deleted: u64::from(before.is_some()) },
-            _ => Answer::Get { revision, record: live.clone() },
+            0..=4 => Return::Put { revision },
+            5 => Return::Delete { revision, deleted: u64::from(before.is_some()) },
+            _ => Return::Get { revision, record: live.clone() },
         };
-        recorder.end(ticket, Outcome::Ok(answer));
+        recorder.end(ticket, Completion::Ok(answer));
     }
     recorder.into_operations()
 }
 
 /// Makes room between revisions, as writes to other keys do.
 fn spread(operation: &mut Operation) {
-    let Outcome::Ok(answer) = &mut operation.outcome else { return };
-    let (Answer::Put { revision }
-    | Answer::Get { revision, .. }
-    | Answer::Delete { revision, .. }
-    | Answer::Cas { revision, .. }) = answer;
+    let Completion::Ok(answer) = &mut operation.outcome else { return };
+    let (Return::Put { revision }
+    | Return::Get { revision, .. }
+    | Return::Delete { revision, .. }
+    | Return::Cas { revision, .. }) = answer;
     *revision *= 10;
-    if let Answer::Get { record: Some(record), .. } = answer {
+    if let Return::Get { record: Some(record), .. } = answer {
         record.create_revision *= 10;
         record.mod_revision *= 10;
     }
@@ -223,7 +223,7 @@ fn long_histories_with_many_ambiguous_writes_are_decided_quickly() {
         // Corrupt the answer of a read near the end: the search has to exhaust what it could try.
         let mut bad = history.clone();
         let read = bad.iter_mut().rev().skip(50).find_map(|operation| match &mut operation.outcome {
-            Outcome::Ok(Answer::Get { record: Some(record), .. }) => Some(record),
+            Completion::Ok(Return::Get { record: Some(record), .. }) => Some(record),
             _ => None,
         });
         read.unwrap().version += 1_000;
@@ -241,12 +241,12 @@ fn versions_borrowed_from_too_few_ambiguous_writes_fail() {
         let mut history = long_history(10_000, lose_one_in, u64::MAX);
         history.iter_mut().for_each(spread);
         check(&history).unwrap();
-        let is_lost = |o: &&Operation| o.outcome == Outcome::Ambiguous && o.call.value().is_some();
+        let is_lost = |o: &&Operation| o.outcome == Completion::Ambiguous && o.call.value().is_some();
         let lost = history.iter().filter(is_lost).count();
         // In the later generations, claim one more put than was made.
         let mut bumped = std::collections::BTreeSet::new();
         for operation in history.iter_mut().skip(6_000) {
-            let Outcome::Ok(Answer::Get { record: Some(record), .. }) = &mut operation.outcome else {
+            let Completion::Ok(Return::Get { record: Some(record), .. }) = &mut operation.outcome else {
                 continue;
             };
             if bumped.contains(&record.create_revision) || (record.version > 1 && bumped.len() <= lost) {

@@ -3,7 +3,7 @@
 
 use crate::common::*;
 use quorate_checker::events::Event;
-use quorate_checker::history::{Call, Operation, Outcome, Record, Recorder};
+use quorate_checker::history::{Call, Completion, Operation, Record, Recorder};
 use quorate_checker::{acknowledged, digest, events, replay, revision_order};
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ fn good() -> (Vec<Operation>, Vec<Event>) {
         delete((10, 11), 6, 1),
         delete((12, 13), 6, 0),
         get((14, 15), 6, None),
-        op(16, 17, Call::Put { key: b("k"), value: b("failed") }, Outcome::Failed),
+        op(16, 17, Call::Put { key: b("k"), value: b("failed") }, Completion::Failed),
     ];
     let events = vec![
         event(2, "k", "a", 2, 1),
@@ -154,13 +154,13 @@ fn recorder_stamps_and_keeps_unended_operations_ambiguous() {
     let mut recorder = Recorder::new();
     let first = recorder.invoke(1, Call::Get { key: b("k") });
     let second = recorder.invoke(2, Call::Get { key: b("k") });
-    recorder.end(first, Outcome::Failed);
-    recorder.end(first, Outcome::Ambiguous);
-    recorder.end(second, Outcome::Ambiguous);
+    recorder.end(first, Completion::Failed);
+    recorder.end(first, Completion::Ambiguous);
+    recorder.end(second, Completion::Ambiguous);
     let operations = recorder.into_operations();
     assert_eq!((operations[0].invoked, operations[0].answered), (1, 3));
-    assert_eq!(operations[0].outcome, Outcome::Failed);
-    assert_eq!((operations[1].answered, &operations[1].outcome), (u64::MAX, &Outcome::Ambiguous));
+    assert_eq!(operations[0].outcome, Completion::Failed);
+    assert_eq!((operations[1].answered, &operations[1].outcome), (u64::MAX, &Completion::Ambiguous));
 }
 
 #[test]

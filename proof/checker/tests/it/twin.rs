@@ -3,7 +3,7 @@
 
 use crate::common::b;
 use proptest::prelude::*;
-use quorate_checker::history::{Answer, Call, Operation, Outcome, Record};
+use quorate_checker::history::{Call, Completion, Operation, Record, Return};
 use quorate_checker::linearizable;
 
 #[derive(Clone, Debug)]
@@ -14,7 +14,7 @@ struct Store {
 
 impl Store {
     /// Runs a call; a write that changes something does so at revision `at`.
-    fn run(&mut self, call: &Call, at: u64) -> Answer {
+    fn run(&mut self, call: &Call, at: u64) -> Return {
         let found = self.live.clone();
         let mut put = |value: &bytes::Bytes| {
             let (create_revision, version) =
@@ -30,14 +30,14 @@ impl Store {
         match call {
             Call::Put { value, .. } => {
                 put(value);
-                Answer::Put { revision: self.revision }
+                Return::Put { revision: self.revision }
             }
-            Call::Get { .. } => Answer::Get { revision: self.revision, record: found },
+            Call::Get { .. } => Return::Get { revision: self.revision, record: found },
             Call::Delete { .. } => {
                 if self.live.take().is_some() {
                     self.revision = at;
                 }
-                Answer::Delete { revision: self.revision, deleted: u64::from(found.is_some()) }
+                Return::Delete { revision: self.revision, deleted: u64::from(found.is_some()) }
             }
             Call::Cas { expect, value, .. } => {
                 let succeeded = *expect == found.as_ref().map_or(0, |record| record.mod_revision);
@@ -45,7 +45,7 @@ impl Store {
                     put(value);
                 }
                 let found = if succeeded { None } else { found };
-                Answer::Cas { revision: self.revision, succeeded, found }
+                Return::Cas { revision: self.revision, succeeded, found }
             }
         }
     }
@@ -92,7 +92,7 @@ fn brute(remaining: &[Operation], store: &Store, newest: u64) -> bool {
 fn twin(operations: &[Operation]) -> bool {
     let newest = operations.iter().filter_map(|operation| Some(operation.answer()?.revision())).max();
     let operations: Vec<_> =
-        operations.iter().filter(|operation| operation.outcome != Outcome::Failed).cloned().collect();
+        operations.iter().filter(|operation| operation.outcome != Completion::Failed).cloned().collect();
     if operations
         .iter()
         .any(|operation| operation.answer().is_some() && operation.answered < operation.invoked)
@@ -149,12 +149,12 @@ fn execute(mut plans: Vec<Plan>, values_differ: bool) -> Vec<Operation> {
         store.revision += u64::from(plan.elsewhere == 0);
         let outcome = match plan.fate {
             // Never took effect, unknown to the client.
-            0 => Outcome::Ambiguous,
+            0 => Completion::Ambiguous,
             1 => {
                 store.run(&call, store.revision + 1);
-                Outcome::Ambiguous
+                Completion::Ambiguous
             }
-            _ => Outcome::Ok(store.run(&call, store.revision + 1)),
+            _ => Completion::Ok(store.run(&call, store.revision + 1)),
         };
         operations.push(Operation { client: number as u64, invoked, answered, call, outcome });
     }
@@ -178,24 +178,24 @@ fn mutate(operations: &mut [Operation], mutation: &Mutation) {
     match mutation.kind {
         0 => shift(&mut operation.invoked),
         1 => operation.answered = operation.answered.saturating_sub(6),
-        2 => operation.outcome = Outcome::Ambiguous,
+        2 => operation.outcome = Completion::Ambiguous,
         _ => {
-            let Outcome::Ok(answer) = &mut operation.outcome else { return };
+            let Completion::Ok(answer) = &mut operation.outcome else { return };
             match answer {
-                Answer::Put { revision } => shift(revision),
-                Answer::Delete { revision, deleted } => match mutation.kind {
+                Return::Put { revision } => shift(revision),
+                Return::Delete { revision, deleted } => match mutation.kind {
                     3..=5 => shift(revision),
                     _ => *deleted = 1 - *deleted,
                 },
-                Answer::Get { revision, record: Some(record) }
-                | Answer::Cas { revision, succeeded: false, found: Some(record) } => match mutation.kind {
+                Return::Get { revision, record: Some(record) }
+                | Return::Cas { revision, succeeded: false, found: Some(record) } => match mutation.kind {
                     3 => shift(revision),
                     4 => shift(&mut record.version),
                     5 => shift(&mut record.create_revision),
                     6 => shift(&mut record.mod_revision),
                     _ => record.value = b(if mutation.up { "v1" } else { "v2" }),
                 },
-                Answer::Get { revision, record } => match mutation.kind {
+                Return::Get { revision, record } => match mutation.kind {
                     3..=5 => shift(revision),
                     _ => {
                         *record = Some(Record {
@@ -206,7 +206,7 @@ fn mutate(operations: &mut [Operation], mutation: &Mutation) {
                         });
                     }
                 },
-                Answer::Cas { revision, .. } => shift(revision),
+                Return::Cas { revision, .. } => shift(revision),
             }
         }
     }

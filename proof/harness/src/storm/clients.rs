@@ -15,7 +15,7 @@ use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::mvccpb;
 use quorate_checker::Violation;
-use quorate_checker::history::{Answer, Call, Outcome, Record};
+use quorate_checker::history::{Call, Completion, Record, Return};
 use quorate_protocol::Random;
 use tonic::{Code, Response, Status};
 
@@ -139,21 +139,21 @@ impl Client {
         &mut self,
         invoked: u64,
         calls: Vec<Call>,
-        answers: Result<Vec<Answer>, NoAnswer>,
+        answers: Result<Vec<Return>, NoAnswer>,
     ) -> Result<(), NoAnswer> {
         let answered = self.history.now();
         let (outcomes, result) = match answers {
-            Ok(answers) => (answers.into_iter().map(Outcome::Ok).collect(), Ok(())),
-            Err(none) => (vec![Outcome::Ambiguous; calls.len()], Err(none)),
+            Ok(answers) => (answers.into_iter().map(Completion::Ok).collect(), Ok(())),
+            Err(none) => (vec![Completion::Ambiguous; calls.len()], Err(none)),
         };
         for (call, outcome) in calls.iter().zip(&outcomes) {
-            let Outcome::Ok(answer) = outcome else { continue };
+            let Completion::Ok(answer) = outcome else { continue };
             let modified = match answer {
-                Answer::Get { record, .. } => record.as_ref().map_or(0, |record| record.mod_revision),
-                Answer::Cas { succeeded: false, found, .. } => {
+                Return::Get { record, .. } => record.as_ref().map_or(0, |record| record.mod_revision),
+                Return::Cas { succeeded: false, found, .. } => {
                     found.as_ref().map_or(0, |record| record.mod_revision)
                 }
-                Answer::Delete { .. } => 0,
+                Return::Delete { .. } => 0,
                 answer => answer.revision(),
             };
             self.seen.insert(call.key().clone(), modified);
@@ -173,7 +173,7 @@ impl Client {
         let request = pb::PutRequest { key: key.clone(), value: value.clone(), ..pb::PutRequest::default() };
         let invoked = self.history.now();
         let answer = ask(&self.history, &self.who(), member.kv.put(request)).await;
-        let answer = answer.map(|answer| vec![Answer::Put { revision: revision(answer.header) }]);
+        let answer = answer.map(|answer| vec![Return::Put { revision: revision(answer.header) }]);
         self.end(invoked, vec![Call::Put { key, value }], answer)
     }
 
@@ -192,7 +192,7 @@ impl Client {
             pb::RangeRequest { key: key.clone(), serializable: true, ..pb::RangeRequest::default() };
         let invoked = self.history.now();
         let answer = ask(&self.history, &self.who(), member.kv.range(request)).await?;
-        let (answered, outcome) = (self.history.now(), Outcome::Ok(got(&answer)));
+        let (answered, outcome) = (self.history.now(), Completion::Ok(got(&answer)));
         self.history.record_stale(operation(self.number, invoked, answered, Call::Get { key }, outcome));
         Ok(())
     }
@@ -203,7 +203,7 @@ impl Client {
         let invoked = self.history.now();
         let answer = ask(&self.history, &self.who(), member.kv.delete_range(request)).await;
         let deleted = |answer: pb::DeleteRangeResponse| {
-            vec![Answer::Delete { revision: revision(answer.header), deleted: answer.deleted as u64 }]
+            vec![Return::Delete { revision: revision(answer.header), deleted: answer.deleted as u64 }]
         };
         self.end(invoked, vec![Call::Delete { key }], answer.map(deleted))
     }
@@ -233,7 +233,7 @@ impl Client {
                 Some(pb::response_op::Response::ResponseRange(range)) => range.kvs.first().map(record),
                 _ => None,
             });
-            vec![Answer::Cas { revision: revision(answer.header), succeeded: answer.succeeded, found }]
+            vec![Return::Cas { revision: revision(answer.header), succeeded: answer.succeeded, found }]
         };
         self.end(invoked, vec![Call::Cas { key, expect, value }], answer.map(swapped))
     }
@@ -253,7 +253,7 @@ impl Client {
         self.history.record_transaction(vec![(one.clone(), value.clone()), (other.clone(), value.clone())]);
         let invoked = self.history.now();
         let answer = ask(&self.history, &self.who(), member.kv.txn(txn)).await;
-        let answer = answer.map(|answer| vec![Answer::Put { revision: revision(answer.header) }; 2]);
+        let answer = answer.map(|answer| vec![Return::Put { revision: revision(answer.header) }; 2]);
         let calls = [one, other].map(|key| Call::Put { key, value: value.clone() });
         self.end(invoked, calls.into(), answer)
     }
@@ -274,7 +274,7 @@ impl Client {
         let split = |answer: pb::RangeResponse| {
             let revision = revision(answer.header);
             let find = |key: &Bytes| answer.kvs.iter().find(|kv| kv.key == key).map(record);
-            calls.iter().map(|call| Answer::Get { revision, record: find(call.key()) }).collect()
+            calls.iter().map(|call| Return::Get { revision, record: find(call.key()) }).collect()
         };
         let answer = answer.map(split);
         self.end(invoked, calls.clone(), answer)
@@ -289,9 +289,9 @@ fn revision(header: Option<pb::ResponseHeader>) -> u64 {
     header.map_or(0, |header| header.revision as u64)
 }
 
-fn got(answer: &pb::RangeResponse) -> Answer {
+fn got(answer: &pb::RangeResponse) -> Return {
     let revision = answer.header.as_ref().map_or(0, |header| header.revision as u64);
-    Answer::Get { revision, record: answer.kvs.first().map(record) }
+    Return::Get { revision, record: answer.kvs.first().map(record) }
 }
 
 fn record(kv: &mvccpb::KeyValue) -> Record {

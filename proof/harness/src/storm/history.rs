@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_checker::events::Event;
-use quorate_checker::history::{Call, Operation, Outcome};
+use quorate_checker::history::{Call, Completion, Operation};
 use quorate_checker::watch::Stream;
 use quorate_checker::{Violation, acknowledged, events, linearizable, replay, revision_order, watch};
 
@@ -147,7 +147,7 @@ impl History {
             report.leases = seen.leases;
             report.stale_reads = seen.stale.len();
             report.operations = seen.operations.len();
-            let ambiguous = |operation: &&Operation| operation.outcome == Outcome::Ambiguous;
+            let ambiguous = |operation: &&Operation| operation.outcome == Completion::Ambiguous;
             report.ambiguous = seen.operations.iter().filter(ambiguous).count();
             let answered = seen.operations.iter().filter(|operation| operation.answer().is_some());
             let mut latencies: Vec<u64> =
@@ -226,15 +226,15 @@ fn times(detail: &str) -> Vec<u64> {
     spans.flat_map(|(from, to)| [from.parse().ok(), to.parse().ok()]).flatten().collect()
 }
 
-pub fn operation(client: u64, invoked: u64, answered: u64, call: Call, outcome: Outcome) -> Operation {
-    let answered = if outcome == Outcome::Ambiguous { u64::MAX } else { answered };
+pub fn operation(client: u64, invoked: u64, answered: u64, call: Call, outcome: Completion) -> Operation {
+    let answered = if outcome == Completion::Ambiguous { u64::MAX } else { answered };
     Operation { client, invoked, answered, call, outcome }
 }
 
 #[cfg(test)]
 mod tests {
     use quorate_checker::events::Change;
-    use quorate_checker::history::{Answer, Record};
+    use quorate_checker::history::{Record, Return};
     use quorate_checker::watch::Received;
 
     use super::*;
@@ -254,13 +254,13 @@ mod tests {
 
     fn wrote(time: u64, key: &str, value: &str, revision: u64) -> Operation {
         let call = Call::Put { key: bytes(key), value: bytes(value) };
-        operation(1, time, time + 5, call, Outcome::Ok(Answer::Put { revision }))
+        operation(1, time, time + 5, call, Completion::Ok(Return::Put { revision }))
     }
 
     fn read(time: u64, revision: u64, value: &str, version: u64) -> Operation {
         let record = Record { value: bytes(value), create_revision: 2, mod_revision: version + 1, version };
-        let answer = Answer::Get { revision, record: Some(record) };
-        operation(2, time, time + 5, Call::Get { key: bytes("a") }, Outcome::Ok(answer))
+        let answer = Return::Get { revision, record: Some(record) };
+        operation(2, time, time + 5, Call::Get { key: bytes("a") }, Completion::Ok(answer))
     }
 
     fn operations() -> Vec<Operation> {

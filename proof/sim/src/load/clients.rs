@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_checker::history::{Answer, Call, Operation, Outcome as Recorded, Record};
+use quorate_checker::history::{Call, Completion, Operation, Record, Return};
 use quorate_kv::{
     Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, KeyValue, LeaseId, Op, OpResult,
     Outcome, Put, Range, Txn,
@@ -239,7 +239,7 @@ impl Client {
                 let key = Bytes::from(format!("lease{}", env.random.clients.below(3)));
                 let call = Call::Put { key: key.clone(), value: value.clone() };
                 let invoked = env.checks.next_timestamp();
-                let outcome = Recorded::Ambiguous;
+                let outcome = Completion::Ambiguous;
                 let client = at as u64;
                 env.checks.leased.push(Operation { client, invoked, answered: u64::MAX, call, outcome });
                 let recorded = Some(env.checks.leased.len() - 1);
@@ -268,15 +268,15 @@ impl Client {
         for at in pending.operations {
             let operation = &mut env.checks.operations[at];
             operation.outcome = outcome(&pending.kind, &operation.call, &reply);
-            if operation.outcome != Recorded::Ambiguous {
+            if operation.outcome != Completion::Ambiguous {
                 operation.answered = answered;
             }
-            if let Recorded::Ok(answer) = &operation.outcome {
+            if let Completion::Ok(answer) = &operation.outcome {
                 let revision = match answer {
-                    Answer::Get { record, .. } | Answer::Cas { found: record, succeeded: false, .. } => {
+                    Return::Get { record, .. } | Return::Cas { found: record, succeeded: false, .. } => {
                         record.as_ref().map_or(0, |record| record.mod_revision)
                     }
-                    Answer::Delete { .. } => 0,
+                    Return::Delete { .. } => 0,
                     _ => answer.revision(),
                 };
                 self.revisions.insert(operation.call.key().clone(), revision);
@@ -286,29 +286,29 @@ impl Client {
 }
 
 /// The outcome of one operation.
-fn outcome(kind: &Kind, call: &Call, reply: &Reply) -> Recorded {
+fn outcome(kind: &Kind, call: &Call, reply: &Reply) -> Completion {
     match (kind, reply) {
-        (_, Reply::Lost) => Recorded::Ambiguous,
+        (_, Reply::Lost) => Completion::Ambiguous,
         // A command that the state machine rejects changes nothing.
-        (_, Reply::Refused | Reply::Applied { outcome: Err(_), .. }) => Recorded::Failed,
+        (_, Reply::Refused | Reply::Applied { outcome: Err(_), .. }) => Completion::Failed,
         (Kind::Get, Reply::Range { found, revision }) => {
             let record = found.kvs.iter().find(|kv| kv.key == call.key()).map(record);
-            Recorded::Ok(Answer::Get { revision: *revision as u64, record })
+            Completion::Ok(Return::Get { revision: *revision as u64, record })
         }
         (Kind::Puts | Kind::Leased(_), Reply::Applied { revision, .. }) => {
-            Recorded::Ok(Answer::Put { revision: *revision as u64 })
+            Completion::Ok(Return::Put { revision: *revision as u64 })
         }
         (Kind::Delete, Reply::Applied { outcome: Ok(Outcome::DeleteRange { deleted, .. }), revision }) => {
-            Recorded::Ok(Answer::Delete { revision: *revision as u64, deleted: *deleted as u64 })
+            Completion::Ok(Return::Delete { revision: *revision as u64, deleted: *deleted as u64 })
         }
         (Kind::Cas, Reply::Applied { outcome: Ok(Outcome::Txn(txn)), revision }) => {
             let found = match txn.responses.first().map(|response| &response.outcome) {
                 Some(OpResult::Range(range)) => range.kvs.first().map(record),
                 _ => None,
             };
-            Recorded::Ok(Answer::Cas { revision: *revision as u64, succeeded: txn.succeeded, found })
+            Completion::Ok(Return::Cas { revision: *revision as u64, succeeded: txn.succeeded, found })
         }
-        _ => Recorded::Ambiguous,
+        _ => Completion::Ambiguous,
     }
 }
 

@@ -14,7 +14,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use quorate_wal::{MemoryDisk, Operation, Verdict};
+use quorate_wal::{Injection, MemoryDisk, Operation};
 
 use crate::faults::Fault;
 
@@ -44,7 +44,7 @@ pub struct DiskFault {
     pub operations: Operations,
     /// How many of these operations succeed before.
     pub after: u64,
-    pub verdict: Verdict,
+    pub verdict: Injection,
     pub fault: Fault,
 }
 
@@ -56,36 +56,38 @@ struct State {
     failed: bool,
     halted: bool,
     /// An operation that was acknowledged without having been made as asked.
-    silent: Option<Verdict>,
+    silent: Option<Injection>,
     /// No later frame is durable yet that would detect the silent fault.
     unconfirmed: bool,
 }
 
 impl State {
-    fn judge(&mut self, operation: Operation, file: &str) -> Verdict {
+    fn judge(&mut self, operation: Operation, file: &str) -> Injection {
         if self.unconfirmed {
-            return Verdict::Pass;
+            return Injection::Pass;
         }
         let needs_space = matches!(operation, Operation::Create | Operation::Allocate)
             || operation == Operation::Write && file.ends_with(".tmp");
         if self.full && needs_space {
             self.failed = true;
-            return Verdict::NoSpace;
+            return Injection::NoSpace;
         }
         let Some(armed) = self.armed.as_mut().filter(|armed| armed.operations.include(operation, file))
         else {
-            return Verdict::Pass;
+            return Injection::Pass;
         };
         if armed.after > 0 {
             armed.after -= 1;
-            return Verdict::Pass;
+            return Injection::Pass;
         }
         let DiskFault { verdict, fault, .. } = *armed;
         self.armed = None;
         self.happened.push(fault);
         match verdict {
-            Verdict::Lose | Verdict::Misdirect(_) => (self.silent, self.unconfirmed) = (Some(verdict), true),
-            Verdict::Halt => (self.failed, self.halted) = (true, true),
+            Injection::Lose | Injection::Misdirect(_) => {
+                (self.silent, self.unconfirmed) = (Some(verdict), true)
+            }
+            Injection::Halt => (self.failed, self.halted) = (true, true),
             _ => self.failed = true,
         }
         verdict
@@ -142,7 +144,7 @@ impl DiskFaults {
     }
 
     /// Returns the silent fault that has happened since the last call, if any.
-    pub fn take_silent(&self) -> Option<Verdict> {
+    pub fn take_silent(&self) -> Option<Injection> {
         self.lock().silent.take()
     }
 
@@ -168,7 +170,7 @@ mod tests {
         faults.attach(&disk);
         let identity = Identity { cluster: 1, node: 1, protocol: "raft".into() };
         let (mut wal, _) = Wal::open(disk, Options::default(), &identity).expect("no fault yet");
-        let (verdict, fault) = (Verdict::IoError, Fault::FsyncError);
+        let (verdict, fault) = (Injection::IoError, Fault::FsyncError);
         faults.arm(DiskFault { operations: Operations::Syncs, after: 1, verdict, fault });
         let mut commit = |round| {
             let promised = quorate_protocol::Ballot { round, ..Default::default() };

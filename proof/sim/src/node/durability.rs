@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_group::Input;
 use quorate_protocol::{Consensus, LogId, Recovered, Seq, WriteOp};
-use quorate_wal::{Identity, MemoryDisk, Options, Verdict, Wal, WalError};
+use quorate_wal::{Identity, Injection, MemoryDisk, Options, Wal, WalError};
 
 use super::Durable;
 use super::host::Host;
@@ -134,7 +134,7 @@ impl<C: Consensus> Host<C> {
             Ok(())
         };
         // Nothing depends on a seal that was lost. But a misdirected seal may have overwritten the last frame.
-        if let Some(Verdict::Misdirect(_)) = self.journal.disk_faults.take_silent() {
+        if let Some(Injection::Misdirect(_)) = self.journal.disk_faults.take_silent() {
             self.unconfirmed_frames = self.unconfirmed_frames.max(1);
         }
         self.check_log(sealed.and(prepared), env);

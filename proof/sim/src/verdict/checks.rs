@@ -18,7 +18,7 @@ use quorate_checker::committed::Committed;
 use quorate_checker::election::Elections;
 use quorate_checker::events::{self, Change, Event};
 use quorate_checker::global_primary_order::GlobalPrimaryOrder;
-use quorate_checker::history::{Call, Operation, Outcome};
+use quorate_checker::history::{Call, Completion, Operation};
 use quorate_checker::integrity::Integrity;
 use quorate_checker::leader_completeness::LeaderCompleteness;
 use quorate_checker::local_primary_order::LocalPrimaryOrder;
@@ -337,7 +337,7 @@ impl Checks {
             invoked,
             answered: u64::MAX,
             call,
-            outcome: Outcome::Ambiguous,
+            outcome: Completion::Ambiguous,
         }));
         (first..self.operations.len()).collect()
     }
@@ -362,7 +362,7 @@ impl Checks {
     pub fn check_history(&mut self, streams: &[Stream]) {
         // A read without a reply has no effect.
         let unanswered_read = |operation: &Operation| {
-            matches!(operation.call, Call::Get { .. }) && operation.outcome == Outcome::Ambiguous
+            matches!(operation.call, Call::Get { .. }) && operation.outcome == Completion::Ambiguous
         };
         self.operations.retain(|operation| !unanswered_read(operation));
         let all: Vec<Operation> = self.operations.iter().chain(&self.leased).cloned().collect();

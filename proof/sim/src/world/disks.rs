@@ -1,7 +1,7 @@
 //! Faults of disks. What may be done to a disk is limited by what a log can detect, see [`crate::node::disk_faults`].
 
 use quorate_protocol::{Consensus, Random};
-use quorate_wal::Verdict;
+use quorate_wal::Injection;
 
 use super::cluster::Cluster;
 use crate::base::SimNode;
@@ -16,7 +16,7 @@ const SECTOR_BYTES: u64 = 512;
 /// Operations that fail once.
 impl<C: Consensus> Cluster<C> {
     /// Lets one of the next disk operations fail.
-    fn arm(&mut self, node: usize, after: u64, operations: Operations, verdict: Verdict, fault: Fault) {
+    fn arm(&mut self, node: usize, after: u64, operations: Operations, verdict: Injection, fault: Fault) {
         self.base.nodes[node].disk_faults.arm(DiskFault { operations, after, verdict, fault });
         log!(self.base.env, "node {}: {} after {after} operations", node + 1, fault.name());
     }
@@ -24,14 +24,14 @@ impl<C: Consensus> Cluster<C> {
     pub(super) fn write_error(&mut self, node: usize, random: &mut Random) {
         let short = random.percent(50).then(|| random.below(2_000) as usize);
         if !self.base.nodes[node].is_lost() {
-            let verdict = short.map_or(Verdict::IoError, Verdict::Short);
+            let verdict = short.map_or(Injection::IoError, Injection::Short);
             self.arm(node, random.below(4), Operations::Writes, verdict, Fault::WriteError);
         }
     }
 
     pub(super) fn fsync_error(&mut self, node: usize, random: &mut Random) {
         if !self.base.nodes[node].is_lost() {
-            self.arm(node, random.below(4), Operations::Syncs, Verdict::IoError, Fault::FsyncError);
+            self.arm(node, random.below(4), Operations::Syncs, Injection::IoError, Fault::FsyncError);
         }
     }
 
@@ -39,7 +39,7 @@ impl<C: Consensus> Cluster<C> {
     pub(super) fn read_error(&mut self, node: usize, random: &mut Random) {
         if !self.base.nodes[node].is_lost() {
             self.base.crash(node, random);
-            self.arm(node, random.below(60), Operations::Reads, Verdict::IoError, Fault::ReadError);
+            self.arm(node, random.below(60), Operations::Reads, Injection::IoError, Fault::ReadError);
         }
     }
 
@@ -48,22 +48,22 @@ impl<C: Consensus> Cluster<C> {
             if random.percent(50) {
                 self.base.crash(node, random);
             }
-            self.arm(node, random.below(60), Operations::All, Verdict::Halt, Fault::DiskCrash);
+            self.arm(node, random.below(60), Operations::All, Injection::Halt, Fault::DiskCrash);
         }
     }
 
     pub(super) fn lost_write(&mut self, node: usize, random: &mut Random) {
-        self.silent_fault(node, random, Verdict::Lose, Fault::LostWrite);
+        self.silent_fault(node, random, Injection::Lose, Fault::LostWrite);
     }
 
     pub(super) fn misdirected_write(&mut self, node: usize, random: &mut Random) {
         let sectors = self.base.env.swarm.segment_bytes / SECTOR_BYTES - 8;
         let elsewhere = random.below(sectors) * SECTOR_BYTES;
-        self.silent_fault(node, random, Verdict::Misdirect(elsewhere), Fault::Misdirected);
+        self.silent_fault(node, random, Injection::Misdirect(elsewhere), Fault::Misdirected);
     }
 
     /// Lets the disk acknowledge a write that it has not made as asked.
-    fn silent_fault(&mut self, node: usize, random: &mut Random, verdict: Verdict, fault: Fault) {
+    fn silent_fault(&mut self, node: usize, random: &mut Random, verdict: Injection, fault: Fault) {
         if self.may_damage(node) && self.base.nodes[node].host().is_some() {
             self.arm(node, random.below(4), Operations::Writes, verdict, fault);
             // The node counts as damaged from now on, although the write comes later.

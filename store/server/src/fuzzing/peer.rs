@@ -41,8 +41,8 @@ pub fn run(data: &[u8]) {
 
 /// The packets, with checksums.
 fn frames(mut rest: &[u8]) -> Vec<u8> {
-    use Kind::{Answer, Ask, Hello, Message, Ping, Pong, SnapshotChunk, Tunnel};
-    let kinds = [Hello, Message, SnapshotChunk, Ask, Answer, Ping, Pong, Tunnel];
+    use Kind::{Hello, Message, Ping, Pong, Request, Response, SnapshotChunk, Tunnel};
+    let kinds = [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel];
     let mut frames = Vec::new();
     while let Some((&[kind, high, low], more)) = rest.split_first_chunk() {
         let (payload, later) = more.split_at(usize::from(u16::from_be_bytes([high, low])).min(more.len()));
@@ -60,10 +60,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let image =
         |offset, last| Packet::SnapshotChunk(SnapshotChunk { stream: 0, offset, last, bytes: Bytes::new() });
     let packets = [
-        Packet::ask(1, &PeerRequest::Probe),
-        Packet::ask(2, &PeerRequest::InGroup { group: 0, ask: Box::new(PeerRequest::Members) }),
-        Packet::ask(3, &PeerRequest::ReplaceLost { old: 5, peer_urls: urls }),
-        Packet::answer(0, &PeerResponse::Refused { why: "no".into() }),
+        Packet::request(1, &PeerRequest::Probe),
+        Packet::request(2, &PeerRequest::InGroup { group: 0, ask: Box::new(PeerRequest::Members) }),
+        Packet::request(3, &PeerRequest::ReplaceLost { old: 5, peer_urls: urls }),
+        Packet::response(0, &PeerResponse::Refused { why: "no".into() }),
         Packet::Message { group: 0, body: Bytes::from_static(b"message") },
         Packet::Ping { token: 4 },
         image(0, false),

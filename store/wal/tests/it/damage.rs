@@ -2,7 +2,7 @@
 //! lost information.
 
 use crate::common::*;
-use quorate_wal::{Disk, DiskFile, MemoryDisk, Operation, Options, Verdict, Wal, WalError};
+use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal, WalError};
 
 #[test]
 fn a_flipped_bit_neither_yields_wrong_data_nor_stops_the_log() {
@@ -152,8 +152,8 @@ fn a_torn_start_frame_proves_damage() {
     // The next segment's start frame covers 6 groups in several sectors; only the first of them is written.
     wal.append(1, &[append(1, 4..=4, 3000)]).unwrap();
     disk.set_hook(|operation, file, _| match (operation, file) {
-        (Operation::Write, SECOND) => Verdict::Short(512),
-        _ => Verdict::Pass,
+        (Operation::Write, SECOND) => Injection::Short(512),
+        _ => Injection::Pass,
     });
     wal.commit().unwrap_err();
     drop(wal);
@@ -253,10 +253,10 @@ fn a_torn_or_lost_seal_is_no_damage() {
 }
 
 /// Commit frame 5 of a log with a fault of the disk, then run `after`. Returns the durable content.
-fn with_lying_write(verdict: Verdict, after: impl FnOnce(&mut Wal<MemoryDisk>)) -> (MemoryDisk, Model) {
+fn with_lying_write(injection: Injection, after: impl FnOnce(&mut Wal<MemoryDisk>)) -> (MemoryDisk, Model) {
     let (disk, mut models) = small_log(3, true);
     let (mut wal, _) = open(&disk).unwrap();
-    disk.strike(Operation::Write, 0, verdict);
+    disk.strike(Operation::Write, 0, injection);
     commit(&mut wal, 1, &[append(1, 4..=4, 40)]);
     disk.clear_hook();
     after(&mut wal);
@@ -268,10 +268,10 @@ fn with_lying_write(verdict: Verdict, after: impl FnOnce(&mut Wal<MemoryDisk>)) 
 
 #[test]
 fn a_lost_write_is_detected_by_the_next_frame() {
-    let (disk, model) = with_lying_write(Verdict::Lose, |wal| wal.seal().unwrap());
+    let (disk, model) = with_lying_write(Injection::Lose, |wal| wal.seal().unwrap());
     let (said, _) = around(&disk, &model);
     assert!(said.contains("at byte 2048 (frame 5)"), "{said}");
-    let (disk, mut model) = with_lying_write(Verdict::Lose, |wal| commit(wal, 1, &[append(1, 5..=5, 40)]));
+    let (disk, mut model) = with_lying_write(Injection::Lose, |wal| commit(wal, 1, &[append(1, 5..=5, 40)]));
     apply(&mut model, 1, &append(1, 5..=5, 40));
     let (said, _) = around(&disk, &model);
     assert!(said.contains("there is a seal where its frame should be, yet frame 6"), "{said}");
@@ -279,16 +279,16 @@ fn a_lost_write_is_detected_by_the_next_frame() {
 
 #[test]
 fn a_misdirected_write_is_detected_in_both_places() {
-    let (disk, model) = with_lying_write(Verdict::Misdirect(6 * 512), |wal| wal.seal().unwrap());
+    let (disk, model) = with_lying_write(Injection::Misdirect(6 * 512), |wal| wal.seal().unwrap());
     assert!(around(&disk, &model).0.contains("at byte 2048 (frame 5)"), "missing here");
     let (disk, mut model) =
-        with_lying_write(Verdict::Misdirect(2 * 512), |wal| commit(wal, 1, &[append(1, 5..=5, 40)]));
+        with_lying_write(Injection::Misdirect(2 * 512), |wal| commit(wal, 1, &[append(1, 5..=5, 40)]));
     apply(&mut model, 1, &append(1, 5..=5, 40));
     let (said, _) = around(&disk, &model);
     assert!(said.contains("at byte 1024 (frame 3)"), "spoilt here: {said}");
     assert!(said.contains("at byte 2048 (frame 5)"), "and missing here: {said}");
     // With nothing written after it, it looks as if it had never been acknowledged.
-    let (disk, _) = with_lying_write(Verdict::Misdirect(2 * 512), |_| ());
+    let (disk, _) = with_lying_write(Injection::Misdirect(2 * 512), |_| ());
     assert!(found(&disk).is_ok());
 }
 

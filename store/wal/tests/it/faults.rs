@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::common::*;
-use quorate_wal::{Disk, MemoryDisk, Operation, Verdict, Wal, WalError};
+use quorate_wal::{Disk, Injection, MemoryDisk, Operation, Wal, WalError};
 
 const OPERATIONS: [Operation; 10] = [
     Operation::List,
@@ -63,7 +63,7 @@ fn poisoned_for_ever(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, error: &WalErr
     let seen = operations.clone();
     disk.set_hook(move |_, _, _| {
         seen.fetch_add(1, Ordering::Relaxed);
-        Verdict::Pass
+        Injection::Pass
     });
     let text = error.to_string();
     assert_eq!(wal.append(1, &[promise(99)]).unwrap_err().to_string(), text);
@@ -74,33 +74,33 @@ fn poisoned_for_ever(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, error: &WalErr
 }
 
 /// One run with one fault, then a crash, then a run without. Returns whether the fault occurred.
-fn survives(operation: Operation, nth: u64, verdict: Verdict, pick: fn(u64) -> u64) -> Option<WalError> {
+fn survives(operation: Operation, nth: u64, injection: Injection, pick: fn(u64) -> u64) -> Option<WalError> {
     let disk = MemoryDisk::new();
     let (mut durable, mut ahead) = (Model::new(), Model::new());
-    if (operation, verdict) == (Operation::Read, Verdict::IoError) {
+    if (operation, injection) == (Operation::Read, Injection::IoError) {
         // A sector that is readable at the second attempt is no failure.
         let mut left = nth;
         disk.set_hook(move |seen, _, _| match (seen, left) {
-            (Operation::Read, 0) => Verdict::IoError,
+            (Operation::Read, 0) => Injection::IoError,
             (Operation::Read, _) => {
                 left -= 1;
-                Verdict::Pass
+                Injection::Pass
             }
-            _ => Verdict::Pass,
+            _ => Injection::Pass,
         });
     } else {
-        disk.strike(operation, nth, verdict);
+        disk.strike(operation, nth, injection);
     }
     let error = life(&disk, &mut durable, &mut ahead).err();
     disk.clear_hook();
-    if error.is_some() && verdict != Verdict::Halt {
+    if error.is_some() && injection != Injection::Halt {
         // The process was restarted with the page cache intact. Data found now must stay.
         let now = found(&disk).unwrap();
-        assert!(now == durable || now == ahead, "{operation:?} {nth} {verdict:?}");
+        assert!(now == durable || now == ahead, "{operation:?} {nth} {injection:?}");
         (durable, ahead) = (now.clone(), now);
     }
     disk.crash(pick);
-    let at = format!("{operation:?} {nth} {verdict:?} {error:?}");
+    let at = format!("{operation:?} {nth} {injection:?} {error:?}");
     let now = found(&disk).unwrap_or_else(|error| panic!("{error} after {at}"));
     if now != durable {
         assert_eq!(now, ahead, "{at}");
@@ -111,14 +111,14 @@ fn survives(operation: Operation, nth: u64, verdict: Verdict, pick: fn(u64) -> u
 #[test]
 fn every_operation_may_fail_anywhere() {
     for operation in OPERATIONS {
-        for verdict in [Verdict::IoError, Verdict::NoSpace, Verdict::Short(700), Verdict::Halt] {
-            if matches!(verdict, Verdict::Short(_)) && operation != Operation::Write {
+        for injection in [Injection::IoError, Injection::NoSpace, Injection::Short(700), Injection::Halt] {
+            if matches!(injection, Injection::Short(_)) && operation != Operation::Write {
                 continue;
             }
             for pick in [|_| 0, |n| n - 1, |n| if n == 4 { 2 } else { 0 }] {
                 let mut struck = 0;
-                while let Some(error) = survives(operation, struck, verdict, pick) {
-                    kind_fits(operation, verdict, &error);
+                while let Some(error) = survives(operation, struck, injection, pick) {
+                    kind_fits(operation, injection, &error);
                     struck += 1;
                 }
                 assert!(struck >= 2, "{operation:?} occurs {struck} times");
@@ -127,25 +127,25 @@ fn every_operation_may_fail_anywhere() {
     }
 }
 
-fn kind_fits(operation: Operation, verdict: Verdict, error: &WalError) {
-    let fits = match (verdict, operation) {
-        (Verdict::NoSpace, _) => matches!(error, WalError::NoSpace { .. }),
+fn kind_fits(operation: Operation, injection: Injection, error: &WalError) {
+    let fits = match (injection, operation) {
+        (Injection::NoSpace, _) => matches!(error, WalError::NoSpace { .. }),
         (_, Operation::Write) => matches!(error, WalError::Write { .. }),
-        (Verdict::IoError, Operation::Read) => {
+        (Injection::IoError, Operation::Read) => {
             matches!(error, WalError::Io { .. } | WalError::Damaged { .. } | WalError::Superblock { .. })
         }
         (_, Operation::Sync | Operation::SyncDir) => matches!(error, WalError::Sync { .. }),
         _ => matches!(error, WalError::Io { .. }),
     };
-    assert!(fits, "{operation:?} {verdict:?} gave {error:?}");
+    assert!(fits, "{operation:?} {injection:?} gave {error:?}");
 }
 
 #[test]
 fn error_texts_name_the_remedy() {
     let (disk, models) = small_log(2, true);
-    let fail = |operation, verdict| {
+    let fail = |operation, injection| {
         let (mut wal, _) = open(&disk).unwrap();
-        disk.strike(operation, 0, verdict);
+        disk.strike(operation, 0, injection);
         wal.append(1, &[append(1, 3..=3, 40)]).unwrap();
         let text = wal.commit().unwrap_err().to_string();
         disk.clear_hook();
@@ -154,18 +154,18 @@ fn error_texts_name_the_remedy() {
         text
     };
     assert_eq!(
-        fail(Operation::Sync, Verdict::IoError),
+        fail(Operation::Sync, Injection::IoError),
         "fsync failed on memory/wal-0000000000000001.log: Input/output error (os error 5); the kernel may \
          have dropped the data; this node stops so that it never acknowledges what is not durable; check \
          the disk, then restart"
     );
     assert_eq!(
-        fail(Operation::Write, Verdict::Short(100)),
+        fail(Operation::Write, Injection::Short(100)),
         "write failed on memory/wal-0000000000000001.log: Input/output error (os error 5); this node stops \
          so that it never acknowledges what is not durable; check the disk, then restart"
     );
     assert_eq!(
-        fail(Operation::Write, Verdict::NoSpace),
+        fail(Operation::Write, Injection::NoSpace),
         "no space left on the disk for memory/wal-0000000000000001.log; everything acknowledged is safe; \
          free some space on that disk, then start the node again"
     );
@@ -216,7 +216,7 @@ fn a_full_disk_during_a_rename_is_a_permanent_failure() {
     for index in 1..40 {
         commit(&mut wal, 1, &[append(1, index..=index, 300), purge(1, index)]);
     }
-    disk.strike(Operation::SyncDir, 0, Verdict::NoSpace);
+    disk.strike(Operation::SyncDir, 0, Injection::NoSpace);
     let error = wal.prepare_next().unwrap_err();
     assert!(matches!(error, WalError::NoSpace { .. }), "{error}");
     disk.clear_hook();
@@ -230,7 +230,7 @@ fn a_full_disk_during_a_rename_is_a_permanent_failure() {
 fn a_failed_preparation_is_a_permanent_failure() {
     let (disk, _) = small_log(2, true);
     let (wal, _) = open(&disk).unwrap();
-    disk.strike(Operation::SyncDir, 0, Verdict::IoError);
+    disk.strike(Operation::SyncDir, 0, Injection::IoError);
     let first = wal.prepare_next().unwrap_err().to_string();
     assert!(first.starts_with("fsync failed on memory/"), "{first}");
     assert_eq!(wal.prepare_next().unwrap_err().to_string(), first);

@@ -2,7 +2,7 @@
 
 use crate::common::*;
 use quorate_golden::encodings::{self, Form, variant};
-use quorate_wal::{Disk, DiskFile, Identity, MemoryDisk, Operation, Verdict, Wal, WalError};
+use quorate_wal::{Disk, DiskFile, Identity, Injection, MemoryDisk, Operation, Wal, WalError};
 
 #[test]
 fn a_missing_segment_is_a_gap_unless_it_is_the_newest() {
@@ -82,8 +82,8 @@ fn just_begun() -> (MemoryDisk, Model) {
     commit_both(&mut wal, &mut model, 1, &[promise(5), append(1, 1..=1, 2000)]);
     wal.append(1, &[append(1, 2..=2, 2000)]).unwrap();
     disk.set_hook(|operation, file, offset| match (operation, file, offset) {
-        (Operation::Write, SECOND, 512..) => Verdict::Halt,
-        _ => Verdict::Pass,
+        (Operation::Write, SECOND, 512..) => Injection::Halt,
+        _ => Injection::Pass,
     });
     wal.commit().unwrap_err();
     drop(wal);

@@ -1,7 +1,7 @@
 //! The faults of the disk in memory.
 
 use bytes::Bytes;
-use quorate_wal::{Disk, DiskFile, MemoryDisk, Operation, Verdict};
+use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation};
 
 /// A disk with one file of three sectors, all durable.
 fn disk() -> MemoryDisk {
@@ -53,8 +53,8 @@ fn files_are_listed_with_their_sizes() {
 fn lost_and_misdirected_writes_report_success() {
     let disk = disk();
     let file = disk.open("f").unwrap();
-    for (verdict, expected) in [(Verdict::Lose, [7, 7]), (Verdict::Misdirect(512), [7, 9])] {
-        disk.strike(Operation::Write, 0, verdict);
+    for (injection, expected) in [(Injection::Lose, [7, 7]), (Injection::Misdirect(512), [7, 9])] {
+        disk.strike(Operation::Write, 0, injection);
         file.write_at(&[Bytes::from_static(&[9])], 0).unwrap();
         file.sync().unwrap();
         let content = disk.content("f").unwrap();

@@ -6,7 +6,7 @@
 use crate::common::*;
 use proptest::prelude::*;
 use quorate_protocol::{LogId, WriteOp};
-use quorate_wal::{MemoryDisk, MemoryFile, Operation, Verdict, Wal, WalError};
+use quorate_wal::{Injection, MemoryDisk, MemoryFile, Operation, Wal, WalError};
 
 /// A log, the model of its durable state, and the model including buffered operations.
 struct World {
@@ -147,7 +147,7 @@ impl World {
         let mut left = operations;
         self.disk.set_hook(move |_, _, _| {
             left = left.saturating_sub(1);
-            if left == 0 { Verdict::Halt } else { Verdict::Pass }
+            if left == 0 { Injection::Halt } else { Injection::Pass }
         });
     }
 
@@ -315,7 +315,7 @@ fn a_failed_sync_may_lose_data_despite_a_later_one() {
     let file: MemoryFile = disk.create("f").unwrap();
     disk.sync_dir().unwrap();
     file.write_at(&[bytes::Bytes::from_static(b"abc")], 0).unwrap();
-    disk.strike(Operation::Sync, 0, Verdict::IoError);
+    disk.strike(Operation::Sync, 0, Injection::IoError);
     assert!(file.sync().is_err());
     file.sync().unwrap();
     disk.crash(|_| 0);

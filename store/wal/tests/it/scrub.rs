@@ -1,7 +1,7 @@
 //! Scrubbing finds damage before the data is needed.
 
 use crate::common::*;
-use quorate_wal::{Damage, MemoryDisk, Operation, Verdict, Wal};
+use quorate_wal::{Damage, Injection, MemoryDisk, Operation, Wal};
 
 /// Scrub the whole log, and a little more, in steps of this many bytes.
 fn round(wal: &mut Wal<MemoryDisk>, step: u64) -> Vec<Damage> {
@@ -53,7 +53,7 @@ fn a_scrub_reads_only_the_requested_bytes() {
     let seen = reads.clone();
     disk.set_hook(move |operation, _, _| {
         *seen.lock().unwrap() += usize::from(operation == Operation::Read);
-        Verdict::Pass
+        Injection::Pass
     });
     wal.scrub(512).unwrap();
     assert_eq!(*reads.lock().unwrap(), 2, "the file's size, and one sector");

@@ -191,7 +191,7 @@ fn the_segment_length_can_change() {
 
 #[test]
 fn a_commit_is_one_write_and_one_sync() {
-    use quorate_wal::{Operation, Verdict};
+    use quorate_wal::{Injection, Operation};
     use std::sync::{Arc, Mutex};
     let disk = MemoryDisk::new();
     let (mut wal, _) = Wal::open(disk.clone(), Options::default(), &identity()).unwrap();
@@ -199,7 +199,7 @@ fn a_commit_is_one_write_and_one_sync() {
     let log = seen.clone();
     disk.set_hook(move |operation, _, _| {
         log.lock().unwrap().push(operation);
-        Verdict::Pass
+        Injection::Pass
     });
     for group in 0..100 {
         wal.append(group, &[promise(1), append(1, 1..=3, 5000)]).unwrap();

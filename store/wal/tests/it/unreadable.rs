@@ -2,7 +2,7 @@
 
 use crate::common::*;
 use quorate_protocol::LogId;
-use quorate_wal::{MemoryDisk, Operation, Verdict, Wal, WalError};
+use quorate_wal::{Injection, MemoryDisk, Operation, Wal, WalError};
 use std::collections::BTreeMap;
 
 /// A log over several segments, and its content.
@@ -69,7 +69,7 @@ fn an_unreadable_end_without_a_seal_is_refused() {
 fn a_transient_error_is_no_damage() {
     let (disk, model) = log(true);
     for nth in 0..9 {
-        disk.strike(Operation::Read, nth, Verdict::IoError);
+        disk.strike(Operation::Read, nth, Injection::IoError);
         match open(&disk) {
             Ok((wal, found)) => {
                 assert_eq!(found, model);

@@ -19,8 +19,8 @@ fn packet() -> impl Strategy<Value = Packet> {
     prop_oneof![
         strategy!(Packet::Message { group, body: bytes() }),
         strategy!(SnapshotChunk { stream, offset, last, bytes: bytes() }).prop_map(Packet::SnapshotChunk),
-        strategy!(Packet::Ask { token, body: bytes() }),
-        strategy!(Packet::Answer { token, body: bytes() }),
+        strategy!(Packet::Request { token, body: bytes() }),
+        strategy!(Packet::Response { token, body: bytes() }),
         strategy!(Packet::Ping { token }),
         strategy!(Packet::Pong { token }),
         Just(Packet::Tunnel),
@@ -148,7 +148,7 @@ proptest! {
         let _ = Hello::decode(data.clone().into());
         let _ = Reader::whole::<PeerRequest>(data.clone().into());
         let _ = Reader::whole::<PeerResponse>(data.clone().into());
-        for kind in [Kind::Hello, Kind::Message, Kind::SnapshotChunk, Kind::Ask, Kind::Answer, Kind::Ping] {
+        for kind in [Kind::Hello, Kind::Message, Kind::SnapshotChunk, Kind::Request, Kind::Response, Kind::Ping] {
             let _ = Packet::decode(Frame { kind, payload: data.clone().into() });
             let _ = Hello::from_frame(Frame { kind, payload: data.clone().into() });
         }
@@ -166,19 +166,19 @@ proptest! {
         ask in ask(), answer in answer(), at: prop::sample::Index, byte: u8,
     ) {
         let damaged = |packet: Packet| {
-            let (Packet::Ask { body, .. } | Packet::Answer { body, .. }) = packet else { panic!("neither") };
+            let (Packet::Request { body, .. } | Packet::Response { body, .. }) = packet else { panic!("neither") };
             let mut bytes = body.to_vec();
             let at = at.index(bytes.len());
             bytes[at] = byte;
             Bytes::from(bytes)
         };
-        let bytes = damaged(Packet::ask(1, &ask));
+        let bytes = damaged(Packet::request(1, &ask));
         if let Ok(read) = Reader::whole::<PeerRequest>(bytes.clone()) {
-            prop_assert_eq!(Packet::ask(1, &read), Packet::Ask { token: 1, body: bytes });
+            prop_assert_eq!(Packet::request(1, &read), Packet::Request { token: 1, body: bytes });
         }
-        let bytes = damaged(Packet::answer(1, &answer));
+        let bytes = damaged(Packet::response(1, &answer));
         if let Ok(read) = Reader::whole::<PeerResponse>(bytes.clone()) {
-            prop_assert_eq!(Packet::answer(1, &read), Packet::Answer { token: 1, body: bytes });
+            prop_assert_eq!(Packet::response(1, &read), Packet::Response { token: 1, body: bytes });
         }
     }
 
@@ -186,9 +186,9 @@ proptest! {
     fn hellos_questions_and_answers_are_decoded(hello in hello(), ask in ask(), answer in answer()) {
         let mut frames = decode(&hello.to_frame().concat(), &[7]).unwrap();
         prop_assert_eq!(Hello::from_frame(frames.remove(0)), Ok(hello));
-        let Packet::Ask { body, token: 9 } = Packet::ask(9, &ask) else { panic!("another packet") };
+        let Packet::Request { body, token: 9 } = Packet::request(9, &ask) else { panic!("another packet") };
         prop_assert_eq!(Reader::whole::<PeerRequest>(body), Ok(ask));
-        let Packet::Answer { body, token: 9 } = Packet::answer(9, &answer) else { panic!("another packet") };
+        let Packet::Response { body, token: 9 } = Packet::response(9, &answer) else { panic!("another packet") };
         prop_assert_eq!(Reader::whole::<PeerResponse>(body), Ok(answer));
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_protocol::{Ballot, Entry, EntryKind, Index, LogId, NodeId, Random, Recovered, WriteOp};
-use quorate_wal::{GroupId, MemoryDisk, Operation, Verdict, Wal, WalError};
+use quorate_wal::{GroupId, Injection, MemoryDisk, Operation, Wal, WalError};
 
 use super::{EXTRA_GROUPS, LogCopy, Problem, SECTOR, segment};
 
@@ -124,7 +124,7 @@ impl LogCopy<'_> {
         use Operation::{Allocate, Create, Rename, Sync, SyncDir, Write};
         let Ok((mut wal, _)) = self.open(copy) else { return Ok("nothing") };
         let operation = [Allocate, Create, Rename, Sync, SyncDir, Write][random.below(6) as usize];
-        copy.strike(operation, random.below(6), Verdict::NoSpace);
+        copy.strike(operation, random.below(6), Injection::NoSpace);
         let mut failed = None;
         for round in 1..20 {
             let bytes = random.between(1, self.options.segment_bytes) as usize;

@@ -49,13 +49,13 @@ fn exchange(
     socket.socket().set_write_timeout(Some(timeout))?;
     write_all(&mut socket, &Hello::stranger(protocol, 0).to_frame())?;
     read_hello(&mut socket)?;
-    write_all(&mut socket, &Packet::ask(1, ask).encode().map_err(io::Error::other)?)?;
+    write_all(&mut socket, &Packet::request(1, ask).encode().map_err(io::Error::other)?)?;
     socket.set_read_timeout(Some(timeout))?;
     let mut decoder = FrameDecoder::new(MAX_ANSWER_BYTES);
     let mut chunk = vec![0; 16 << 10];
     loop {
         while let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
-            if let Packet::Answer { body, .. } = Packet::decode(frame).map_err(io::Error::other)? {
+            if let Packet::Response { body, .. } = Packet::decode(frame).map_err(io::Error::other)? {
                 return Reader::whole(body).map_err(io::Error::other);
             }
         }

@@ -162,14 +162,14 @@ fn serve_unknown_peer(peers: &Peers, socket: &mut Stream) -> io::Result<()> {
         FrameDecoder::new(MAX_QUESTION_BYTES),
         |_| (),
         |packet, socket| {
-            let Packet::Ask { token, body } = packet else {
+            let Packet::Request { token, body } = packet else {
                 return Err(io::Error::other("a node that is not a member may only ask questions"));
             };
             let answer = match PeerRequest::decode(&mut Reader::new(body)) {
                 Ok(ask) if ask.is_for_strangers() => answer(peers, ask),
                 _ => PeerResponse::Unsupported,
             };
-            write_all(socket, &Packet::answer(token, &answer).encode().map_err(io::Error::other)?)
+            write_all(socket, &Packet::response(token, &answer).encode().map_err(io::Error::other)?)
                 .map(ControlFlow::Continue)
         },
     )
@@ -206,7 +206,7 @@ impl InboundConnection<'_> {
                 }
             }
             Packet::SnapshotChunk(chunk) => self.take_chunk(&chunk),
-            Packet::Ask { token, body } => {
+            Packet::Request { token, body } => {
                 let ask = PeerRequest::decode(&mut Reader::new(body));
                 if let Ok(ask) = &ask
                     && ask.is_long()
@@ -222,7 +222,7 @@ impl InboundConnection<'_> {
                 }
                 Ok(())
             }
-            Packet::Answer { token, body } => {
+            Packet::Response { token, body } => {
                 let answer = Reader::whole::<PeerResponse>(body).map_err(io::Error::other)?;
                 match answer {
                     PeerResponse::Members(roster) if token == UNREQUESTED => {

@@ -38,12 +38,12 @@ fn packet(random: &mut Random) -> (Kind, Vec<u8>) {
     let mut token = number.to_le_bytes().to_vec();
     let strings = vec!["http://a:1".to_owned(); number as usize];
     let (kind, body) = match random.below(7) {
-        0 => (Kind::Ask, payload(&PeerRequest::ReplaceLost { old: number, peer_urls: strings })),
+        0 => (Kind::Request, payload(&PeerRequest::ReplaceLost { old: number, peer_urls: strings })),
         1 => (
-            Kind::Ask,
+            Kind::Request,
             payload(&PeerRequest::InGroup { group: number as u32, ask: Box::new(PeerRequest::Members) }),
         ),
-        2 => (Kind::Answer, payload(&PeerResponse::Refused { why: "no".into() })),
+        2 => (Kind::Response, payload(&PeerResponse::Refused { why: "no".into() })),
         3 => (Kind::SnapshotChunk, [&0u64.to_le_bytes()[..], &[random.below(2) as u8], b"image"].concat()),
         4 => (Kind::Message, vec![1; random.below(100) as usize]),
         5 => (Kind::Ping, Vec::new()),

@@ -239,8 +239,8 @@ impl Peers {
 
     fn send_question(&self, group: GroupId, to: NodeId, token: u64, ask: &PeerRequest) {
         let packet = match group {
-            FIRST_GROUP => Packet::ask(token, ask),
-            group => Packet::ask(token, &PeerRequest::InGroup { group, ask: Box::new(ask.clone()) }),
+            FIRST_GROUP => Packet::request(token, ask),
+            group => Packet::request(token, &PeerRequest::InGroup { group, ask: Box::new(ask.clone()) }),
         };
         if let Ok(frame) = packet.encode() {
             self.send(to, frame);
@@ -254,7 +254,7 @@ impl Peers {
     }
 
     pub(super) fn send_answer(&self, to: NodeId, token: u64, answer: &PeerResponse) {
-        if let Ok(frame) = Packet::answer(token, answer).encode() {
+        if let Ok(frame) = Packet::response(token, answer).encode() {
             self.send(to, frame);
         }
     }
@@ -349,7 +349,7 @@ impl Peers {
 
 /// The frame that sends a roster without a question.
 pub(super) fn roster_frame(roster: Roster) -> Option<Frame> {
-    Packet::answer(UNREQUESTED, &PeerResponse::Members(roster)).encode().ok()
+    Packet::response(UNREQUESTED, &PeerResponse::Members(roster)).encode().ok()
 }
 
 /// A socket that [`Peers::stop`] will shut down.
