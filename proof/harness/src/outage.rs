@@ -191,7 +191,7 @@ async fn write(board: Arc<Board>, number: usize, endpoints: Vec<String>) {
     let mut at = number;
     let mut made = 0_u64;
     while !board.over.load(Ordering::SeqCst) {
-        let mut member = members[at % members.len()].clone();
+        let member = members[at % members.len()].clone();
         made += 1;
         let put = pb::PutRequest {
             key: format!("outage/{number}").into(),
@@ -199,7 +199,7 @@ async fn write(board: Arc<Board>, number: usize, endpoints: Vec<String>) {
             ..pb::PutRequest::default()
         };
         let asked = board.now();
-        let answer = tokio::time::timeout(ANSWER, member.kv.put(put)).await;
+        let answer = tokio::time::timeout(ANSWER, member.call(put)).await;
         if matches!(answer, Ok(Ok(_))) {
             if asked > board.struck.load(Ordering::SeqCst) {
                 let _ =
@@ -214,15 +214,15 @@ async fn write(board: Arc<Board>, number: usize, endpoints: Vec<String>) {
 
 /// Queries one member for the leader repeatedly.
 async fn observe(board: Arc<Board>, endpoint: String) {
-    let mut member = raw::at(&endpoint);
+    let member = raw::at(&endpoint);
     while !board.over.load(Ordering::SeqCst) {
         tokio::time::sleep(LOOK).await;
         if board.struck.load(Ordering::SeqCst) == u64::MAX || board.elected.load(Ordering::SeqCst) != 0 {
             continue;
         }
-        let answer = tokio::time::timeout(ANSWER, member.maintenance.status(pb::StatusRequest {})).await;
+        let answer = tokio::time::timeout(ANSWER, member.call(pb::StatusRequest {})).await;
         let Ok(Ok(answer)) = answer else { continue };
-        let (leader, before) = (answer.into_inner().leader, *board.leader.lock().expect("nobody panics"));
+        let (leader, before) = (answer.leader, *board.leader.lock().expect("nobody panics"));
         if leader != 0 && Some(leader) != before {
             let _ = board.elected.compare_exchange(0, board.now(), Ordering::SeqCst, Ordering::SeqCst);
         }

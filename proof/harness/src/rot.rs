@@ -181,7 +181,7 @@ impl Field {
         let stream = self.runtime.block_on(following).expect("the follower does not panic");
         self.events.extend(follow::events(&stream));
         let compact = pb::CompactionRequest { revision: first as i64 + count as i64 / 2, physical: true };
-        let done = self.runtime.block_on(async { raw::at(&endpoint).kv.compact(compact).await });
+        let done = self.runtime.block_on(async { raw::at(&endpoint).call(compact).await });
         done.expect("a compaction");
         self.state.clear();
         for event in &self.events {
@@ -255,7 +255,7 @@ impl Field {
     fn await_verdict(&mut self) -> Verdict {
         let begun = Instant::now();
         let within = self.runtime.enter();
-        let mut member = raw::at(&self.cluster.endpoint(self.victim));
+        let member = raw::at(&self.cluster.endpoint(self.victim));
         drop(within);
         let mut last = String::new();
         while begun.elapsed() < RECOVERY_TIMEOUT {
@@ -264,7 +264,7 @@ impl Field {
                 std::thread::sleep(Duration::from_millis(50));
                 return ended(status, &self.cluster.member(self.victim).everything());
             }
-            match self.runtime.block_on(self.look(&mut member)) {
+            match self.runtime.block_on(self.look(&member)) {
                 Ok(true) => return Verdict::Unharmed,
                 Ok(false) => {}
                 Err(Looked::Wrong(violation)) => return Verdict::Wrong(violation.to_string()),
@@ -276,9 +276,9 @@ impl Field {
     }
 
     /// Reads all keys from the member, then its hash. Returns true if it has recovered.
-    async fn look(&self, member: &mut Raw) -> Result<bool, Looked> {
+    async fn look(&self, member: &Raw) -> Result<bool, Looked> {
         self.read_all(member).await?;
-        let hash = member.maintenance.hash_kv(pb::HashKvRequest { revision: 0 });
+        let hash = member.call(pb::HashKvRequest { revision: 0 });
         let answer = answered(hash).await?;
         let revision = answer.header.map_or(0, |header| header.revision);
         // A compaction changes the hash without a new revision, so a member that has not applied it differs.
@@ -297,14 +297,14 @@ impl Field {
     }
 
     /// Reads all keys serializably. Returns the revision of the answer.
-    async fn read_all(&self, member: &mut Raw) -> Result<i64, Looked> {
+    async fn read_all(&self, member: &Raw) -> Result<i64, Looked> {
         let all = pb::RangeRequest {
             key: Bytes::from_static(&[0]),
             range_end: Bytes::from_static(&[0]),
             serializable: true,
             ..pb::RangeRequest::default()
         };
-        let answer = answered(member.kv.range(all)).await?;
+        let answer = answered(member.call(all)).await?;
         let revision = answer.header.map_or(0, |header| header.revision);
         let found: BTreeMap<Bytes, Record> =
             answer.kvs.into_iter().map(|kv| (kv.key.clone(), record(kv))).collect();
@@ -321,29 +321,27 @@ enum Looked {
     Wrong(Violation),
 }
 
-async fn answered<T>(
-    request: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-) -> Result<T, Looked> {
+async fn answered<T>(request: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, Looked> {
     match tokio::time::timeout(ANSWER, request).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Ok(answer)) => Ok(answer),
         Ok(Err(status)) => Err(Looked::NoAnswer(status.to_string())),
         Err(_) => Err(Looked::NoAnswer("no answer in time".into())),
     }
 }
 
 /// Returns the `number`th change: usually a new key, sometimes an overwrite or a deletion.
-async fn change(mut member: Raw, number: u64) {
+async fn change(member: Raw, number: u64) {
     let key = |number: u64| Bytes::from(format!("key/{:08x}", number.wrapping_mul(0x9e37_79b9) as u32));
     let value = Bytes::from(format!("{number} {}", "value ".repeat(number as usize % 16)));
     let done = match number % 16 {
         7 => {
             let request = pb::DeleteRangeRequest { key: key(number / 2), ..Default::default() };
-            member.kv.delete_range(request).await.map(drop)
+            member.call(request).await.map(drop)
         }
         other => {
             let number = if other == 3 { number / 2 } else { number };
             let request = pb::PutRequest { key: key(number), value, ..pb::PutRequest::default() };
-            member.kv.put(request).await.map(drop)
+            member.call(request).await.map(drop)
         }
     };
     done.expect("the cluster is whole");

@@ -79,7 +79,7 @@ impl Upgrade<'_> {
         let value = bytes::Bytes::copy_from_slice(when.as_bytes());
         let put = pb::PutRequest { key: "upgrade".into(), value, ..Default::default() };
         let endpoint = self.cluster.endpoint(at);
-        let written = self.runtime.block_on(async { raw::at(&endpoint).kv.put(put).await });
+        let written = self.runtime.block_on(async { raw::at(&endpoint).call(put).await });
         assert!(written.is_ok(), "no majority {when}: {written:?}: {}", self.cluster.post_mortem());
     }
 
@@ -123,8 +123,7 @@ impl Upgrade<'_> {
             let target_id = status.and_then(|status| status.header).map_or(0, |header| header.member_id);
             let (endpoint, request) = (self.cluster.endpoint(leader), pb::MoveLeaderRequest { target_id });
             // Another leader may have been elected meanwhile.
-            let _ =
-                self.runtime.block_on(async { raw::at(&endpoint).maintenance.move_leader(request).await });
+            let _ = self.runtime.block_on(async { raw::at(&endpoint).call(request).await });
         }
     }
 

@@ -28,8 +28,8 @@ use run::{Connection, Phase, run_phase};
 use servers::Server;
 use target::Targets;
 
-use crate::client::{Client, ClientError, Endpoint, Options, method};
 use quorate_api::proto::etcdserverpb::{RangeRequest, StatusRequest};
+use quorate_client::{Client, ClientError, Endpoint, Options};
 
 /// Clients that fill the store before a run of reads.
 const FILL_CLIENTS: u32 = 256;
@@ -127,7 +127,7 @@ pub(crate) enum BenchError {
 }
 
 async fn leader(client: &Client) -> Result<Endpoint, BenchError> {
-    for reply in client.each(&method::STATUS, &StatusRequest {}).await {
+    for reply in client.each(&StatusRequest {}).await {
         let Ok(status) = reply.answer else { continue };
         if status.header.is_some_and(|header| header.member_id == status.leader) {
             return Ok(reply.endpoint);
@@ -178,7 +178,7 @@ async fn fill(common: &Common, keys: KeySpace, targets: &Targets) -> Result<(), 
 async fn count(client: &Client, keys: KeySpace) -> Result<u64, BenchError> {
     let (key, range_end) = keys.interval();
     let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
-    Ok(client.read(&method::RANGE, &request).await?.count.max(0) as u64)
+    Ok(client.read(&request).await?.count.max(0) as u64)
 }
 
 /// Returns the server processes to measure: those given, or those found.

@@ -10,8 +10,8 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use quorate_client::Options;
 
-use crate::client::Options;
 use crate::verbs::Output;
 use crate::{bench, dev, flags, manual, verbs};
 

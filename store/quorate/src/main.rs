@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `serve` | [`serve`], with etcd's flags in [`flags`] |
 //! | `dev` | [`dev`]: a whole cluster in one process |
-//! | `get`, `put`, `lock`, `member` and all others of a client | [`verbs`], over [`client`] |
+//! | `get`, `put`, `lock`, `member` and all others of a client | [`verbs`], over [`quorate_client`] |
 //! | `snapshot restore` | [`restore`] |
 //! | `bench` | [`bench`] |
 //! | `manual`, hidden | [`manual`]: man pages and `docs/flags.md` |
@@ -13,7 +13,6 @@
 
 mod bench;
 mod cli;
-mod client;
 mod dev;
 mod ending;
 mod flags;

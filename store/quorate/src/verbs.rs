@@ -1,6 +1,6 @@
 //! The client commands. Names, flags and output are etcdctl's; `docs/client.md` lists what differs.
 //!
-//! Results go to standard output ([`output`]), messages to standard error. The exit codes are in [`crate::client`]'s
+//! Results go to standard output ([`output`]), messages to standard error. The exit codes are in [`quorate_client`]'s
 //! errors.
 
 use std::ffi::OsString;
@@ -8,9 +8,6 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_server::config::parse_duration;
-
-use crate::client::{Client, ClientError, Options};
 
 mod access;
 mod answer;
@@ -40,6 +37,8 @@ mod watch;
 
 pub(crate) use output::Output;
 use output::print;
+use quorate_api::duration::parse_duration;
+use quorate_client::{Client, ClientError, Options};
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum Verb {

@@ -34,7 +34,7 @@ mod url;
 
 pub use auth_token::{AuthToken, JwtOptions, SignMethod};
 pub use error::ConfigError;
-pub use parse::{parse_cluster, parse_compaction, parse_duration};
+pub use parse::{parse_cluster, parse_compaction};
 pub use protocol::Protocol;
 pub use quorate_tls::{Allowed, Policy as TlsPolicy, Version as TlsVersion};
 pub use tls::Tls;

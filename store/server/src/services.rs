@@ -26,79 +26,73 @@ mod snapshot;
 mod transactions;
 mod watch;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
-use quorate_api::limits::{EtcdStatusLayer, max_receive_bytes};
-use quorate_api::proto;
-use quorate_api::proto::health::health_server::HealthServer;
-use quorate_api::proto::reflection::server_reflection_server::ServerReflectionServer;
-use tonic::codec::CompressionEncoding::Gzip;
-use tonic::server::NamedService;
-use tonic::service::Routes;
-use tower::Layer;
-use tower::util::MapRequest;
+use axum::Router;
+use axum::extract::Request;
+use futures_util::FutureExt;
+use quorate_api::limits::max_receive_bytes;
+use quorate_api::proto::health::health_server;
+use quorate_api::proto::reflection::server_reflection_server as reflection_server;
+use quorate_api::proto::{etcdserverpb as pb, quorate, v3electionpb, v3lockpb};
+use quorate_api::rpc::{Accept, Call, ResponseFuture};
 
 use crate::group::Group;
 use crate::node::NodeContext;
 use admission::Service;
 use reflection::Reflection;
 
-/// The list of services: their names, and their routes.
-macro_rules! services {
-    ($($server:ident in $package:ident::$module:ident),* $(,)?) => {
-        pub const NAMES: &[&str] = &[$(<proto::$package::$module::$server<Service> as NamedService>::NAME),*];
+/// The name of a service, and the function that finds its handlers.
+type Route<T> = (&'static str, fn(Arc<T>, Call) -> ResponseFuture);
 
-        /// All services of a group, as routes of the HTTP server.
-        pub fn routes(group: &Arc<Group>) -> axum::Router {
-            let max = max_receive_bytes(group.node.config.max_request_bytes);
-            let mut routes = Routes::default();
-            $(
-                let server = proto::$package::$module::$server::new(Service::new(Arc::clone(group)));
-                routes = routes.add_service(
-                    server
-                        .max_decoding_message_size(max)
-                        .max_encoding_message_size(i32::MAX as usize)
-                        .accept_compressed(Gzip),
-                );
-            )*
-            let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);
-            routes.into_axum_router().layer(wait)
-        }
-    };
+const SERVICES: [Route<Service>; 10] = [
+    (pb::kv_server::NAME, pb::kv_server::dispatch),
+    (pb::watch_server::NAME, pb::watch_server::dispatch),
+    (pb::lease_server::NAME, pb::lease_server::dispatch),
+    (pb::cluster_server::NAME, pb::cluster_server::dispatch),
+    (pb::maintenance_server::NAME, pb::maintenance_server::dispatch),
+    (pb::auth_server::NAME, pb::auth_server::dispatch),
+    (v3lockpb::lock_server::NAME, v3lockpb::lock_server::dispatch),
+    (v3electionpb::election_server::NAME, v3electionpb::election_server::dispatch),
+    (quorate::keyspaces_server::NAME, quorate::keyspaces_server::dispatch),
+    (quorate::transactions_server::NAME, quorate::transactions_server::dispatch),
+];
+
+/// Older tools use another name for the same messages.
+const REFLECTION: [Route<Reflection>; 2] = [
+    (reflection_server::NAME, reflection_server::dispatch),
+    ("grpc.reflection.v1alpha.ServerReflection", reflection_server::dispatch),
+];
+
+/// All services of a group, as routes of the HTTP server.
+pub fn routes(group: &Arc<Group>) -> Router {
+    let accept = Accept { max_bytes: max_receive_bytes(group.node.config.max_request_bytes), gzip: true };
+    let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);
+    router(Service::new(Arc::clone(group)), &SERVICES, accept).layer(wait)
 }
-
-services! {
-    KvServer in etcdserverpb::kv_server,
-    WatchServer in etcdserverpb::watch_server,
-    LeaseServer in etcdserverpb::lease_server,
-    ClusterServer in etcdserverpb::cluster_server,
-    MaintenanceServer in etcdserverpb::maintenance_server,
-    AuthServer in etcdserverpb::auth_server,
-    LockServer in v3lockpb::lock_server,
-    ElectionServer in v3electionpb::election_server,
-    KeyspacesServer in quorate::keyspaces_server,
-    TransactionsServer in quorate::transactions_server,
-}
-
-const REFLECTION_METHOD: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-
-/// The name that older tools use for the same messages.
-const REFLECTION_METHOD_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";
 
 /// gRPC's own services, which are the same for every server. They touch no data, so nothing admits their calls.
-pub fn common_routes(node: &Arc<NodeContext>) -> axum::Router {
-    let health = HealthServer::new(health::Health { node: Arc::clone(node) });
-    let names = [HealthServer::<health::Health>::NAME, ServerReflectionServer::<Reflection>::NAME];
-    let reflection = ServerReflectionServer::new(Reflection([NAMES, &names].concat()));
-    let alpha = MapRequest::new(reflection.clone(), |mut request: axum::extract::Request| {
-        *request.uri_mut() = http::Uri::from_static(REFLECTION_METHOD);
-        request
-    });
-    let routes = Routes::from(axum::Router::new()).add_service(health).add_service(reflection);
-    routes.into_axum_router().route_service(REFLECTION_METHOD_ALPHA, alpha)
+pub fn common_routes(node: &Arc<NodeContext>) -> Router {
+    // gRPC's defaults.
+    let accept = Accept { max_bytes: 4 << 20, gzip: false };
+    let names = SERVICES.iter().map(|(name, _)| *name).chain([health_server::NAME, reflection_server::NAME]);
+    let health = health::Health { node: Arc::clone(node) };
+    router(health, &[(health_server::NAME, health_server::dispatch)], accept).merge(router(
+        Reflection(names.collect()),
+        &REFLECTION,
+        accept,
+    ))
 }
 
-/// Gives the transport's errors the codes and texts of etcd's.
-pub fn with_etcd_errors<S>(service: S) -> <EtcdStatusLayer as Layer<S>>::Service {
-    EtcdStatusLayer::new(NAMES).layer(service)
+fn router<T: Send + Sync + 'static>(handlers: T, routes: &[Route<T>], accept: Accept) -> Router {
+    let handlers = Arc::new(handlers);
+    routes.iter().fold(Router::new(), |router, &(name, dispatch)| {
+        let handlers = Arc::clone(&handlers);
+        let service = tower::service_fn(move |request: Request| {
+            let call = Call { request: request.map(tonic::body::Body::new), accept };
+            dispatch(Arc::clone(&handlers), call).map(Ok::<_, Infallible>)
+        });
+        router.route_service(&format!("/{name}/{{*method}}"), service)
+    })
 }

@@ -1,8 +1,8 @@
 //! Generates the Rust of etcd's protobuf files: `cargo xtask codegen`.
 //!
 //! The generated code is committed, so that building the workspace needs no generator: `store/api` has no build script.
-//! `protox` parses the `.proto` files in Rust (no `protoc`), `prost` writes the messages, `tonic` the service traits and
-//! client stubs. Every `bytes` field becomes [`Bytes`](https://docs.rs/bytes), which shares the buffer a message arrived
+//! `protox` parses the `.proto` files in Rust (no `protoc`), `prost` writes the messages, and [`services`] the
+//! methods. Every `bytes` field becomes [`Bytes`](https://docs.rs/bytes), which shares the buffer a message arrived
 //! in instead of copying keys and values out of it. The files' descriptors are written beside them, for the JSON gateway and
 //! for gRPC reflection.
 //!
@@ -11,6 +11,8 @@
 //!
 //! The package is outside the workspace, so that `cargo test` does not compile the generators.
 #![forbid(unsafe_code)]
+
+mod services;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -85,14 +87,17 @@ fn generate() -> Result<BTreeMap<String, Vec<u8>>, String> {
     compiler.include_imports(true).include_source_info(true);
     compiler.open_files(inputs.keys().map(|name| protos.join(name))).map_err(failed)?;
     let scratch = tempfile::tempdir().map_err(|e| format!("cannot make a temporary directory: {e}"))?;
-    tonic_prost_build::configure()
+    let (sender, collected) = std::sync::mpsc::channel();
+prost_build::Config::new()
         .out_dir(scratch.path())
-        .bytes(".")
-        .emit_rerun_if_changed(false)
+        .bytes(["."]).service_generator(Box::new(services::Collector(sender)))
         .compile_fds(compiler.file_descriptor_set())
         .map_err(|e| format!("cannot generate: {e}"))?;
     let mut files = read(scratch.path(), "rs")?;
-    for text in files.values_mut() {
+    for service in collected {
+files.entry(format!("{}.rs", service.package)).or_default().extend(services::module(&service)?.bytes());
+}
+for text in files.values_mut() {
         text.splice(0..0, BANNER.bytes());
     }
     // The comments are in the Rust; nobody reads them at run time.

@@ -7,8 +7,8 @@ use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
 use crate::tree::{CRATE_FOLDERS, Tree};
 
-/// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product lists them.
-const EDGES: [(&str, &[&str]); 27] = [
+/// What each crate may depend on. `golden` and `harness` are test support: no part of the product lists them.
+const EDGES: [(&str, &[&str]); 28] = [
     ("protocol", &[]),
     ("synod", &["protocol"]),
     ("raft", &["protocol"]),
@@ -25,10 +25,11 @@ const EDGES: [(&str, &[&str]); 27] = [
     ("api", &["kv"]),
     ("snapshot", &["kv", "storage", "api"]),
     ("tls", &[]),
+    ("client", &["api", "tls"]),
     ("checker", &[]),
     ("keyspace", &["protocol", "commit", "kv", "ring"]),
     ("golden", &["protocol"]),
-    ("harness", &["protocol", "api", "checker", "wire"]),
+    ("harness", &["protocol", "api", "client", "checker", "wire"]),
     (
         "server",
         &[
@@ -46,7 +47,7 @@ const EDGES: [(&str, &[&str]); 27] = [
     ("web", &["sim"]),
     ("figures", &["protocol", "raft", "paxos", "zab", "ring", "chord"]),
     ("search", &["protocol", "raft", "paxos", "zab"]),
-    ("quorate", &["api", "server", "tls"]),
+    ("quorate", &["api", "client", "server", "tls"]),
     ("lab", &["protocol", "ring", "sim", "figures", "search", "harness"]),
 ];
 

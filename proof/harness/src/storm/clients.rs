@@ -17,7 +17,7 @@ use quorate_api::proto::mvccpb;
 use quorate_checker::Violation;
 use quorate_checker::history::{Call, Completion, Record, Return};
 use quorate_protocol::Random;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
 use super::history::{History, operation};
 use crate::raw::{self, Raw};
@@ -40,10 +40,10 @@ pub(super) struct NoAnswer;
 pub(super) async fn ask<T>(
     history: &History,
     who: &str,
-    request: impl Future<Output = Result<Response<T>, Status>>,
+    request: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, NoAnswer> {
     match tokio::time::timeout(ANSWER, request).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Ok(answer)) => Ok(answer),
         Ok(Err(status)) => {
             if unexpected(status.code()) {
                 let detail = format!("{who} was refused what nobody may refuse: {status}");
@@ -169,39 +169,39 @@ impl Client {
     }
 
     async fn put(&mut self) -> Result<(), NoAnswer> {
-        let (key, value, mut member) = (self.key(), self.value(), self.member());
+        let (key, value, member) = (self.key(), self.value(), self.member());
         let request = pb::PutRequest { key: key.clone(), value: value.clone(), ..pb::PutRequest::default() };
         let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.kv.put(request)).await;
+        let answer = ask(&self.history, &self.who(), member.call(request)).await;
         let answer = answer.map(|answer| vec![Return::Put { revision: revision(answer.header) }]);
         self.end(invoked, vec![Call::Put { key, value }], answer)
     }
 
     async fn get(&mut self) -> Result<(), NoAnswer> {
-        let (key, mut member) = (self.key(), self.member());
+        let (key, member) = (self.key(), self.member());
         let request = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
         let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.kv.range(request)).await;
+        let answer = ask(&self.history, &self.who(), member.call(request)).await;
         self.end(invoked, vec![Call::Get { key }], answer.map(|answer| vec![got(&answer)]))
     }
 
     /// A serializable read.
     async fn read_stale(&mut self) -> Result<(), NoAnswer> {
-        let (key, mut member) = (self.key(), self.member());
+        let (key, member) = (self.key(), self.member());
         let request =
             pb::RangeRequest { key: key.clone(), serializable: true, ..pb::RangeRequest::default() };
         let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.kv.range(request)).await?;
+        let answer = ask(&self.history, &self.who(), member.call(request)).await?;
         let (answered, outcome) = (self.history.now(), Completion::Ok(got(&answer)));
         self.history.record_stale(operation(self.number, invoked, answered, Call::Get { key }, outcome));
         Ok(())
     }
 
     async fn delete(&mut self) -> Result<(), NoAnswer> {
-        let (key, mut member) = (self.key(), self.member());
+        let (key, member) = (self.key(), self.member());
         let request = pb::DeleteRangeRequest { key: key.clone(), ..pb::DeleteRangeRequest::default() };
         let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.kv.delete_range(request)).await;
+        let answer = ask(&self.history, &self.who(), member.call(request)).await;
         let deleted = |answer: pb::DeleteRangeResponse| {
             vec![Return::Delete { revision: revision(answer.header), deleted: answer.deleted as u64 }]
         };
@@ -210,7 +210,7 @@ impl Client {
 
     /// Writes the key if its revision is the last known one, otherwise reads it.
     async fn compare_and_swap(&mut self) -> Result<(), NoAnswer> {
-        let (key, value, mut member) = (self.key(), self.value(), self.member());
+        let (key, value, member) = (self.key(), self.value(), self.member());
         let expect = self.seen.get(&key).copied().unwrap_or(0);
         let put = pb::PutRequest { key: key.clone(), value: value.clone(), ..pb::PutRequest::default() };
         let get = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
@@ -227,7 +227,7 @@ impl Client {
             failure: vec![step(pb::request_op::Request::RequestRange(get))],
         };
         let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.kv.txn(txn)).await;
+        let answer = ask(&self.history, &self.who(), member.call(txn)).await;
         let swapped = |answer: pb::TxnResponse| {
             let found = answer.responses.first().and_then(|response| match &response.response {
                 Some(pb::response_op::Response::ResponseRange(range)) => range.kvs.first().map(record),
@@ -244,7 +244,7 @@ impl Client {
         while other == one {
             other = self.key();
         }
-        let mut member = self.member();
+        let member = self.member();
         let put = |key: &Bytes| {
             let (key, value) = (key.clone(), value.clone());
             step(pb::request_op::Request::RequestPut(pb::PutRequest { key, value, ..Default::default() }))
@@ -252,7 +252,7 @@ impl Client {
         let txn = pb::TxnRequest { success: vec![put(&one), put(&other)], ..pb::TxnRequest::default() };
         self.history.record_transaction(vec![(one.clone(), value.clone()), (other.clone(), value.clone())]);
         let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.kv.txn(txn)).await;
+        let answer = ask(&self.history, &self.who(), member.call(txn)).await;
         let answer = answer.map(|answer| vec![Return::Put { revision: revision(answer.header) }; 2]);
         let calls = [one, other].map(|key| Call::Put { key, value: value.clone() });
         self.end(invoked, calls.into(), answer)
@@ -260,7 +260,7 @@ impl Client {
 
     /// Reads all keys of the generation at one revision.
     async fn range(&mut self) -> Result<(), NoAnswer> {
-        let (prefix, mut member) = (self.prefix(), self.member());
+        let (prefix, member) = (self.prefix(), self.member());
         // '0' is the character after '/'.
         let range_end = format!("{}0", prefix.trim_end_matches('/'));
         let request = pb::RangeRequest {
@@ -270,7 +270,7 @@ impl Client {
         };
         let calls = (0..KEYS).map(|n| Call::Get { key: format!("{prefix}{n}").into() }).collect::<Vec<_>>();
         let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.kv.range(request)).await;
+        let answer = ask(&self.history, &self.who(), member.call(request)).await;
         let split = |answer: pb::RangeResponse| {
             let revision = revision(answer.header);
             let find = |key: &Bytes| answer.kvs.iter().find(|kv| kv.key == key).map(record);

@@ -11,7 +11,6 @@ use std::time::Duration;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_checker::Violation;
 use quorate_protocol::Random;
-use tonic::codegen::tokio_stream;
 
 use super::clients::{ANSWER, NoAnswer, ask};
 use super::history::History;
@@ -93,14 +92,14 @@ impl Holder {
         self.made += 1;
         let id = (self.number as i64 + 1) * 1_000_000 + self.made as i64;
         let ttl_s = self.random.between(2, 5);
-        let mut member = self.member();
+        let member = self.member();
         let renewed_at = self.history.now();
         let grant = pb::LeaseGrantRequest { id, ttl: ttl_s as i64 };
-        ask(&self.history, &self.who(), member.lease.lease_grant(grant)).await?;
+        ask(&self.history, &self.who(), member.call(grant)).await?;
         self.history.count_lease();
         let (key, value) = (format!("{PREFIX}{id}").into(), "held".into());
         let put = pb::PutRequest { key, value, lease: id, ..pb::PutRequest::default() };
-        match tokio::time::timeout(ANSWER, member.kv.put(put)).await {
+        match tokio::time::timeout(ANSWER, member.call(put)).await {
             Ok(Ok(_)) => Ok(Held { id, ttl_s, renewed_at }),
             Ok(Err(status)) => {
                 // With answers this late the lease may have expired before the put.
@@ -118,13 +117,13 @@ impl Holder {
     }
 
     async fn keep_alive(&mut self, held: &mut Held) -> Result<(), NoAnswer> {
-        let mut member = self.member();
+        let member = self.member();
         let asked = self.history.now();
-        let once = tokio_stream::once(pb::LeaseKeepAliveRequest { id: held.id });
-        let mut answers = ask(&self.history, &self.who(), member.lease.lease_keep_alive(once)).await?;
-        let answer = match tokio::time::timeout(ANSWER, answers.message()).await {
-            Ok(Ok(Some(answer))) => answer,
-            _ => return Err(NoAnswer),
+        let request = pb::LeaseKeepAliveRequest { id: held.id };
+        let mut answers = ask(&self.history, &self.who(), member.converse(&request)).await?;
+        answers.end_requests();
+        let Ok(Ok(Some(answer))) = tokio::time::timeout(ANSWER, answers.next()).await else {
+            return Err(NoAnswer);
         };
         if answer.ttl > 0 {
             held.renewed_at = asked;
@@ -141,9 +140,9 @@ impl Holder {
 
     /// Reads the key. Returns true if it exists.
     async fn look(&self, held: &Held) -> Result<bool, NoAnswer> {
-        let mut member = self.member();
+        let member = self.member();
         let get = pb::RangeRequest { key: format!("{PREFIX}{}", held.id).into(), ..Default::default() };
-        let there = !ask(&self.history, &self.who(), member.kv.range(get)).await?.kvs.is_empty();
+        let there = !ask(&self.history, &self.who(), member.call(get)).await?.kvs.is_empty();
         if !there && self.still(held) {
             self.early(&format!("the key of lease {} is gone", held.id), held.renewed_at);
         }
@@ -151,9 +150,9 @@ impl Holder {
     }
 
     async fn revoke(&self, held: &Held) -> Result<(), NoAnswer> {
-        let mut member = self.member();
+        let member = self.member();
         let revoke = pb::LeaseRevokeRequest { id: held.id };
-        match tokio::time::timeout(ANSWER, member.lease.lease_revoke(revoke)).await {
+        match tokio::time::timeout(ANSWER, member.call(revoke)).await {
             Ok(Ok(_)) => {}
             Ok(Err(status)) if status.code() == tonic::Code::NotFound => {
                 if self.still(held) {
@@ -167,7 +166,7 @@ impl Holder {
         }
         let get = pb::RangeRequest { key: format!("{PREFIX}{}", held.id).into(), ..Default::default() };
         let asked = self.history.now();
-        if !ask(&self.history, &self.who(), member.kv.range(get)).await?.kvs.is_empty() {
+        if !ask(&self.history, &self.who(), member.call(get)).await?.kvs.is_empty() {
             let detail = format!("lease {} was revoked, its key is read at [{asked}..?]", held.id);
             self.history.broken(Violation::new("LeaseRevoked", detail));
         }

@@ -23,15 +23,14 @@ pub(super) async fn serves_everywhere(cluster: &Cluster, since: Instant) -> Resu
         let mut attempt = 0_u64;
         loop {
             attempt += 1;
-            let mut member = raw::at(endpoint);
+            let member = raw::at(endpoint);
             // A new key for each attempt, so that none is written twice.
             let (key, value) = (format!("healed/{at}/{attempt}").into(), "yes".into());
             let put = pb::PutRequest { key, value, ..pb::PutRequest::default() };
             let get = pb::RangeRequest { key: format!("healed/{at}/{attempt}").into(), ..Default::default() };
-            let both =
-                async { Ok::<_, tonic::Status>((member.kv.put(put).await?, member.kv.range(get).await?)) };
+            let both = async { Ok::<_, tonic::Status>((member.call(put).await?, member.call(get).await?)) };
             match tokio::time::timeout(ATTEMPT, both).await {
-                Ok(Ok((_, read))) if read.get_ref().kvs.len() == 1 => break,
+                Ok(Ok((_, read))) if read.kvs.len() == 1 => break,
                 Ok(Ok(_)) => {
                     let detail =
                         format!("m{at} acknowledged a write of healed/{at}/{attempt} and cannot read it");
@@ -56,16 +55,16 @@ pub(super) async fn serves_everywhere(cluster: &Cluster, since: Instant) -> Resu
 pub(super) async fn no_lease_left(cluster: &Cluster) -> Result<(), Violation> {
     let begun = Instant::now();
     loop {
-        let mut member = raw::at(&cluster.endpoint(0));
-        let leases = member.lease.lease_leases(pb::LeaseLeasesRequest {});
+        let member = raw::at(&cluster.endpoint(0));
+        let leases = member.call(pb::LeaseLeasesRequest {});
         let range_end = format!("{}0", leases::PREFIX.trim_end_matches('/')).into();
         let keys = pb::RangeRequest { key: leases::PREFIX.into(), range_end, ..pb::RangeRequest::default() };
         let left = match tokio::time::timeout(ATTEMPT, leases).await {
-            Ok(Ok(answer)) => Some(answer.into_inner().leases.len()),
+            Ok(Ok(answer)) => Some(answer.leases.len()),
             _ => None,
         };
-        let held = match tokio::time::timeout(ATTEMPT, member.kv.range(keys)).await {
-            Ok(Ok(answer)) => Some(answer.into_inner().kvs.len()),
+        let held = match tokio::time::timeout(ATTEMPT, member.call(keys)).await {
+            Ok(Ok(answer)) => Some(answer.kvs.len()),
             _ => None,
         };
         if (left, held) == (Some(0), Some(0)) {

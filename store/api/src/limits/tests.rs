@@ -1,71 +1,60 @@
-//! The limits' arithmetic, and the layer around a real server on a real socket.
+//! The limits' arithmetic, and the refusals of calls to a service.
 
-use std::net::SocketAddr;
+use std::convert::Infallible;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint, Server};
+use tonic::codec::CompressionEncoding::Gzip;
 use tonic::{Request, Response};
+use tonic_prost::ProstCodec;
 
 use super::*;
 use crate::proto::etcdserverpb as pb;
-use pb::kv_server::{Kv, KvServer};
-
-const SERVICES: &[&str] = &[pb::kv_server::SERVICE_NAME];
+use crate::rpc::{Accept, Call, Rpc, RpcResult};
+use pb::kv_server::{Kv, dispatch};
 
 /// Answers a range, refuses a removal for a reason of its own, and counts nothing else.
 struct OneAnswer;
 
-type Answer<T> = Result<Response<T>, Status>;
-
 #[tonic::async_trait]
 impl Kv for OneAnswer {
-    async fn range(&self, _: Request<pb::RangeRequest>) -> Answer<pb::RangeResponse> {
+    async fn range(&self, _: Request<pb::RangeRequest>) -> RpcResult<pb::RangeResponse> {
         Ok(Response::new(pb::RangeResponse { count: 7, ..Default::default() }))
     }
     type RangeStreamStream = tokio_stream::Empty<Result<pb::RangeStreamResponse, Status>>;
-    async fn range_stream(&self, _: Request<pb::RangeRequest>) -> Answer<Self::RangeStreamStream> {
+    async fn range_stream(&self, _: Request<pb::RangeRequest>) -> RpcResult<Self::RangeStreamStream> {
         Err(Status::unimplemented("RangeStream does not support custom sort orders"))
     }
-    async fn put(&self, request: Request<pb::PutRequest>) -> Answer<pb::PutResponse> {
+    async fn put(&self, request: Request<pb::PutRequest>) -> RpcResult<pb::PutResponse> {
         check_write_size(request.get_ref(), DEFAULT_MAX_REQUEST_BYTES)?;
         Ok(Response::new(pb::PutResponse::default()))
     }
-    async fn delete_range(&self, _: Request<pb::DeleteRangeRequest>) -> Answer<pb::DeleteRangeResponse> {
+    async fn delete_range(&self, _: Request<pb::DeleteRangeRequest>) -> RpcResult<pb::DeleteRangeResponse> {
         Err(ApiError::Compacted.into())
     }
-    async fn txn(&self, _: Request<pb::TxnRequest>) -> Answer<pb::TxnResponse> {
+    async fn txn(&self, _: Request<pb::TxnRequest>) -> RpcResult<pb::TxnResponse> {
         Err(ApiError::TooManyOps.into())
     }
-    async fn compact(&self, _: Request<pb::CompactionRequest>) -> Answer<pb::CompactionResponse> {
+    async fn compact(&self, _: Request<pb::CompactionRequest>) -> RpcResult<pb::CompactionResponse> {
         Err(ApiError::FutureRevision.into())
     }
 }
 
-/// A server with the layer, as long as the test runs.
-async fn serve() -> Channel {
-    let listener = tokio::net::TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let kv = KvServer::new(OneAnswer)
-        .max_decoding_message_size(max_receive_bytes(DEFAULT_MAX_REQUEST_BYTES))
-        .accept_compressed(tonic::codec::CompressionEncoding::Gzip);
-    let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
-    tokio::spawn(
-        Server::builder().layer(EtcdStatusLayer::new(SERVICES)).add_service(kv).serve_with_incoming(incoming),
-    );
-    Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
+/// Calls [`OneAnswer`] through tonic's client.
+async fn call_at<Q: Rpc>(path: &str, request: Q, is_compressed: bool) -> Result<Q::Response, Status> {
+    let accept = Accept { max_bytes: max_receive_bytes(DEFAULT_MAX_REQUEST_BYTES), gzip: true };
+    let mut grpc = tonic::client::Grpc::new(tower::service_fn(|request| async move {
+        Ok::<_, Infallible>(dispatch(Arc::new(OneAnswer), Call { request, accept }).await)
+    }));
+    if is_compressed {
+        grpc = grpc.send_compressed(Gzip);
+    }
+    Ok(grpc.unary(Request::new(request), path.parse().unwrap(), ProstCodec::default()).await?.into_inner())
 }
 
-/// Call a path with an empty message and take the refusal.
-async fn refusal(channel: &Channel, path: &'static str) -> (Code, String) {
-    let mut grpc = tonic::client::Grpc::new(channel.clone());
-    grpc.ready().await.unwrap();
-    let codec = tonic_prost::ProstCodec::<pb::RangeRequest, pb::RangeResponse>::default();
-    let answer =
-        grpc.unary(Request::new(pb::RangeRequest::default()), PathAndQuery::from_static(path), codec).await;
-    let status = answer.expect_err(path);
-    (status.code(), status.message().to_string())
+async fn call<Q: Rpc>(request: Q) -> Result<Q::Response, Status> {
+    call_at(Q::PATH, request, false).await
 }
 
 fn put_of(value_bytes: usize) -> pb::PutRequest {
@@ -74,49 +63,42 @@ fn put_of(value_bytes: usize) -> pb::PutRequest {
 
 #[tokio::test]
 async fn unknown_methods_and_services_are_named() {
-    let channel = serve().await;
-    let unimplemented = |text: &str| (Code::Unimplemented, text.to_string());
-    assert_eq!(
-        refusal(&channel, "/etcdserverpb.KV/Fetch").await,
-        unimplemented("unknown method Fetch for service etcdserverpb.KV")
-    );
-    assert_eq!(
-        refusal(&channel, "/v3lockpb.Lock/Lock").await,
-        unimplemented("unknown service v3lockpb.Lock")
-    );
-    assert_eq!(refusal(&channel, "/a/b/c").await, unimplemented("unknown service a/b"));
-    assert_eq!(refusal(&channel, "/Range").await, unimplemented("malformed method name: \"/Range\""));
+    for (path, text) in [
+        ("/etcdserverpb.KV/Fetch", "unknown method Fetch for service etcdserverpb.KV"),
+        ("/etcdserverpb.KV/a/Put", "unknown service etcdserverpb.KV/a"),
+        ("/v2.Lock/Lock", "unknown service v2.Lock"),
+        ("/Range", "malformed method name: \"/Range\""),
+    ] {
+        let status = call_at(path, put_of(0), false).await.unwrap_err();
+        assert_eq!((status.code(), status.message()), (Code::Unimplemented, text));
+    }
 }
 
 #[tokio::test]
 async fn a_message_too_large_for_the_transport_is_refused_as_by_etcd() {
-    let channel = serve().await;
-    let mut kv = pb::kv_client::KvClient::new(channel);
     let put = put_of(3_000_000);
     let size = put.encoded_len();
-    let status = kv.put(put).await.unwrap_err();
+    let status = call(put).await.unwrap_err();
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert_eq!(status.message(), format!("grpc: received message larger than max ({size} vs. 2097152)"));
     // One between the two limits is the handler's to refuse, and one below both is none of anybody's.
-    let status = kv.put(put_of(DEFAULT_MAX_REQUEST_BYTES)).await.unwrap_err();
+    let status = call(put_of(DEFAULT_MAX_REQUEST_BYTES)).await.unwrap_err();
     assert_eq!(
         (status.code(), status.message()),
         (Code::InvalidArgument, "etcdserver: request is too large")
     );
-    kv.put(put_of(1_500_000)).await.unwrap();
+    call(put_of(1_500_000)).await.unwrap();
 }
 
 #[tokio::test]
 async fn good_answers_and_the_handlers_own_refusals_pass() {
-    let channel = serve().await;
-    let mut kv = pb::kv_client::KvClient::new(channel);
-    assert_eq!(kv.range(pb::RangeRequest::default()).await.unwrap().into_inner().count, 7);
-    let status = kv.delete_range(pb::DeleteRangeRequest::default()).await.unwrap_err();
+    assert_eq!(call(pb::RangeRequest::default()).await.unwrap().count, 7);
+    let status = call(pb::DeleteRangeRequest::default()).await.unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::OutOfRange, ApiError::Compacted.text()));
-    let status = kv.range_stream(pb::RangeRequest::default()).await.unwrap_err();
+    let status =
+        call_at("/etcdserverpb.KV/RangeStream", pb::RangeRequest::default(), false).await.unwrap_err();
     assert_eq!(status.message(), "RangeStream does not support custom sort orders");
-    let mut gzip = kv.send_compressed(tonic::codec::CompressionEncoding::Gzip);
-    assert_eq!(gzip.range(pb::RangeRequest::default()).await.unwrap().into_inner().count, 7);
+    assert_eq!(call_at("/etcdserverpb.KV/Range", pb::RangeRequest::default(), true).await.unwrap().count, 7);
 }
 
 #[test]

@@ -4,11 +4,11 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use quorate_client::{Client, ClientError, Endpoint, tls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::hpack::{Metadatum, RequestHeaders};
-use crate::client::{Client, ClientError, Endpoint, tls};
 
 pub(super) struct Target {
     /// `host:port`.

@@ -10,8 +10,7 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 
 use clap::{ArgAction, Command};
-
-use crate::client::truth;
+use quorate_client::truth;
 
 /// Returns a command that accepts these habits, and the line as clap expects it.
 pub(super) fn apply(command: Command, line: Vec<OsString>) -> (Command, Vec<OsString>) {

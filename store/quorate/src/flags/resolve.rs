@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_api::duration::parse_duration;
 use quorate_server::config::{
     ClusterState, Config, ConfigError, LogFormat, LogLevel, MAX_REQUEST_BYTES, Url, parse_cluster,
-    parse_compaction, parse_duration,
+    parse_compaction,
 };
 
 use super::table::boolean;

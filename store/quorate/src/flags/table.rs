@@ -1,7 +1,7 @@
 //! The table of flags: name, kind of value, default, and effect.
 
 use quorate_server::Protocol;
-use quorate_server::config::{Url, parse_duration};
+use quorate_server::config::Url;
 
 use super::number::whole;
 
@@ -109,6 +109,7 @@ const fn refused(name: &'static str, kind: Kind, default: &'static str, why: &'s
 const DISCOVERY: &str = "list the members in --initial-cluster instead";
 
 use Kind::{Bool, Duration, Number, OneOf, Signed, Text, Urls};
+use quorate_api::duration::parse_duration;
 
 /// Honoured flags first, each group in etcd's order.
 pub(super) const FLAGS: &[Flag] = &[

@@ -1,10 +1,10 @@
 //! `quorate auth`: turns authentication on and off.
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::ClientError;
 
 use super::answer::Plain;
 use super::{Context, json};
-use crate::client::{ClientError, method};
 
 /// Turn authentication on or off
 #[derive(Debug, Clone, clap::Args)]
@@ -29,21 +29,21 @@ impl Auth {
         match self.action {
             Action::Enable => {
                 let enable = pb::AuthEnableRequest {};
-                let answer = match client.write(&method::AUTH_ENABLE, &enable).await {
+                let answer = match client.write(&enable).await {
                     Err(error) if error.says("root user does not have root role") => {
                         make_root(context).await?;
-                        client.write(&method::AUTH_ENABLE, &enable).await
+                        client.write(&enable).await
                     }
                     result => result,
                 }?;
                 context.output.show(&Plain(answer.header), "Authentication Enabled\n")
             }
             Action::Disable => {
-                let answer = client.write(&method::AUTH_DISABLE, &pb::AuthDisableRequest {}).await?;
+                let answer = client.write(&pb::AuthDisableRequest {}).await?;
                 context.output.show(&Plain(answer.header), "Authentication Disabled\n")
             }
             Action::Status => {
-                let answer = client.read(&method::AUTH_STATUS, &pb::AuthStatusRequest {}).await?;
+                let answer = client.read(&pb::AuthStatusRequest {}).await?;
                 let (enabled, revision) = (answer.enabled, answer.auth_revision);
                 let fields = [("enabled", enabled.into()), ("authRevision", revision.into())];
                 let text = format!("Authentication Status: {enabled}\nAuthRevision: {revision}\n");
@@ -56,10 +56,10 @@ impl Auth {
 /// Gives the user root the role root, which is made if it does not exist.
 async fn make_root(context: &Context) -> Result<(), ClientError> {
     let root = || "root".to_owned();
-    match context.client.write(&method::ROLE_ADD, &pb::AuthRoleAddRequest { name: root() }).await {
+    match context.client.write(&pb::AuthRoleAddRequest { name: root() }).await {
         Err(error) if !error.says("role name already exists") => return Err(error),
         _ => {}
     }
     let grant = pb::AuthUserGrantRoleRequest { user: root(), role: root() };
-    context.client.write(&method::USER_GRANT_ROLE, &grant).await.map(drop)
+    context.client.write(&grant).await.map(drop)
 }

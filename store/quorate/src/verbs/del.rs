@@ -1,10 +1,10 @@
 //! `quorate del`: deletes a key, or a range of keys, and prints how many there were.
 
 use quorate_api::proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
+use quorate_client::ClientError;
 
 use super::output::Output;
 use super::{Context, Keys, get};
-use crate::client::{ClientError, method};
 
 /// Delete a key, or a range of keys, and print how many were deleted
 #[derive(Debug, Clone, clap::Args)]
@@ -21,7 +21,7 @@ pub(crate) struct Del {
 
 impl Del {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
-        let answer = context.client.write(&method::DELETE_RANGE, &self.request()).await;
+        let answer = context.client.write(&self.request()).await;
         let answer = answer.map_err(|error| self.keys.explain(error))?;
         context.output.show(&answer, text(&answer, context.output))
     }

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::mvccpb::KeyValue;
+use quorate_client::ClientError;
 
 use super::session::{self, Session, expired};
 use super::{Context, get, interrupted, seconds_from_1};
-use crate::client::{ClientError, method};
 
 /// Take part in an election, and lead until interrupted, or observe it
 #[derive(Debug, Clone, clap::Args)]
@@ -65,7 +65,7 @@ async fn observe(context: &Context, name: &str) -> Result<(), ClientError> {
     let client = &context.client.without_end();
     let oldest = session::oldest(name);
     loop {
-        let mut answer = client.read(&method::RANGE, &oldest).await?;
+        let mut answer = client.read(&oldest).await?;
         let header = answer.header.ok_or_else(|| super::incomplete("header"))?;
         let mut from = header.revision + 1;
         if answer.kvs.is_empty() {

@@ -1,11 +1,11 @@
 //! `quorate status` and `quorate endpoint`: one row for each endpoint.
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::{Client, ClientError, Reply};
 use serde_json::{Value, json};
 
 use super::output::{size, with_commas};
 use super::{Context, fields, json};
-use crate::client::{Client, ClientError, Reply, method};
 
 /// Show the state of every member, or of the endpoints that are named
 #[derive(Debug, Clone, clap::Args)]
@@ -59,7 +59,7 @@ pub(super) async fn targets(context: &Context, all_members: bool) -> Result<Clie
     }
     // Not linearizable, so that it works without a quorum.
     let request = pb::MemberListRequest { linearizable: false };
-    let answer = context.client.read(&method::MEMBER_LIST, &request).await?;
+    let answer = context.client.read(&request).await?;
     let urls = answer.members.iter().flat_map(|member| &member.client_ur_ls);
     let endpoints = urls.map(|url| url.parse().map_err(ClientError::Input)).collect::<Result<Vec<_>, _>>()?;
     Ok(context.client.with_endpoints(endpoints))
@@ -108,7 +108,7 @@ const STATUS: [&str; 11] = [
 ];
 
 async fn status(context: &Context, client: &Client) -> Result<(), ClientError> {
-    let (answers, result) = answers(client.each(&method::STATUS, &pb::StatusRequest {}).await)?;
+    let (answers, result) = answers(client.each(&pb::StatusRequest {}).await)?;
     let one =
         |(endpoint, status): &(String, _)| json!({ "Endpoint": endpoint, "Status": json::status(status) });
     let rows: Vec<Vec<String>> = answers.iter().map(|(endpoint, status)| row(endpoint, status)).collect();
@@ -150,7 +150,7 @@ fn etcdctls_line(row: &[String]) -> String {
 
 async fn health(context: &Context, client: &Client) -> Result<(), ClientError> {
     let range = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
-    let reads = client.each(&method::RANGE, &range).await;
+    let reads = client.each(&range).await;
     let error_of = |read: &Reply<pb::RangeResponse>| match &read.answer {
         Err(error) if !error.says("permission denied") => error.to_string(),
         _ => String::new(),
@@ -158,7 +158,7 @@ async fn health(context: &Context, client: &Client) -> Result<(), ClientError> {
     // The others are unhealthy already, and would take their time to answer.
     let healthy = reads.iter().filter(|read| error_of(read).is_empty()).map(|read| read.endpoint.clone());
     let healthy = client.with_endpoints(healthy.collect());
-    let mut alarms = healthy.each(&method::ALARM, &pb::AlarmRequest::default()).await.into_iter();
+    let mut alarms = healthy.each(&pb::AlarmRequest::default()).await.into_iter();
     let mut rows = Vec::new();
     for read in &reads {
         let mut error = error_of(read);
@@ -191,7 +191,7 @@ async fn health(context: &Context, client: &Client) -> Result<(), ClientError> {
 }
 
 async fn hash(context: &Context, client: &Client, revision: i64) -> Result<(), ClientError> {
-    let (answers, result) = answers(client.each(&method::HASH_KV, &pb::HashKvRequest { revision }).await)?;
+    let (answers, result) = answers(client.each(&pb::HashKvRequest { revision }).await)?;
     let one = |(endpoint, hash): &(String, _)| json!({ "Endpoint": endpoint, "HashKV": json::hash(hash) });
     let row =
         |(endpoint, answer): &(String, pb::HashKvResponse)| vec![endpoint.clone(), answer.hash.to_string()];

@@ -19,8 +19,6 @@ use tokio::sync::watch;
 use tonic::Code;
 
 use super::{ZERO, interrupted};
-use crate::client::side::{From, To};
-use crate::client::{Client, ClientError, Options, Watcher, method};
 
 mod change;
 mod copy;
@@ -31,6 +29,8 @@ mod switch;
 use change::{Change, changes};
 use copy::Copier;
 use leases::Leases;
+use quorate_client::side::{From, To};
+use quorate_client::{Client, ClientError, Options, Watcher};
 
 /// Copy a cluster into another one while clients write, and move them: from etcd, into a keyspace, and back
 ///
@@ -83,7 +83,7 @@ fn revision_of(header: Option<&pb::ResponseHeader>) -> i64 {
 /// The last revision, as a majority has it.
 async fn revision(client: &Client) -> Result<i64, ClientError> {
     let request = pb::RangeRequest { key: ZERO, limit: 1, keys_only: true, ..Default::default() };
-    Ok(revision_of(client.read(&method::RANGE, &request).await?.header.as_ref()))
+    Ok(revision_of(client.read(&request).await?.header.as_ref()))
 }
 
 /// Returns true if an error may be gone in a moment.

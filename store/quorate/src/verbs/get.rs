@@ -3,11 +3,11 @@
 use quorate_api::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_api::proto::etcdserverpb::{RangeRequest, RangeResponse};
 use quorate_api::proto::mvccpb::KeyValue;
+use quorate_client::ClientError;
 use tonic::metadata::AsciiMetadataValue;
 
 use super::output::{Format, Output};
 use super::{Context, Keys, print};
-use crate::client::{ClientError, method};
 
 /// Print a key and its value, or a range of keys
 #[derive(Debug, Clone, clap::Args)]
@@ -74,7 +74,7 @@ impl Get {
             Ok("l" | "s") => context.client.clone(),
             _ => context.client.with_consistency(self.consistency.clone()),
         };
-        let answer = client.read(&method::RANGE, &self.request()).await;
+        let answer = client.read(&self.request()).await;
         let answer = answer.map_err(|error| self.keys.explain(error))?;
         // The text is made only if it is printed: there may be many keys.
         match context.output.write_out {

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_api::proto::quorate as pb;
+use quorate_client::ClientError;
 use serde_json::{Value, json};
 
 use super::endpoint::targets;
 use super::output::{size, with_commas};
 use super::{Context, id, incomplete, load};
-use crate::client::{ClientError, method};
 
 /// Between two looks whether a keyspace has moved.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -98,7 +98,7 @@ impl Keyspaces {
             Action::Create { name, settings, snapshot } => {
                 let file = snapshot.as_deref().map(load::open).transpose()?;
                 let request = pb::KeyspaceCreateRequest { name: name.clone(), settings: settings.over(None) };
-                let mut created = client.write(&method::KEYSPACE_CREATE, &request).await?.keyspace;
+                let mut created = client.write(&request).await?.keyspace;
                 if let Some(file) = file {
                     let loaded = load::file(&client.with_keyspace(&name)?, file).await;
                     let why =
@@ -118,19 +118,19 @@ impl Keyspaces {
             Action::Set { name, settings } => {
                 let before = find(context, &name).await?.settings;
                 let request = pb::KeyspaceSetRequest { name, settings: settings.over(before) };
-                let answer = client.write(&method::KEYSPACE_SET, &request).await?;
+                let answer = client.write(&request).await?;
                 done(context, "changed", answer.keyspace)
             }
             Action::Move { name, members } => {
                 let request = pb::KeyspaceMoveRequest { name, members };
-                let moving = client.write(&method::KEYSPACE_MOVE, &request).await?.keyspace;
+                let moving = client.write(&request).await?.keyspace;
                 let moving = moving.ok_or_else(|| incomplete("keyspace"))?;
                 context.until_moved(wait_until_moved(context, moving)).await
             }
             Action::InDoubt => in_doubt(context).await,
             Action::Delete { name } => {
                 let text = format!("Keyspace {name} deleted\n");
-                client.write(&method::KEYSPACE_DELETE, &pb::KeyspaceDeleteRequest { name }).await?;
+                client.write(&pb::KeyspaceDeleteRequest { name }).await?;
                 context.output.show(&json!({}), text)
             }
         }
@@ -155,14 +155,14 @@ async fn wait_until_moved(context: &Context, mut keyspace: pb::Keyspace) -> Resu
 }
 
 pub(super) async fn list(context: &Context) -> Result<Vec<pb::Keyspace>, ClientError> {
-    Ok(context.client.read(&method::KEYSPACE_LIST, &pb::KeyspaceListRequest {}).await?.keyspaces)
+    Ok(context.client.read(&pb::KeyspaceListRequest {}).await?.keyspaces)
 }
 
 /// Each member knows those of the keyspaces that it has.
 async fn in_doubt(context: &Context) -> Result<(), ClientError> {
     let members = targets(context, true).await?;
     let mut waiting: Vec<pb::TransactionInDoubt> = Vec::new();
-    for reply in members.each(&method::TRANSACTION_LIST, &pb::TransactionListRequest {}).await {
+    for reply in members.each(&pb::TransactionListRequest {}).await {
         match reply.answer {
             Ok(answer) => waiting.extend(answer.transactions),
             Err(error) => eprintln!("quorate: {error}"),

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::{Client, ClientError};
 use serde_json::{Value, json};
 
 use super::answer::Plain;
 use super::{Context, fields, json, lease_id, seconds};
-use crate::client::{Client, ClientError, method};
 
 /// Grant, renew, examine and revoke leases
 #[derive(Debug, Clone, clap::Args)]
@@ -76,21 +76,21 @@ impl Lease {
 }
 
 pub(super) async fn grant(client: &Client, ttl: i64) -> Result<pb::LeaseGrantResponse, ClientError> {
-    client.write(&method::LEASE_GRANT, &pb::LeaseGrantRequest { ttl, id: 0 }).await
+    client.write(&pb::LeaseGrantRequest { ttl, id: 0 }).await
 }
 
 pub(super) async fn revoke(client: &Client, id: i64) -> Result<pb::LeaseRevokeResponse, ClientError> {
-    client.write(&method::LEASE_REVOKE, &pb::LeaseRevokeRequest { id }).await
+    client.write(&pb::LeaseRevokeRequest { id }).await
 }
 
 /// Renews a lease once. The time to live is 0 if there is no such lease.
 pub(super) async fn renew(client: &Client, id: i64) -> Result<pb::LeaseKeepAliveResponse, ClientError> {
-    client.read(&method::LEASE_KEEP_ALIVE, &pb::LeaseKeepAliveRequest { id }).await
+    client.read(&pb::LeaseKeepAliveRequest { id }).await
 }
 
 async fn time_to_live(context: &Context, id: i64, keys: bool) -> Result<(), ClientError> {
     let request = pb::LeaseTimeToLiveRequest { id, keys };
-    let answer = context.client.read(&method::LEASE_TIME_TO_LIVE, &request).await?;
+    let answer = context.client.read(&request).await?;
     let attached = json::byte_strings(&answer.keys);
     let fields = [
         ("id", answer.id.into()),
@@ -114,7 +114,7 @@ async fn time_to_live(context: &Context, id: i64, keys: bool) -> Result<(), Clie
 }
 
 async fn list(context: &Context) -> Result<(), ClientError> {
-    let answer = context.client.read(&method::LEASE_LEASES, &pb::LeaseLeasesRequest {}).await?;
+    let answer = context.client.read(&pb::LeaseLeasesRequest {}).await?;
     let leases: Value = answer.leases.iter().map(|lease| json!({ "id": lease.id })).collect();
     let mut text = format!("found {} leases\n", answer.leases.len());
     answer.leases.iter().for_each(|lease| text.push_str(&format!("{:016x}\n", lease.id)));

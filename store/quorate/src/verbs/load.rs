@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
+use quorate_client::{Client, ClientError, Connection, Responses};
 
 use super::output::size;
-use crate::client::{Client, ClientError, Connection, Responses, method};
 
 /// The content of one message.
 const BLOB_BYTES: usize = 64 << 10;
@@ -56,8 +56,7 @@ pub(super) async fn file(client: &Client, snapshot: Snapshot) -> Result<i64, Cli
 impl Load {
     pub(super) async fn begin(client: &Client) -> Result<Load, ClientError> {
         let connection = client.connect().await?;
-        let responses =
-            connection.converse(&method::KEYSPACE_LOAD, &pb::KeyspaceLoadRequest::default()).await;
+        let responses = connection.converse(&pb::KeyspaceLoadRequest::default()).await;
         let responses = responses.map_err(|status| connection.refused(&status))?;
         Ok(Load { connection, responses, sent: 0, reported: Instant::now(), is_refused: false })
     }

@@ -5,10 +5,10 @@ use std::process::Command;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::RangeResponse;
+use quorate_client::ClientError;
 
 use super::session::{Session, expired};
 use super::{Context, interrupted, seconds_from_1};
-use crate::client::ClientError;
 use crate::ending::exit_code;
 
 /// Take a lock, and hold it until interrupted or while a command runs

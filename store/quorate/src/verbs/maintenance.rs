@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::proto::etcdserverpb::downgrade_request::DowngradeAction;
+use quorate_client::ClientError;
 use serde_json::json;
 
 use super::answer::Plain;
 use super::endpoint::targets;
 use super::{Context, json};
-use crate::client::{ClientError, method};
 
 /// Remove the history before a revision
 #[derive(Debug, Clone, clap::Args)]
@@ -25,7 +25,7 @@ pub(crate) struct Compact {
 impl Compact {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let request = pb::CompactionRequest { revision: self.revision, physical: self.physical };
-        let answer = context.client.write(&method::COMPACT, &request).await?;
+        let answer = context.client.write(&request).await?;
         let text = format!("compacted revision {}\n", self.revision);
         context.output.show(&Plain(answer.header), text)
     }
@@ -48,13 +48,13 @@ enum AlarmVerb {
 
 impl Alarm {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
-        let listed = context.client.read(&method::ALARM, &pb::AlarmRequest::default()).await?;
+        let listed = context.client.read(&pb::AlarmRequest::default()).await?;
         let (mut header, mut alarms) = (listed.header, listed.alarms);
         if matches!(self.action, AlarmVerb::Disarm) {
             let mut disarmed = Vec::new();
             for pb::AlarmMember { member_id, alarm } in alarms {
                 let request = pb::AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
-                disarmed.extend(context.client.write(&method::ALARM, &request).await?.alarms);
+                disarmed.extend(context.client.write(&request).await?.alarms);
             }
             (header, alarms) = (None, disarmed);
         }
@@ -91,7 +91,7 @@ impl Defrag {
         let mut failed = 0;
         for endpoint in client.endpoints() {
             let one = client.with_endpoints(vec![endpoint.clone()]);
-            match one.write(&method::DEFRAGMENT, &pb::DefragmentRequest {}).await {
+            match one.write(&pb::DefragmentRequest {}).await {
                 Ok(_) => {
                     let text = format!("Finished defragmenting etcd member[{endpoint}]\n");
                     context.output.show(&json!({ "endpoint": endpoint.to_string() }), text)?;
@@ -142,7 +142,7 @@ impl Downgrade {
             DowngradeVerb::Cancel => (DowngradeAction::Cancel, "cancel", String::new()),
         };
         let request = pb::DowngradeRequest { action: action as i32, version };
-        let answer = context.client.write(&method::DOWNGRADE, &request).await?;
+        let answer = context.client.write(&request).await?;
         let text = format!("Downgrade {name} success, cluster version {}\n", answer.version);
         let json = json::with(answer.header.as_ref(), [("version", answer.version.as_str().into())]);
         context.output.show(&(&answer, json), text)

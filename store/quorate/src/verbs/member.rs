@@ -6,12 +6,12 @@
 use std::fmt::Write;
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::ClientError;
 
 use super::answer::{Answer, Plain};
 use super::endpoint::targets;
 use super::output::with_commas;
 use super::{Context, fields, id, json};
-use crate::client::{ClientError, method};
 
 /// List and change the members of the cluster
 #[derive(Debug, Clone, clap::Args)]
@@ -78,17 +78,17 @@ impl Members {
             Action::Add { name, peer_urls, learner } => return add(context, &name, peer_urls, learner).await,
             Action::Remove { member } => {
                 let request = pb::MemberRemoveRequest { id: member };
-                let answer = client.write(&method::MEMBER_REMOVE, &request).await?;
+                let answer = client.write(&request).await?;
                 (member, "removed from", answer.header, answer.members)
             }
             Action::Update { member, peer_urls } => {
                 let request = pb::MemberUpdateRequest { id: member, peer_ur_ls: peer_urls };
-                let answer = client.write(&method::MEMBER_UPDATE, &request).await?;
+                let answer = client.write(&request).await?;
                 (member, "updated in", answer.header, answer.members)
             }
             Action::Promote { member } => {
                 let request = pb::MemberPromoteRequest { id: member };
-                let answer = client.write(&method::MEMBER_PROMOTE, &request).await?;
+                let answer = client.write(&request).await?;
                 (member, "promoted in", answer.header, answer.members)
             }
         };
@@ -100,7 +100,7 @@ impl Members {
 
 async fn list(context: &Context, linearizable: bool) -> Result<(), ClientError> {
     let request = pb::MemberListRequest { linearizable };
-    let answer = context.client.read(&method::MEMBER_LIST, &request).await?;
+    let answer = context.client.read(&request).await?;
     let rows: Vec<Vec<String>> = answer.members.iter().map(row).collect();
     let columns = ["ID", "STATUS", "NAME", "PEER URLS", "CLIENT URLS", "LEARNER"];
     context.output.show_rows(&self::answer(answer.header, answer.members), &columns, &rows, with_commas)
@@ -130,7 +130,7 @@ async fn add(
     is_learner: bool,
 ) -> Result<(), ClientError> {
     let request = pb::MemberAddRequest { peer_ur_ls, is_learner };
-    let answer = context.client.write(&method::MEMBER_ADD, &request).await?;
+    let answer = context.client.write(&request).await?;
     let cluster = answer.header.as_ref().ok_or_else(|| super::incomplete("header"))?.cluster_id;
     let member = answer.member.as_ref().ok_or_else(|| super::incomplete("member"))?;
     let text = how_to_start(name, member, &answer.members, cluster);
@@ -158,14 +158,13 @@ impl MoveLeader {
     /// Only the leader accepts this request.
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = targets(context, !context.has_endpoints).await?;
-        for reply in client.each(&method::STATUS, &pb::StatusRequest {}).await {
+        for reply in client.each(&pb::StatusRequest {}).await {
             let Ok(status) = reply.answer else { continue };
             if status.header.is_none_or(|header| header.member_id != status.leader) {
                 continue;
             }
             let leader = client.with_endpoints(vec![reply.endpoint]);
-            let answer =
-                leader.write(&method::MOVE_LEADER, &pb::MoveLeaderRequest { target_id: self.member }).await?;
+            let answer = leader.write(&pb::MoveLeaderRequest { target_id: self.member }).await?;
             let text = format!("Leadership transferred from {:x} to {:x}\n", status.leader, self.member);
             return context.output.show(&Plain(answer.header), text);
         }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorate_api::proto::quorate as pb;
+use quorate_client::ClientError;
 use serde_json::{Value, json};
 
 use super::output::with_commas;
 use super::{Context, id, incomplete, keyspace};
-use crate::client::{ClientError, method};
 
 /// Between two looks at a node that is being drained.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -68,7 +68,7 @@ impl Nodes {
 }
 
 async fn list(context: &Context) -> Result<Vec<pb::Node>, ClientError> {
-    Ok(context.client.read(&method::NODE_LIST, &pb::NodeListRequest {}).await?.nodes)
+    Ok(context.client.read(&pb::NodeListRequest {}).await?.nodes)
 }
 
 async fn find(context: &Context, id: u64) -> Result<pb::Node, ClientError> {
@@ -86,7 +86,7 @@ async fn set(
     let mut settings = find(context, id).await?.settings.unwrap_or_default();
     change(&mut settings);
     let request = pb::NodeSetRequest { id, settings: Some(settings) };
-    context.client.write(&method::NODE_SET, &request).await?.node.ok_or_else(|| incomplete("node"))
+    context.client.write(&request).await?.node.ok_or_else(|| incomplete("node"))
 }
 
 async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, ClientError> {

@@ -11,8 +11,9 @@
 use std::fmt::Write as _;
 use std::io::{self, Write};
 
+use quorate_client::ClientError;
+
 use super::answer::Answer;
-use crate::client::ClientError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {

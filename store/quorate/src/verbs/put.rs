@@ -5,10 +5,10 @@ use std::io::Read;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::{PutRequest, PutResponse};
+use quorate_client::ClientError;
 
 use super::output::Output;
 use super::{Context, bytes_of, get, lease_id};
-use crate::client::{ClientError, method};
 
 /// Set a key to a value
 #[derive(Debug, Clone, clap::Args)]
@@ -42,7 +42,7 @@ impl Put {
         if self.value.is_none() && !self.ignore_value {
             request.value = standard_input()?;
         }
-        let answer = context.client.write(&method::PUT, &request).await?;
+        let answer = context.client.write(&request).await?;
         context.output.show(&answer, text(&answer, context.output))
     }
 

@@ -5,10 +5,10 @@ use std::fmt::Write;
 use quorate_api::proto::authpb::Permission;
 use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::{Client, ClientError};
 
 use super::answer::Plain;
 use super::{Context, Keys, end_of_prefix, fields, json};
-use crate::client::{Client, ClientError, method};
 
 /// Add, change and delete roles
 #[derive(Debug, Clone, clap::Args)]
@@ -56,11 +56,11 @@ impl Role {
         let (header, text) = match self.action {
             Action::Add { name } => {
                 let text = format!("Role {name} created\n");
-                (client.write(&method::ROLE_ADD, &pb::AuthRoleAddRequest { name }).await?.header, text)
+                (client.write(&pb::AuthRoleAddRequest { name }).await?.header, text)
             }
             Action::Delete { name: role } => {
                 let text = format!("Role {role} deleted\n");
-                (client.write(&method::ROLE_DELETE, &pb::AuthRoleDeleteRequest { role }).await?.header, text)
+                (client.write(&pb::AuthRoleDeleteRequest { role }).await?.header, text)
             }
             Action::GrantPermission { name, permission, keys } => {
                 let (key, range_end) = keys.interval();
@@ -72,7 +72,7 @@ impl Role {
                 let text = format!("Role {name} updated\n");
                 let perm = Some(Permission { perm_type: kind as i32, key, range_end });
                 let request = pb::AuthRoleGrantPermissionRequest { name, perm };
-                (client.write(&method::ROLE_GRANT, &request).await?.header, text)
+                (client.write(&request).await?.header, text)
             }
             Action::RevokePermission { name: role, keys } => {
                 let (key, range_end) = keys.interval();
@@ -81,7 +81,7 @@ impl Role {
                 let text =
                     format!("Permission of {what} {} is revoked from role {role}\n", range(&permission));
                 let request = pb::AuthRoleRevokePermissionRequest { role, key, range_end };
-                (client.write(&method::ROLE_REVOKE, &request).await?.header, text)
+                (client.write(&request).await?.header, text)
             }
             Action::Get { name } => {
                 let answer = get(client, &name).await?;
@@ -90,7 +90,7 @@ impl Role {
                 return context.output.show(&(answer, json, lines), text);
             }
             Action::List => {
-                let answer = client.read(&method::ROLE_LIST, &pb::AuthRoleListRequest {}).await?;
+                let answer = client.read(&pb::AuthRoleListRequest {}).await?;
                 let text: String = answer.roles.iter().map(|name| format!("{name}\n")).collect();
                 let fields = [("roles", answer.roles.as_slice().into())];
                 let json = json::with(answer.header.as_ref(), fields);
@@ -103,7 +103,7 @@ impl Role {
 }
 
 pub(super) async fn get(client: &Client, role: &str) -> Result<pb::AuthRoleGetResponse, ClientError> {
-    client.read(&method::ROLE_GET, &pb::AuthRoleGetRequest { role: role.to_owned() }).await
+    client.read(&pb::AuthRoleGetRequest { role: role.to_owned() }).await
 }
 
 /// Formats a range as etcdctl does: a key, or [FROM, TO).

@@ -16,10 +16,10 @@ use quorate_api::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::mvccpb::{KeyValue, event::EventType};
+use quorate_client::{Client, ClientError, Watcher};
 use tokio::task::JoinHandle;
 
 use super::{end_of_prefix, lease};
-use crate::client::{Client, ClientError, Watcher, method};
 
 /// Pause before a renewal that failed is tried again.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -98,7 +98,7 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     async fn acquire(&self) -> Result<pb::RangeResponse, ClientError> {
         let key = Bytes::from(format!("{}/{:x}", self.name, self.lease));
-        let answer = self.client.write(&method::TXN, &self.entry(&key)).await?;
+        let answer = self.client.write(&self.entry(&key)).await?;
         let header = answer.header.ok_or_else(|| super::incomplete("header"))?;
         let first = answer.responses.iter().find_map(|op| match &op.response {
             Some(Response::ResponseRange(range)) => range.kvs.first(),
@@ -115,7 +115,7 @@ impl Candidate<'_> {
             _ => {
                 self.wait_for_those_before(own).await?;
                 let range = pb::RangeRequest { key, ..pb::RangeRequest::default() };
-                let answer = self.client.read(&method::RANGE, &range).await?;
+                let answer = self.client.read(&range).await?;
                 if answer.kvs.is_empty() { Err(expired()) } else { Ok(answer) }
             }
         }
@@ -147,7 +147,7 @@ impl Candidate<'_> {
             ..oldest(self.name)
         };
         loop {
-            let answer = self.client.read(&method::RANGE, &before).await?;
+            let answer = self.client.read(&before).await?;
             let Some(record) = answer.kvs.first() else { return Ok(()) };
             let from = answer.header.map_or(0, |header| header.revision) + 1;
             let mut watcher = watch(&self.client, record.key.clone(), Bytes::new(), from);

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::{ClientError, Connection};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::Context;
 use super::output::size;
-use crate::client::{ClientError, Connection, method};
 use crate::restore::Restore;
 
 /// Save the store to a file, and restore it
@@ -83,7 +83,7 @@ async fn save(connection: &Connection, path: &Path) -> Result<u64, ClientError> 
     let options = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
     let mut file = options.map_err(failed(path))?;
     let refused = |status| connection.refused(&status);
-    let responses = connection.receive(&method::SNAPSHOT, &pb::SnapshotRequest {});
+    let responses = connection.receive(&pb::SnapshotRequest {});
     let mut responses = in_time(responses).await?.map_err(refused)?;
     let (mut written, mut sum, mut tail) = (0, Sha256::new(), Vec::new());
     while let Some(pb::SnapshotResponse { blob, .. }) = in_time(responses.next()).await?.map_err(refused)? {

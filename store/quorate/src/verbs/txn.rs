@@ -9,10 +9,10 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::quorate;
+use quorate_client::ClientError;
 
 use super::output::Output;
 use super::{Context, del, get, json, put};
-use crate::client::{ClientError, method};
 
 pub(super) mod script;
 
@@ -77,7 +77,7 @@ impl Txn {
             return commit(context, parts, self.protocol).await;
         }
         let request = parts.remove("").unwrap_or_default();
-        let answer = context.client.write(&method::TXN, &request).await?;
+        let answer = context.client.write(&request).await?;
         context.output.show(&answer, text(&answer, context.output))
     }
 }
@@ -95,7 +95,7 @@ async fn commit(context: &Context, parts: Parts, protocol: Protocol) -> Result<(
     };
     let parts = parts.into_iter().map(part).collect();
     let request = quorate::TransactionCommitRequest { parts, protocol: protocol.into(), outcome_only: false };
-    let answer = context.client.write(&method::TRANSACTION_COMMIT, &request).await?;
+    let answer = context.client.write(&request).await?;
     let mut out = if answer.succeeded { b"SUCCESS\n".to_vec() } else { b"FAILURE\n".to_vec() };
     let mut all = serde_json::Map::new();
     for quorate::TransactionResult { keyspace, response } in answer.results {

@@ -2,11 +2,11 @@
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::downgrade_request::DowngradeAction;
+use quorate_client::ClientError;
 use serde_json::json;
 
 use super::output::with_commas;
 use super::{Context, endpoint, incomplete};
-use crate::client::{ClientError, method};
 
 /// Show the releases of all members; keep the way back to the release before open, or close it
 #[derive(Debug, Clone, clap::Args)]
@@ -36,7 +36,7 @@ impl Upgrade {
 
 /// To etcd's clients this is a downgrade that has begun.
 async fn hold(context: &Context) -> Result<(), ClientError> {
-    let status = context.client.read(&method::STATUS, &pb::StatusRequest {}).await?;
+    let status = context.client.read(&pb::StatusRequest {}).await?;
     let numbers: Vec<u64> = status.version.split('.').map_while(|part| part.parse().ok()).collect();
     let [major, minor, ..] = numbers[..] else { return Err(incomplete("version")) };
     change(context, DowngradeAction::Enable, format!("{major}.{}", minor.saturating_sub(1))).await
@@ -44,12 +44,12 @@ async fn hold(context: &Context) -> Result<(), ClientError> {
 
 async fn change(context: &Context, action: DowngradeAction, version: String) -> Result<(), ClientError> {
     let request = pb::DowngradeRequest { action: action as i32, version };
-    context.client.write(&method::DOWNGRADE, &request).await.map(drop)
+    context.client.write(&request).await.map(drop)
 }
 
 async fn show(context: &Context) -> Result<(), ClientError> {
     let client = endpoint::targets(context, !context.has_endpoints).await?;
-    let (answers, result) = endpoint::answers(client.each(&method::STATUS, &pb::StatusRequest {}).await)?;
+    let (answers, result) = endpoint::answers(client.each(&pb::StatusRequest {}).await)?;
     let row = |(endpoint, status): &(String, pb::StatusResponse)| {
         let id = status.header.as_ref().map_or(0, |header| header.member_id);
         let highest = status.max_level.max(FIRST).to_string();

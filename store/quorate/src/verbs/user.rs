@@ -2,11 +2,11 @@
 
 use quorate_api::proto::authpb::UserAddOptions;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::ClientError;
+use quorate_client::password::{self, Secret};
 
 use super::answer::Plain;
 use super::{Context, fields, json, role};
-use crate::client::password::{self, Secret};
-use crate::client::{ClientError, method};
 
 /// Add, change and delete users
 #[derive(Debug, Clone, clap::Args)]
@@ -76,32 +76,32 @@ impl User {
             Action::Add { who, new_user_password, no_password, asking } => {
                 let request = added(who, new_user_password, no_password, asking)?;
                 let text = format!("User {} created\n", request.name);
-                (client.write(&method::USER_ADD, &request).await?.header, text)
+                (client.write(&request).await?.header, text)
             }
             Action::Passwd { name, asking } => {
                 let password = password::choose(&name, asking.interactive)?.0;
                 let request =
                     pb::AuthUserChangePasswordRequest { name, password, hashed_password: String::new() };
-                let answer = client.write(&method::USER_CHANGE_PASSWORD, &request).await?;
+                let answer = client.write(&request).await?;
                 (answer.header, "Password updated\n".to_owned())
             }
             Action::Delete { name } => {
                 let text = format!("User {name} deleted\n");
-                (client.write(&method::USER_DELETE, &pb::AuthUserDeleteRequest { name }).await?.header, text)
+                (client.write(&pb::AuthUserDeleteRequest { name }).await?.header, text)
             }
             Action::GrantRole { name: user, role } => {
                 let text = format!("Role {role} is granted to user {user}\n");
                 let request = pb::AuthUserGrantRoleRequest { user, role };
-                (client.write(&method::USER_GRANT_ROLE, &request).await?.header, text)
+                (client.write(&request).await?.header, text)
             }
             Action::RevokeRole { name, role } => {
                 let text = format!("Role {role} is revoked from user {name}\n");
                 let request = pb::AuthUserRevokeRoleRequest { name, role };
-                (client.write(&method::USER_REVOKE_ROLE, &request).await?.header, text)
+                (client.write(&request).await?.header, text)
             }
             Action::Get { name, detail } => return get(context, name, detail).await,
             Action::List => {
-                let answer = client.read(&method::USER_LIST, &pb::AuthUserListRequest {}).await?;
+                let answer = client.read(&pb::AuthUserListRequest {}).await?;
                 let text: String = answer.users.iter().map(|name| format!("{name}\n")).collect();
                 let fields = [("users", answer.users.as_slice().into())];
                 return context.output.show(&(&answer, json::with(answer.header.as_ref(), fields)), text);
@@ -134,7 +134,7 @@ fn added(
 
 async fn get(context: &Context, name: String, detail: bool) -> Result<(), ClientError> {
     let request = pb::AuthUserGetRequest { name: name.clone() };
-    let answer = context.client.read(&method::USER_GET, &request).await?;
+    let answer = context.client.read(&request).await?;
     let mut text = format!("User: {name}\n");
     let mut fields = [("roles", answer.roles.as_slice().into()), ("permissions", serde_json::Value::Null)];
     let mut lines = fields::header(answer.header) + &fields::names("Roles", &answer.roles);

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use quorate_api::proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use quorate_api::proto::mvccpb::{Event, event::EventType};
 
+use quorate_client::{ClientError, Watcher};
 use tokio::sync::Notify;
 
 use super::output::{Output, quoted};
 use super::{Context, Keys, get, interrupted};
-use crate::client::{ClientError, Watcher};
 
 mod interactive;
 

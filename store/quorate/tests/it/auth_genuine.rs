@@ -11,10 +11,10 @@ use std::path::Path;
 
 use quorate_api::proto::{authpb, etcdserverpb as pb};
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::raw::{self, Raw, with_token};
+use quorate_harness::raw::{self, Raw};
 use quorate_harness::{Cluster, Setup};
 use quorate_protocol::Random;
-use tonic::{Response, Status};
+use tonic::Status;
 
 const LENGTH: usize = 400;
 const SEEDS: u64 = 3;
@@ -114,12 +114,12 @@ fn put(at: usize) -> pb::PutRequest {
 
 /// The revision in an answer's header, and the rest.
 fn told<T>(
-    answer: Result<Response<T>, Status>,
+    answer: Result<T, Status>,
     describe: impl FnOnce(T) -> (Option<pb::ResponseHeader>, String),
 ) -> String {
     match answer {
         Ok(answer) => {
-            let (header, text) = describe(answer.into_inner());
+            let (header, text) = describe(answer);
             format!("r={} {text}", header.expect("a header").revision)
         }
         Err(status) => format!("{:?} {}", status.code(), status.message()),
@@ -139,12 +139,12 @@ impl Side {
         for name in ["root", "u"] {
             let user =
                 pb::AuthUserAddRequest { name: name.into(), password: name.into(), ..Default::default() };
-            side.raw.auth.user_add(user).await.expect("a user");
+            side.raw.call(user).await.expect("a user");
         }
         let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
-        side.raw.auth.user_grant_role(grant).await.expect("a role");
+        side.raw.call(grant).await.expect("a role");
         // Something for `u` to begin with.
-        side.raw.auth.role_add(pb::AuthRoleAddRequest { name: "r".into() }).await.expect("a role");
+        side.raw.call(pb::AuthRoleAddRequest { name: "r".into() }).await.expect("a role");
         let permit = Ask::GrantPermission("r", 2, 1);
         assert!(side.carry_out(&permit, 0).await.starts_with("r="));
         assert!(side.carry_out(&Ask::GrantRole("u", "r"), 0).await.starts_with("r="));
@@ -154,119 +154,114 @@ impl Side {
     async fn log_in(&mut self) {
         for (at, name) in CALLERS.into_iter().enumerate().filter(|(_, name)| !name.is_empty()) {
             let request = pb::AuthenticateRequest { name: name.into(), password: name.into() };
-            self.tokens[at] = self.raw.auth.authenticate(request).await.expect("a token").into_inner().token;
+            self.tokens[at] = self.raw.call(request).await.expect("a token").token;
         }
     }
 
     async fn carry_out(&mut self, ask: &Ask, caller: usize) -> String {
-        let token = self.tokens[caller].clone();
+        let raw = self.raw.with_token(&self.tokens[caller]);
         match *ask {
-            Ask::Enable => self.enable(&token).await,
-            Ask::Disable => self.disable(&token).await,
+            Ask::Enable => self.enable(&raw).await,
+            Ask::Disable => self.disable(&raw).await,
             Ask::Range(_) | Ask::Put(_) | Ask::DeleteRange(_) | Ask::Txn(..) => {
-                self.use_keys(ask, &token).await
+                self.use_keys(ask, &raw).await
             }
             Ask::RoleAdd(_) | Ask::RoleDelete(_) | Ask::RoleGet(_) | Ask::RoleList => {
-                self.change_roles(ask, &token).await
+                self.change_roles(ask, &raw).await
             }
-            Ask::GrantPermission(..) | Ask::RevokePermission(..) => self.change_roles(ask, &token).await,
-            _ => self.change_users(ask, &token).await,
+            Ask::GrantPermission(..) | Ask::RevokePermission(..) => self.change_roles(ask, &raw).await,
+            _ => self.change_users(ask, &raw).await,
         }
     }
 
-    async fn change_users(&mut self, ask: &Ask, token: &str) -> String {
-        let auth = &mut self.raw.auth;
-        let text = |name: &str| name.to_owned();
+    async fn change_users(&mut self, ask: &Ask, raw: &Raw) -> String {
         match *ask {
             Ask::UserAdd(name) => {
                 let options = Some(authpb::UserAddOptions { no_password: true });
-                let user = pb::AuthUserAddRequest { name: text(name), options, ..Default::default() };
-                plain!(auth.user_add(with_token(token, user)))
+                let user = pb::AuthUserAddRequest { name: name.into(), options, ..Default::default() };
+                plain!(raw.call(user))
             }
             Ask::UserDelete(name) => {
-                plain!(auth.user_delete(with_token(token, pb::AuthUserDeleteRequest { name: text(name) })))
+                plain!(raw.call(pb::AuthUserDeleteRequest { name: name.into() }))
             }
             Ask::UserGet(name) => {
-                let get = with_token(token, pb::AuthUserGetRequest { name: text(name) });
-                told(auth.user_get(get).await, |answer| (answer.header, answer.roles.join(" ")))
+                told(raw.call(pb::AuthUserGetRequest { name: name.into() }).await, |answer| {
+                    (answer.header, answer.roles.join(" "))
+                })
             }
-            Ask::UserList => {
-                let list = with_token(token, pb::AuthUserListRequest {});
-                told(auth.user_list(list).await, |answer| (answer.header, answer.users.join(" ")))
-            }
+            Ask::UserList => told(raw.call(pb::AuthUserListRequest {}).await, |answer| {
+                (answer.header, answer.users.join(" "))
+            }),
             Ask::GrantRole(user, role) => {
-                let grant = pb::AuthUserGrantRoleRequest { user: text(user), role: text(role) };
-                plain!(auth.user_grant_role(with_token(token, grant)))
+                let grant = pb::AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
+                plain!(raw.call(grant))
             }
             Ask::RevokeRole(user, role) => {
-                let revoke = pb::AuthUserRevokeRoleRequest { name: text(user), role: text(role) };
-                plain!(auth.user_revoke_role(with_token(token, revoke)))
+                let revoke = pb::AuthUserRevokeRoleRequest { name: user.into(), role: role.into() };
+                plain!(raw.call(revoke))
             }
             _ => unreachable!("{ask:?} is not about users"),
         }
     }
 
-    async fn change_roles(&mut self, ask: &Ask, token: &str) -> String {
-        let auth = &mut self.raw.auth;
-        let text = |name: &str| name.to_owned();
+    async fn change_roles(&mut self, ask: &Ask, raw: &Raw) -> String {
         match *ask {
             Ask::RoleAdd(name) => {
-                plain!(auth.role_add(with_token(token, pb::AuthRoleAddRequest { name: text(name) })))
+                plain!(raw.call(pb::AuthRoleAddRequest { name: name.into() }))
             }
             Ask::RoleDelete(role) => {
-                plain!(auth.role_delete(with_token(token, pb::AuthRoleDeleteRequest { role: text(role) })))
+                plain!(raw.call(pb::AuthRoleDeleteRequest { role: role.into() }))
             }
             Ask::RoleGet(role) => {
-                let get = with_token(token, pb::AuthRoleGetRequest { role: text(role) });
-                told(auth.role_get(get).await, |answer| (answer.header, format!("{:?}", answer.perm)))
+                told(raw.call(pb::AuthRoleGetRequest { role: role.into() }).await, |answer| {
+                    (answer.header, format!("{:?}", answer.perm))
+                })
             }
-            Ask::RoleList => {
-                let list = with_token(token, pb::AuthRoleListRequest {});
-                told(auth.role_list(list).await, |answer| (answer.header, answer.roles.join(" ")))
-            }
+            Ask::RoleList => told(raw.call(pb::AuthRoleListRequest {}).await, |answer| {
+                (answer.header, answer.roles.join(" "))
+            }),
             Ask::GrantPermission(role, perm_type, at) => {
                 let (key, range_end) = (GRANTED[at].0.into(), GRANTED[at].1.into());
                 let perm = Some(authpb::Permission { perm_type, key, range_end });
-                let grant = pb::AuthRoleGrantPermissionRequest { name: text(role), perm };
-                plain!(auth.role_grant_permission(with_token(token, grant)))
+                let grant = pb::AuthRoleGrantPermissionRequest { name: role.into(), perm };
+                plain!(raw.call(grant))
             }
             Ask::RevokePermission(role, at) => {
                 let (key, range_end) = (GRANTED[at].0.into(), GRANTED[at].1.into());
-                let revoke = pb::AuthRoleRevokePermissionRequest { role: text(role), key, range_end };
-                plain!(auth.role_revoke_permission(with_token(token, revoke)))
+                let revoke = pb::AuthRoleRevokePermissionRequest { role: role.into(), key, range_end };
+                plain!(raw.call(revoke))
             }
             _ => unreachable!("{ask:?} is not about roles"),
         }
     }
 
-    async fn enable(&mut self, token: &str) -> String {
-        let answer = plain!(self.raw.auth.auth_enable(with_token(token, pb::AuthEnableRequest {})));
+    async fn enable(&mut self, raw: &Raw) -> String {
+        let answer = plain!(raw.call(pb::AuthEnableRequest {}));
         if answer.starts_with("r=") && self.tokens[0].is_empty() {
             self.log_in().await;
         }
         answer
     }
 
-    async fn disable(&mut self, token: &str) -> String {
-        let answer = plain!(self.raw.auth.auth_disable(with_token(token, pb::AuthDisableRequest {})));
+    async fn disable(&mut self, raw: &Raw) -> String {
+        let answer = plain!(raw.call(pb::AuthDisableRequest {}));
         if answer.starts_with("r=") {
             self.tokens = Default::default();
         }
         answer
     }
 
-    async fn use_keys(&mut self, ask: &Ask, token: &str) -> String {
-        let kv = &mut self.raw.kv;
+    async fn use_keys(&mut self, ask: &Ask, raw: &Raw) -> String {
         match *ask {
             Ask::Range(at) => {
-                let answer = kv.range(with_token(token, range(at))).await;
+                let answer = raw.call(range(at)).await;
                 told(answer, |answer| (answer.header, answer.count.to_string()))
             }
-            Ask::Put(at) => plain!(kv.put(with_token(token, put(at)))),
+            Ask::Put(at) => plain!(raw.call(put(at))),
             Ask::DeleteRange(at) => {
                 let (key, range_end) = self::kv(at);
                 let delete = pb::DeleteRangeRequest { key, range_end, prev_kv: at.is_multiple_of(2) };
-                let answer = kv.delete_range(with_token(token, delete)).await;
+                let answer = raw.call(delete).await;
                 told(answer, |answer| (answer.header, answer.deleted.to_string()))
             }
             Ask::Txn(read, written) => {
@@ -274,7 +269,7 @@ impl Side {
                 let op = |request| vec![pb::RequestOp { request: Some(request) }];
                 let (success, failure) = (op(RequestRange(range(read))), op(RequestPut(put(written))));
                 let txn = pb::TxnRequest { success, failure, ..Default::default() };
-                plain!(kv.txn(with_token(token, txn)))
+                plain!(raw.call(txn))
             }
             _ => unreachable!("{ask:?} is not about keys"),
         }

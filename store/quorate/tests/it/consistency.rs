@@ -2,19 +2,21 @@
 
 use std::time::{Duration, Instant};
 
+use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::raw;
 use tokio::task::block_in_place as blocking;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::common::{ok, refused};
 use crate::lab::Lab;
 
 async fn read(endpoint: &str, consistency: &str) -> Result<Response<pb::RangeResponse>, Status> {
-    let mut request = Request::new(pb::RangeRequest { key: "k".into(), ..Default::default() });
-    request.metadata_mut().insert("quorate-consistency", consistency.parse().expect("text"));
-    request.set_timeout(Duration::from_millis(500));
-    raw::at(endpoint).kv.range(request).await
+    let raw =
+        raw::at(endpoint).with("quorate-consistency", consistency).with_timeout(Duration::from_millis(500));
+    let request = pb::RangeRequest { key: "k".into(), ..Default::default() };
+    let answer = raw.call_at("/etcdserverpb.KV/Range", request.encode_to_vec().into()).await?;
+    Ok(answer.map(|message| Message::decode(message).expect("an answer")))
 }
 
 /// What the answer says that it is, and since when the state is known to have been current.

@@ -70,27 +70,27 @@ async fn idle_connections_cannot_stop_a_member() {
     let port = free_ports(1);
     let mut member = tokio::task::block_in_place(|| start(home.path(), port));
     let endpoint = format!("http://127.0.0.1:{port}");
-    let mut client = raw::at(&endpoint);
+    let client = raw::at(&endpoint);
     let put = |at: usize| pb::PutRequest {
         key: format!("k{at}").into(),
         value: vec![b'v'; 500_000].into(),
         ..Default::default()
     };
-    client.kv.put(put(0)).await.expect("a put");
+    client.call(put(0)).await.expect("a put");
     let idle: Vec<TcpStream> = (0..IDLE)
         .map(|_| TcpStream::connect(("127.0.0.1", port)).expect("it is accepted, or closed"))
         .collect();
     for at in 1..40 {
-        let put = client.kv.put(put(at)).await;
+        let put = client.call(put(at)).await;
         put.unwrap_or_else(|error| panic!("put {at}: {error:?}: {}", member.everything()));
     }
     assert!(member.ended().is_none());
     let said = member.said();
     assert_eq!(said.matches("too many connections of clients").count(), 1, "{said}");
     drop(idle);
-    let mut later = raw::at(&endpoint);
+    let later = raw::at(&endpoint);
     let begun = std::time::Instant::now();
-    while later.kv.put(put(0)).await.is_err() {
+    while later.call(put(0)).await.is_err() {
         assert!(begun.elapsed() < quorate_harness::TIMEOUT, "there is room again: {}", member.everything());
     }
 }

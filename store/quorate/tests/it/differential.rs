@@ -53,14 +53,14 @@ async fn compare(binary: &Path, seed: u64) {
     let etcd = Etcd::start(binary);
     let ours = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
     println!("seed {seed} against etcd {}", etcd.version);
-    let (mut left, mut right) = (raw::at(&etcd.endpoint()), raw::at(&ours.endpoint(0)));
+    let (left, right) = (raw::at(&etcd.endpoint()), raw::at(&ours.endpoint(0)));
     let mut generator =
         Generator { random: Random::new(seed), revision: 1, compacts: seed.is_multiple_of(2) };
     let mut trail: Vec<(Op, Answer)> = Vec::new();
     let mut compacted = 1;
     for step in 0..LENGTH {
         let op = generator.next();
-        let (due, got) = tokio::join!(carry_out(&mut left, op.clone()), carry_out(&mut right, op.clone()));
+        let (due, got) = tokio::join!(carry_out(&left, op.clone()), carry_out(&right, op.clone()));
         if due != got {
             panic!("{}", difference(&etcd, seed, step, &trail, &op, &due, &got));
         }
@@ -74,8 +74,8 @@ async fn compare(binary: &Path, seed: u64) {
     let (due, got) = (raw::hash_kv(&etcd.endpoint(), 0).await, raw::hash_kv(&ours.endpoint(0), 0).await);
     assert_eq!(due, got, "seed {seed}: HashKV of etcd {} and ours", etcd.version);
     let from = if compacted > 1 { compacted + 1 } else { 2 };
-    let due = history(&mut left, from, generator.revision).await.expect("etcd's history");
-    let got = history(&mut right, from, generator.revision).await.expect("our history");
+    let due = history(&left, from, generator.revision).await.expect("etcd's history");
+    let got = history(&right, from, generator.revision).await.expect("our history");
     assert!(due.len() > LENGTH / 20 || compacted > 1, "a history worth comparing: {}", due.len());
     for (due, got) in due.iter().zip(&got) {
         assert_eq!(due, got, "seed {seed}: an event of etcd {} and ours", etcd.version);
@@ -116,7 +116,7 @@ fn difference(
 }
 
 /// All events from a revision up to another.
-async fn history(raw: &mut Raw, from: i64, to: i64) -> Result<Vec<mvccpb::Event>, Status> {
+async fn history(raw: &Raw, from: i64, to: i64) -> Result<Vec<mvccpb::Event>, Status> {
     let mut events: Vec<mvccpb::Event> = Vec::new();
     if from > to {
         return Ok(events);

@@ -230,7 +230,7 @@ fn floods_and_slow_readers_cost_only_themselves() {
     let value = vec![7; 1 << 20];
     let put = pb::PutRequest { key: "large".into(), value: value.into(), ..Default::default() };
     quorate_harness::run_async(async {
-        quorate_harness::raw::at(&endpoint).kv.put(put).await.expect("a put");
+        quorate_harness::raw::at(&endpoint).call(put).await.expect("a put");
     });
 
     let mut flood = Connection::open(&endpoint);

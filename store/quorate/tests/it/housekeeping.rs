@@ -65,8 +65,8 @@ async fn history_is_compacted_and_growth_is_bounded_without_being_asked() {
     assert!(refusal.contains("etcdserver: mvcc: database space exceeded"), "{refusal}");
     assert!(grown * VALUE_BYTES >= QUOTA_BYTES - VALUE_BYTES, "refused long before the quota: {grown}");
 
-    let mut raw = raw::at(&cluster.endpoint(0));
-    let alarms = alarms(&mut raw, AlarmAction::Get, AlarmType::None).await;
+    let raw = raw::at(&cluster.endpoint(0));
+    let alarms = alarms(&raw, AlarmAction::Get, AlarmType::None).await;
     assert_eq!(alarms, [AlarmType::Nospace], "the refusal raises the alarm");
 
     client.delete("large/", Some(DeleteOptions::new().with_prefix())).await.expect("deletes still work");
@@ -104,9 +104,9 @@ async fn the_quota_is_kept_within_a_tenth() {
 }
 
 /// The alarms in an answer.
-async fn alarms(raw: &mut Raw, action: AlarmAction, alarm: AlarmType) -> Vec<AlarmType> {
+async fn alarms(raw: &Raw, action: AlarmAction, alarm: AlarmType) -> Vec<AlarmType> {
     let request = pb::AlarmRequest { action: action.into(), member_id: 7, alarm: alarm.into() };
-    let answer = raw.maintenance.alarm(request).await.expect("an answer").into_inner();
+    let answer = raw.call(request).await.expect("an answer");
     answer.alarms.iter().map(|alarm| alarm.alarm()).collect()
 }
 
@@ -114,17 +114,17 @@ async fn alarms(raw: &mut Raw, action: AlarmAction, alarm: AlarmType) -> Vec<Ala
 async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
     let cluster =
         tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
-    let mut raws = [0, 1, 2].map(|at| raw::at(&cluster.endpoint(at)));
+    let raws = [0, 1, 2].map(|at| raw::at(&cluster.endpoint(at)));
     let (nospace, corrupt) = (AlarmType::Nospace, AlarmType::Corrupt);
     cluster.client(0).await.put("k", "x", None).await.expect("put");
     for (alarm, refusal) in
         [(nospace, "etcdserver: mvcc: database space exceeded"), (corrupt, "etcdserver: corrupt cluster")]
     {
-        assert_eq!(alarms(&mut raws[0], AlarmAction::Deactivate, alarm).await, []);
-        assert_eq!(alarms(&mut raws[0], AlarmAction::Activate, alarm).await, [alarm]);
+        assert_eq!(alarms(&raws[0], AlarmAction::Deactivate, alarm).await, []);
+        assert_eq!(alarms(&raws[0], AlarmAction::Activate, alarm).await, [alarm]);
         // Longer than a member looks at its own.
         tokio::time::sleep(Duration::from_millis(1200)).await;
-        for (at, raw) in raws.iter_mut().enumerate() {
+        for (at, raw) in raws.iter().enumerate() {
             assert_eq!(alarms(raw, AlarmAction::Get, AlarmType::None).await, [alarm], "member {at}");
             let mut client = cluster.client(at).await;
             let error = client.put("k", "y", None).await.expect_err("refused").to_string();
@@ -133,8 +133,8 @@ async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
             let errors = raw::status(&cluster.endpoint(at)).await.expect("a status").errors;
             assert_eq!(errors, [format!("memberID:7 alarm:{} ", alarm.as_str_name())]);
         }
-        assert_eq!(alarms(&mut raws[1], AlarmAction::Deactivate, alarm).await, [alarm]);
-        assert_eq!(alarms(&mut raws[2], AlarmAction::Get, alarm).await, []);
+        assert_eq!(alarms(&raws[1], AlarmAction::Deactivate, alarm).await, [alarm]);
+        assert_eq!(alarms(&raws[2], AlarmAction::Get, alarm).await, []);
         until("a put", || {
             let cluster = &cluster;
             async move {
@@ -146,7 +146,7 @@ async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
     }
     for (action, alarm) in [(9, 0), (0, 9)] {
         let request = pb::AlarmRequest { action, member_id: 0, alarm };
-        let refusal = raws[0].maintenance.alarm(request).await.expect_err("an unknown number");
+        let refusal = raws[0].call(request).await.expect_err("an unknown number");
         assert_eq!(refusal.code(), tonic::Code::InvalidArgument);
     }
 }
@@ -155,11 +155,11 @@ async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
 async fn a_downgrade_is_checked_and_shown() {
     let cluster =
         tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1)));
-    let mut raw = raw::at(&cluster.endpoint(0));
-    let mut ask = async |action: i32, version: &str| {
+    let raw = raw::at(&cluster.endpoint(0));
+    let ask = async |action: i32, version: &str| {
         let request = pb::DowngradeRequest { action, version: version.to_owned() };
-        match raw.maintenance.downgrade(request).await {
-            Ok(answer) => answer.into_inner().version,
+        match raw.call(request).await {
+            Ok(answer) => answer.version,
             Err(status) => status.message().to_owned(),
         }
     };

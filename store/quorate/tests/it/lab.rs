@@ -258,7 +258,7 @@ impl Load {
         let acknowledged = self.acknowledged.lock().expect("list").clone();
         let request =
             pb::RangeRequest { key: "load/".into(), range_end: "load0".into(), ..Default::default() };
-        let answer = raw::at(endpoint).kv.range(request).await.expect("a range").into_inner();
+        let answer = raw::at(endpoint).call(request).await.expect("a range");
         let there: std::collections::BTreeSet<&[u8]> = answer.kvs.iter().map(|kv| &kv.key[..]).collect();
         for number in acknowledged {
             let key = format!("load/{number}");
@@ -267,14 +267,14 @@ impl Load {
     }
 }
 
-async fn put_on(mut clients: Vec<Raw>, over: Arc<AtomicBool>, acknowledged: Arc<Mutex<Vec<u64>>>) {
+async fn put_on(clients: Vec<Raw>, over: Arc<AtomicBool>, acknowledged: Arc<Mutex<Vec<u64>>>) {
     for number in 0.. {
         if over.load(Ordering::SeqCst) {
             return;
         }
         let at = number as usize % clients.len();
         let request = pb::PutRequest { key: format!("load/{number}").into(), ..Default::default() };
-        let put = clients[at].kv.put(request);
+        let put = clients[at].call(request);
         if let Ok(Ok(_)) = tokio::time::timeout(Duration::from_secs(3), put).await {
             acknowledged.lock().expect("list").push(number);
         }

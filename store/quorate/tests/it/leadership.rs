@@ -44,24 +44,21 @@ async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(pro
     for round in 0..3 {
         let old = lab.leader(&ALL).await;
         let others: Vec<usize> = ALL.into_iter().filter(|&at| at != old).collect();
-        let mut clients: Vec<raw::Raw> = (0..8).map(|_| raw::at(&lab.endpoint(old))).collect();
-        clients[0].kv.put(put("before")).await.expect("put");
-        for client in &mut clients {
-            client.kv.range(range()).await.expect("a read, and a connection");
+        let clients: Vec<raw::Raw> = (0..8).map(|_| raw::at(&lab.endpoint(old))).collect();
+        clients[0].call(put("before")).await.expect("put");
+        for client in &clients {
+            client.call(range()).await.expect("a read, and a connection");
         }
         lab.member(old).signal(Signal::STOP);
         // One of its threads takes note for all; until then the others may still answer.
         blocking(|| stopped(lab.member(old).id()));
-        let reads: Vec<_> = clients
-            .into_iter()
-            .map(|mut client| tokio::spawn(async move { client.kv.range(range()).await }))
-            .collect();
+        let reads: Vec<_> = clients.into_iter().map(|client| tokio::spawn(client.call(range()))).collect();
         let new = lab.leader(&others).await;
-        raw::at(&lab.endpoint(new)).kv.put(put("after")).await.expect("put");
+        raw::at(&lab.endpoint(new)).call(put("after")).await.expect("put");
         lab.member(old).signal(Signal::CONT);
         for read in reads {
             if let Ok(answer) = read.await.expect("no panic") {
-                let kvs = answer.into_inner().kvs;
+                let kvs = answer.kvs;
                 assert_eq!(kvs[0].value, "after", "round {round}: a read by a lease that had ended");
             }
         }
@@ -82,8 +79,8 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
     let follower = if others[0] == second { others[1] } else { others[0] };
     blocking(|| lab.kill(follower));
     // Without a majority this waits until the end.
-    let mut client = raw::at(&lab.endpoint(second));
-    let waiting = tokio::spawn(async move { client.kv.put(put("never")).await });
+    let client = raw::at(&lab.endpoint(second));
+    let waiting = tokio::spawn(client.call(put("never")));
     tokio::time::sleep(Duration::from_millis(500)).await;
     blocking(|| lab.stop(second));
     let error = waiting.await.expect("no panic").expect_err("there is no majority");
@@ -95,15 +92,15 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
 async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     let mut lab = blocking(|| Lab::founded(3, 3, &[]));
     let leader = lab.leader(&ALL).await;
-    let mut client = raw::at(&lab.endpoint((leader + 1) % 3));
-    client.kv.put(put("before")).await.expect("put");
+    let client = raw::at(&lab.endpoint((leader + 1) % 3));
+    client.call(put("before")).await.expect("put");
     lab.member(leader).signal(Signal::STOP);
     blocking(|| stopped(lab.member(leader).id()));
     let begun = std::time::Instant::now();
-    let error = client.kv.put(put("lost")).await.expect_err("nobody hears it");
+    let error = client.call(put("lost")).await.expect_err("nobody hears it");
     let took = begun.elapsed();
     assert_eq!(error.message(), "etcdserver: request timed out, possibly due to previous leader failure");
     assert!(took < Duration::from_millis(6_500), "that was the time a request may take: {took:?}");
-    client.kv.put(put("after")).await.expect("put");
+    client.call(put("after")).await.expect("put");
     lab.member(leader).signal(Signal::CONT);
 }

@@ -51,7 +51,7 @@ async fn a_snapshot_becomes_a_keyspace() {
     let keyspace = format!("http://127.0.0.1:{port}");
     let everything =
         pb::WatchCreateRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-    let mut watching = raw::Watching::open(&mut raw::at(&keyspace), everything).await.expect("a watch");
+    let mut watching = raw::Watching::open(&raw::at(&keyspace), everything).await.expect("a watch");
     assert!(watching.next().await.expect("an answer").created);
     let loaded = blocking(|| load(&["keyspace", "load", "t", saved], &endpoint));
     assert_eq!(loaded, format!("Keyspace t loaded, at revision {revision}\n"));

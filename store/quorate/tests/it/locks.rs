@@ -32,18 +32,16 @@ fn refusal(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
-async fn grant(raw: &mut Raw, id: i64) {
+async fn grant(raw: &Raw, id: i64) {
     let request = pb::LeaseGrantRequest { ttl: 600, id };
-    raw.lease.lease_grant(request).await.expect("a lease");
+    raw.call(request).await.expect("a lease");
 }
 
 /// The key of the lock, or the refusal; `waits` if there is no answer.
 async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
-    let mut client = raw.lock.clone();
     let request = lock::LockRequest { name: name.into(), lease };
-    match tokio::time::timeout(MOMENT, client.lock(request)).await {
+    match tokio::time::timeout(MOMENT, raw.call(request)).await {
         Ok(Ok(answer)) => {
-            let answer = answer.into_inner();
             let key = text(&answer.key);
             // The server's own lease has a random id.
             let (queue, waiter) = key.split_once('/').expect("a queue");
@@ -57,19 +55,17 @@ async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
     }
 }
 
-async fn release(raw: &mut Raw, key: &'static str) -> String {
-    match raw.lock.unlock(lock::UnlockRequest { key: key.into() }).await {
-        Ok(answer) => at(answer.into_inner().header, "released"),
+async fn release(raw: &Raw, key: &'static str) -> String {
+    match raw.call(lock::UnlockRequest { key: key.into() }).await {
+        Ok(answer) => at(answer.header, "released"),
         Err(status) => refusal(&status),
     }
 }
 
 async fn campaign(raw: &Raw, lease: i64, value: &'static str) -> String {
-    let mut client = raw.election.clone();
     let request = election::CampaignRequest { name: "e".into(), lease, value: value.into() };
-    match tokio::time::timeout(MOMENT, client.campaign(request)).await {
+    match tokio::time::timeout(MOMENT, raw.call(request)).await {
         Ok(Ok(answer)) => {
-            let answer = answer.into_inner();
             let leader = answer.leader.expect("a leader");
             assert_eq!(leader.lease, lease);
             at(answer.header, &format!("{} {} since {}", text(&leader.name), text(&leader.key), leader.rev))
@@ -79,10 +75,9 @@ async fn campaign(raw: &Raw, lease: i64, value: &'static str) -> String {
     }
 }
 
-async fn leader(raw: &mut Raw) -> String {
-    match raw.election.leader(election::LeaderRequest { name: "e".into() }).await {
+async fn leader(raw: &Raw) -> String {
+    match raw.call(election::LeaderRequest { name: "e".into() }).await {
         Ok(answer) => {
-            let answer = answer.into_inner();
             let kv = answer.kv.expect("a record");
             let record = format!("{}={} since {}", text(&kv.key), text(&kv.value), kv.create_revision);
             at(answer.header, &record)
@@ -95,22 +90,22 @@ fn leader_key(lease: i64, rev: i64) -> Option<election::LeaderKey> {
     Some(election::LeaderKey { name: "e".into(), key: format!("e/{lease:x}").into(), rev, lease })
 }
 
-async fn proclaim(raw: &mut Raw, leader: Option<election::LeaderKey>, value: &'static str) -> String {
-    match raw.election.proclaim(election::ProclaimRequest { leader, value: value.into() }).await {
-        Ok(answer) => at(answer.into_inner().header, "proclaimed"),
+async fn proclaim(raw: &Raw, leader: Option<election::LeaderKey>, value: &'static str) -> String {
+    match raw.call(election::ProclaimRequest { leader, value: value.into() }).await {
+        Ok(answer) => at(answer.header, "proclaimed"),
         Err(status) => refusal(&status),
     }
 }
 
-async fn resign(raw: &mut Raw, leader: Option<election::LeaderKey>) -> String {
-    match raw.election.resign(election::ResignRequest { leader }).await {
-        Ok(answer) => at(answer.into_inner().header, "resigned"),
+async fn resign(raw: &Raw, leader: Option<election::LeaderKey>) -> String {
+    match raw.call(election::ResignRequest { leader }).await {
+        Ok(answer) => at(answer.header, "resigned"),
         Err(status) => refusal(&status),
     }
 }
 
 /// The number of keys, once those who gave up have left the queue.
-async fn settled(raw: &mut Raw, prefix: &'static str, end: &'static str) -> String {
+async fn settled(raw: &Raw, prefix: &'static str, end: &'static str) -> String {
     let begun = std::time::Instant::now();
     loop {
         let waiting = count(raw, prefix, end).await;
@@ -121,13 +116,13 @@ async fn settled(raw: &mut Raw, prefix: &'static str, end: &'static str) -> Stri
     }
 }
 
-async fn count(raw: &mut Raw, prefix: &'static str, end: &'static str) -> String {
+async fn count(raw: &Raw, prefix: &'static str, end: &'static str) -> String {
     let request = pb::RangeRequest { key: prefix.into(), range_end: end.into(), ..Default::default() };
-    let answer = raw.kv.range(request).await.expect("a range").into_inner();
+    let answer = raw.call(request).await.expect("a range");
     at(answer.header, &answer.count.to_string())
 }
 
-async fn locks(raw: &mut Raw) -> Vec<String> {
+async fn locks(raw: &Raw) -> Vec<String> {
     grant(raw, 0x1a).await;
     grant(raw, 0x2b).await;
     grant(raw, -7).await;
@@ -162,16 +157,16 @@ const LOCKS: [&str; 11] = [
 ];
 
 /// After [`locks`], which leaves the store at revision 7.
-async fn elections(raw: &mut Raw) -> Vec<String> {
+async fn elections(raw: &Raw) -> Vec<String> {
     let no_leader = leader(raw).await;
     let request = election::LeaderRequest { name: "e".into() };
     // Both servers send the headers of this stream with its first message.
-    let mut observer = raw.election.clone();
+    let observer = raw.clone();
     let observed = tokio::spawn(async move {
-        let mut observed = observer.observe(request).await.expect("a stream").into_inner();
+        let mut observed = observer.receive(&request).await.expect("a stream");
         let mut values = Vec::new();
         while !values.last().is_some_and(|value: &String| value.starts_with("last")) {
-            let next = tokio::time::timeout(Duration::from_secs(20), observed.message()).await;
+            let next = tokio::time::timeout(Duration::from_secs(20), observed.next()).await;
             let answer = next.expect("in time").expect("no error").expect("a message");
             let kv = answer.kv.expect("a record");
             values.push(format!("{} @{}", text(&kv.value), kv.mod_revision));
@@ -221,18 +216,18 @@ const ELECTIONS: [&str; 15] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_and_elections_answer_as_those_of_genuine_etcd() {
     let ours = tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1)));
-    let mut raw = raw::at(&ours.endpoint(0));
-    assert_eq!(locks(&mut raw).await, LOCKS);
-    assert_eq!(elections(&mut raw).await, ELECTIONS);
+    let raw = raw::at(&ours.endpoint(0));
+    assert_eq!(locks(&raw).await, LOCKS);
+    assert_eq!(elections(&raw).await, ELECTIONS);
     let genuine = etcd::find();
     if genuine.is_empty() {
         println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, nothing was compared");
     }
     for binary in genuine {
         let etcd = tokio::task::block_in_place(|| Etcd::start(&binary));
-        let mut raw = raw::at(&etcd.endpoint());
-        assert_eq!(locks(&mut raw).await, LOCKS, "etcd {}", etcd.version);
-        assert_eq!(elections(&mut raw).await, ELECTIONS, "etcd {}", etcd.version);
+        let raw = raw::at(&etcd.endpoint());
+        assert_eq!(locks(&raw).await, LOCKS, "etcd {}", etcd.version);
+        assert_eq!(elections(&raw).await, ELECTIONS, "etcd {}", etcd.version);
     }
 }
 
@@ -243,14 +238,14 @@ async fn a_lock_has_one_holder() {
         tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
     let holders = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let callers = (0..10).map(|caller| {
-        let (mut raw, holders) = (raw::at(&cluster.endpoint(caller % 3)), std::sync::Arc::clone(&holders));
+        let (raw, holders) = (raw::at(&cluster.endpoint(caller % 3)), std::sync::Arc::clone(&holders));
         tokio::spawn(async move {
             let request = lock::LockRequest { name: "one".into(), lease: 0 };
-            let key = raw.lock.lock(request).await.expect("the lock").into_inner().key;
+            let key = raw.call(request).await.expect("the lock").key;
             assert_eq!(holders.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
             tokio::time::sleep(Duration::from_millis(20)).await;
             holders.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
-            raw.lock.unlock(lock::UnlockRequest { key }).await.expect("released");
+            raw.call(lock::UnlockRequest { key }).await.expect("released");
         })
     });
     for caller in callers.collect::<Vec<_>>() {
@@ -263,28 +258,24 @@ async fn a_lock_has_one_holder() {
 async fn waiting_callers_do_not_delay_the_end_of_a_member() {
     let mut cluster =
         tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
-    let (mut ending, mut other) = (raw::at(&cluster.endpoint(0)), raw::at(&cluster.endpoint(1)));
-    grant(&mut other, 1).await;
-    grant(&mut other, 2).await;
+    let (ending, other) = (raw::at(&cluster.endpoint(0)), raw::at(&cluster.endpoint(1)));
+    grant(&other, 1).await;
+    grant(&other, 2).await;
     assert!(take(&other, "l", 1).await.starts_with("l/1 "));
     assert!(campaign(&other, 1, "one").await.starts_with("e e/1"));
     let request = election::LeaderRequest { name: "e".into() };
-    let mut observed = ending.election.observe(request).await.expect("a stream").into_inner();
-    observed.message().await.expect("a leader").expect("a leader");
-    let (mut lock, mut election) = (ending.lock.clone(), ending.election.clone());
+    let mut observed = ending.receive(&request).await.expect("a stream");
+    observed.next().await.expect("a leader").expect("a leader");
+    let lock = ending.call(lock::LockRequest { name: "l".into(), lease: 2 });
+    let campaign = ending.call(election::CampaignRequest { name: "e".into(), lease: 2, value: "two".into() });
     let waiting = [
-        tokio::spawn(async move {
-            lock.lock(lock::LockRequest { name: "l".into(), lease: 2 }).await.expect_err("no lock")
-        }),
-        tokio::spawn(async move {
-            let request = election::CampaignRequest { name: "e".into(), lease: 2, value: "two".into() };
-            election.campaign(request).await.expect_err("no leadership")
-        }),
-        tokio::spawn(async move { observed.message().await.expect_err("the end") }),
+        tokio::spawn(async move { lock.await.expect_err("no lock") }),
+        tokio::spawn(async move { campaign.await.expect_err("no leadership") }),
+        tokio::spawn(async move { observed.next().await.expect_err("the end") }),
     ];
     let begun = std::time::Instant::now();
-    while !count(&mut other, "e/", "e0").await.starts_with("2 ")
-        || !count(&mut other, "l/", "l0").await.starts_with("2 ")
+    while !count(&other, "e/", "e0").await.starts_with("2 ")
+        || !count(&other, "l/", "l0").await.starts_with("2 ")
     {
         assert!(begun.elapsed() < quorate_harness::TIMEOUT, "both wait");
     }
@@ -296,7 +287,7 @@ async fn waiting_callers_do_not_delay_the_end_of_a_member() {
     for caller in waiting {
         assert_eq!(refusal(&caller.await.expect("no panic")), "Unavailable: etcdserver: server stopped");
     }
-    assert!(release(&mut other, "l/1").await.starts_with("released "));
+    assert!(release(&other, "l/1").await.starts_with("released "));
     assert!(take(&other, "l", 2).await.starts_with("l/2 "));
-    assert!(count(&mut other, "l/", "l0").await.starts_with("1 "));
+    assert!(count(&other, "l/", "l0").await.starts_with("1 "));
 }

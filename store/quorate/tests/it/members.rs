@@ -70,15 +70,15 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
         lab.ready(1);
     });
     load.goes_on().await;
-    let mut learner = raw::at(&lab.endpoint(1));
+    let learner = raw::at(&lab.endpoint(1));
     let refused_words = "etcdserver: rpc not supported for learner";
     let range = |serializable| pb::RangeRequest { key: "load/0".into(), serializable, ..Default::default() };
-    let error = learner.kv.range(range(false)).await.expect_err("a linearizable range");
+    let error = learner.call(range(false)).await.expect_err("a linearizable range");
     assert_eq!((error.code(), error.message()), (Code::FailedPrecondition, refused_words));
-    learner.kv.range(range(true)).await.expect("a serializable range");
-    let error = learner.cluster.member_list(pb::MemberListRequest::default()).await.expect_err("a list");
+    learner.call(range(true)).await.expect("a serializable range");
+    let error = learner.call(pb::MemberListRequest::default()).await.expect_err("a list");
     assert_eq!(error.message(), refused_words);
-    let error = learner.kv.put(pb::PutRequest { key: "k".into(), ..Default::default() }).await;
+    let error = learner.call(pb::PutRequest { key: "k".into(), ..Default::default() }).await;
     assert_eq!(error.expect_err("a put").message(), refused_words);
     assert!(raw::status(&lab.endpoint(1)).await.expect("status").is_learner);
     blocking(|| {

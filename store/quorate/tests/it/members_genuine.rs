@@ -42,9 +42,9 @@ struct Side {
 
 impl Side {
     async fn new(endpoint: &str) -> Side {
-        let mut raw = raw::at(endpoint);
+        let raw = raw::at(endpoint);
         let list = pb::MemberListRequest { linearizable: true };
-        let members = raw.cluster.member_list(list).await.expect("a list").into_inner().members;
+        let members = raw.call(list).await.expect("a list").members;
         Side { raw, own: members[0].id, added: Vec::new() }
     }
 
@@ -70,34 +70,34 @@ impl Side {
         let (header, members) = match ask {
             Ask::List { linearizable } => {
                 let request = pb::MemberListRequest { linearizable: *linearizable };
-                let answer = self.raw.cluster.member_list(request).await?.into_inner();
+                let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
             Ask::Learner(urls) | Ask::Voter(urls) => {
                 let is_learner = matches!(ask, Ask::Learner(_));
                 let request = pb::MemberAddRequest { peer_ur_ls: texts(urls), is_learner };
-                let answer = self.raw.cluster.member_add(request).await?.into_inner();
+                let answer = self.raw.call(request).await?;
                 self.added.push(answer.member.as_ref().expect("a member").id);
                 (answer.header, answer.members)
             }
             Ask::Remove(who) => {
                 let request = pb::MemberRemoveRequest { id: self.id(*who) };
-                let answer = self.raw.cluster.member_remove(request).await?.into_inner();
+                let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
             Ask::Update(who, urls) => {
                 let request = pb::MemberUpdateRequest { id: self.id(*who), peer_ur_ls: texts(urls) };
-                let answer = self.raw.cluster.member_update(request).await?.into_inner();
+                let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
             Ask::Promote(who) => {
                 let request = pb::MemberPromoteRequest { id: self.id(*who) };
-                let answer = self.raw.cluster.member_promote(request).await?.into_inner();
+                let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
             Ask::Lead(who) => {
                 let request = pb::MoveLeaderRequest { target_id: self.id(*who) };
-                let answer = self.raw.maintenance.move_leader(request).await?.into_inner();
+                let answer = self.raw.call(request).await?;
                 return Ok(format!("moved, with a header: {}", answer.header.is_some()));
             }
         };

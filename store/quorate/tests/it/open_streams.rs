@@ -1,27 +1,17 @@
 //! Calls with one request whose client leaves its stream open until it has the answer.
 
 use quorate_api::schema::Schema;
+use quorate_harness::raw::{self, Raw};
 use quorate_harness::{Cluster, Setup, TIMEOUT};
 use tokio::task::block_in_place as blocking;
 use tokio::time::timeout;
-use tokio_stream::StreamExt;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
-use tonic_prost::ProstCodec;
+use tonic::Status;
 
 use crate::common::ok;
 
 /// Sends an empty message, and waits for the first answer. `()` is a message of which no field matters.
-async fn call(channel: &Channel, path: &str, keyspace: &str) -> Result<(), Status> {
-    let mut client = Grpc::new(channel.clone());
-    client.ready().await.expect("a connection");
-    let mut request = Request::new(tokio_stream::once(()).chain(tokio_stream::pending()));
-    request.metadata_mut().insert("quorate-keyspace", keyspace.parse().expect("text"));
-    let path: PathAndQuery = path.parse().expect("a path");
-    let response = client.streaming(request, path, ProstCodec::<(), ()>::default()).await?;
-    response.into_inner().message().await.map(|_| ())
+async fn call(raw: &Raw, path: &str, keyspace: &str) -> Result<Option<()>, Status> {
+    raw.with_keyspace(keyspace).converse_at(path.parse().expect("a path"), &()).await?.next().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,14 +26,14 @@ async fn an_answer_does_not_wait_for_the_end_of_the_requests() {
     assert!(paths.len() > 50, "{paths:?}");
     // One of the members has no replica of the keyspace, and passes the calls on.
     for endpoint in cluster.endpoints() {
-        let channel = Endpoint::from_shared(endpoint).expect("a URL").connect().await.expect("a connection");
+        let raw = raw::at(&endpoint);
         for path in &paths {
             for keyspace in ["default", "t"] {
-                let answered = timeout(TIMEOUT, call(&channel, path, keyspace)).await;
+                let answered = timeout(TIMEOUT, call(&raw, path, keyspace)).await;
                 assert!(answered.is_ok(), "{path} is not answered in the keyspace {keyspace}");
             }
         }
-        let status = call(&channel, "/etcdserverpb.Maintenance/Status", "t").await;
+        let status = call(&raw, "/etcdserverpb.Maintenance/Status", "t").await;
         assert!(status.is_ok(), "{status:?}");
     }
 }

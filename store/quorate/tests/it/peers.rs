@@ -22,9 +22,9 @@ fn put(value: usize) -> pb::PutRequest {
 }
 
 /// How often the key has been written.
-async fn version(client: &mut raw::Raw) -> i64 {
+async fn version(client: &raw::Raw) -> i64 {
     let range = pb::RangeRequest { key: "k".into(), ..Default::default() };
-    client.kv.range(range).await.expect("a read").into_inner().kvs[0].version
+    client.call(range).await.expect("a read").kvs[0].version
 }
 
 /// On Linux SIGCONT interrupts system calls, although nobody handles it.
@@ -32,12 +32,12 @@ async fn a_member_that_was_paused_for_a_moment_costs_no_write(protocol: &str) {
     let mut lab = blocking(|| Lab::under(protocol, 3, 3, &[]));
     for round in 0..20 {
         let leader = lab.leader(&ALL).await;
-        let mut client = raw::at(&lab.endpoint((leader + 1 + round % 2) % 3));
+        let client = raw::at(&lab.endpoint((leader + 1 + round % 2) % 3));
         lab.member(leader).signal(Signal::STOP);
         blocking(|| stopped(lab.member(leader).id()));
         lab.member(leader).signal(Signal::CONT);
-        client.kv.put(put(round)).await.unwrap_or_else(|error| panic!("round {round}: {error:?}"));
-        assert_eq!(version(&mut client).await, round as i64 + 1);
+        client.call(put(round)).await.unwrap_or_else(|error| panic!("round {round}: {error:?}"));
+        assert_eq!(version(&client).await, round as i64 + 1);
     }
 }
 
@@ -58,10 +58,10 @@ async fn a_lost_connection_between_members_costs_no_write(protocol: &str) {
     let id = status.header.expect("a header").member_id;
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
-            let mut client = raw::at(&cluster.endpoint(follower));
+            let client = raw::at(&cluster.endpoint(follower));
             tokio::spawn(async move {
                 for at in 0..PUTS {
-                    client.kv.put(put(at)).await.unwrap_or_else(|error| panic!("{writer}/{at}: {error:?}"));
+                    client.call(put(at)).await.unwrap_or_else(|error| panic!("{writer}/{at}: {error:?}"));
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             })
@@ -77,7 +77,7 @@ async fn a_lost_connection_between_members_costs_no_write(protocol: &str) {
         writer.await.expect("every put is answered");
     }
     assert!(lost > 5, "{lost} connections were lost");
-    let written = version(&mut raw::at(&cluster.endpoint(follower))).await;
+    let written = version(&raw::at(&cluster.endpoint(follower))).await;
     assert_eq!(written, (WRITERS * PUTS) as i64, "each put was applied once");
     blocking(move || drop((proxies, cluster)));
 }

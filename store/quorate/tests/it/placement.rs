@@ -8,12 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_api::proto::etcdserverpb::kv_client::KvClient;
 use quorate_harness::raw;
 use serde_json::Value;
 use tokio::task::block_in_place as blocking;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::common::{Process, ok, quorate, refused};
 use crate::lab::Lab;
@@ -100,7 +98,7 @@ fn keyspace(number: usize) -> String {
 /// Puts in many keyspaces, at changing members.
 #[derive(Clone)]
 struct Writers {
-    members: Arc<Mutex<Vec<Channel>>>,
+    members: Arc<Mutex<Vec<raw::Raw>>>,
     keyspaces: usize,
     over: Arc<AtomicBool>,
     /// Numbers of keyspaces and puts.
@@ -110,16 +108,14 @@ struct Writers {
 }
 
 impl Writers {
-    fn member(&self, turn: u64) -> Channel {
+    fn member(&self, turn: u64) -> raw::Raw {
         let members = self.members.lock().expect("a list");
         members[turn as usize % members.len()].clone()
     }
 
     async fn put(&self, keyspace: usize, number: u64, turn: u64) -> Result<(), Status> {
         let put = pb::PutRequest { key: format!("k{number}").into(), ..Default::default() };
-        let mut request = Request::new(put);
-        request.metadata_mut().insert("quorate-keyspace", self::keyspace(keyspace).parse().expect("text"));
-        KvClient::new(self.member(turn)).put(request).await.map(|_| ())
+        self.member(turn).with_keyspace(&self::keyspace(keyspace)).call(put).await.map(|_| ())
     }
 
     async fn write(self, seed: u64) {
@@ -178,7 +174,7 @@ async fn members_come_and_go_below_many_keyspaces() {
     blocking(|| {
         (0..keyspaces).for_each(|at| _ = ok(&["keyspace", "create", &keyspace(at), "--endpoints", &endpoint]))
     });
-    let connect = |at: usize| Endpoint::from_shared(lab.endpoint(at)).expect("a URL").connect_lazy();
+    let connect = |at: usize| raw::at(&lab.endpoint(at));
     let writers = Writers {
         members: Arc::new(Mutex::new((0..3).map(connect).collect())),
         keyspaces,
@@ -212,10 +208,9 @@ async fn members_come_and_go_below_many_keyspaces() {
 
     let acknowledged = writers.acknowledged.lock().expect("a set").clone();
     for at in 0..keyspaces {
-        let mut request =
-            Request::new(pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() });
-        request.metadata_mut().insert("quorate-keyspace", keyspace(at).parse().expect("text"));
-        let found = raw::at(&lab.endpoint(3)).kv.range(request).await.expect("a range").into_inner();
+        let request = pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
+        let found =
+            raw::at(&lab.endpoint(3)).with_keyspace(&keyspace(at)).call(request).await.expect("a range");
         let found: BTreeSet<&[u8]> = found.kvs.iter().map(|kv| &kv.key[..]).collect();
         for (_, number) in acknowledged.range((at, 0)..(at + 1, 0)) {
             assert!(found.contains(format!("k{number}").as_bytes()), "k{number} of {at} was acknowledged");

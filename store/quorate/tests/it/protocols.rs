@@ -11,9 +11,9 @@ use tokio::task::block_in_place as blocking;
 
 /// A put at one member, with little patience; whether it was acknowledged.
 async fn puts(lab: &Lab, at: usize, key: &str) -> bool {
-    let mut client = raw::at(&lab.endpoint(at));
+    let client = raw::at(&lab.endpoint(at));
     let request = pb::PutRequest { key: key.to_owned().into(), value: "x".into(), ..Default::default() };
-    let put = tokio::time::timeout(Duration::from_secs(2), client.kv.put(request)).await;
+    let put = tokio::time::timeout(Duration::from_secs(2), client.call(request)).await;
     matches!(put, Ok(Ok(_)))
 }
 
@@ -55,7 +55,7 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     assert!(puts(&lab, second, "by four").await);
     lab.agree(&now).await;
     let range = pb::RangeRequest { key: "by two/".into(), range_end: "by two0".into(), ..Default::default() };
-    let answer = raw::at(&lab.endpoint(second)).kv.range(range).await.expect("a range").into_inner();
+    let answer = raw::at(&lab.endpoint(second)).call(range).await.expect("a range");
     assert_eq!(answer.kvs.len(), acknowledged, "what two had accepted is there");
 }
 

@@ -10,7 +10,7 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::TIMEOUT;
 use quorate_harness::raw::{self, Raw};
 use tokio::task::{JoinHandle, block_in_place as blocking};
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::common::ok;
 use crate::lab::Lab;
@@ -45,12 +45,8 @@ impl Shown {
         })
     }
 
-    fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        if !self.keyspace.is_empty() {
-            request.metadata_mut().insert("quorate-keyspace", self.keyspace.parse().expect("a name"));
-        }
-        request
+    fn connect(&self) -> Raw {
+        raw::at(&self.endpoint).with_keyspace(self.keyspace)
     }
 
     /// Something was shown to a client that had already seen `before`.
@@ -64,7 +60,7 @@ impl Shown {
     async fn read(&self) -> Result<(), Status> {
         let before = self.revision.load(Ordering::SeqCst);
         let range = pb::RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
-        let answer = raw::at(&self.endpoint).kv.range(self.request(range)).await?.into_inner();
+        let answer = self.connect().call(range).await?;
         self.show(before, answer.header.expect("a header").revision, "a read");
         self.reads.fetch_add(1, Ordering::SeqCst);
         Ok(())
@@ -73,15 +69,12 @@ impl Shown {
     /// A watch from now on, over a new connection.
     async fn watch(&self) -> Result<(), Status> {
         let before = self.revision.load(Ordering::SeqCst);
-        let (requests, receiver) = tokio::sync::mpsc::unbounded_channel();
         let all =
             pb::WatchCreateRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
-        let _ = requests.send(raw::create(all));
-        let mut raw = raw::at(&self.endpoint);
-        let mut answers = raw.watch.watch(self.request(raw::Requests(receiver))).await?.into_inner();
-        let created = answers.message().await?.and_then(|created| created.header).expect("a header").revision;
+        let mut answers = self.connect().converse(&raw::create(all)).await?;
+        let created = answers.next().await?.and_then(|created| created.header).expect("a header").revision;
         self.show(before, created, "a watch");
-        if let Ok(Ok(Some(response))) = tokio::time::timeout(EVENT_TIMEOUT, answers.message()).await {
+        if let Ok(Ok(Some(response))) = tokio::time::timeout(EVENT_TIMEOUT, answers.next()).await {
             let first = response.events[0].kv.as_ref().expect("a key").mod_revision;
             assert!(first > created, "an event of revision {first} is new to a watch created at {created}");
         }
@@ -89,10 +82,10 @@ impl Shown {
         Ok(())
     }
 
-    async fn put(&self, client: &mut Raw) -> Result<(), Status> {
+    async fn put(&self, client: &Raw) -> Result<(), Status> {
         let before = self.revision.load(Ordering::SeqCst);
         let put = pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
-        let answer = client.kv.put(self.request(put)).await?.into_inner();
+        let answer = client.call(put).await?;
         self.show(before, answer.header.expect("a header").revision, "a put");
         Ok(())
     }
@@ -112,9 +105,9 @@ impl Shown {
         }
         let shown = Arc::clone(self);
         observers.push(tokio::spawn(async move {
-            let mut client = raw::at(&shown.endpoint);
+            let client = shown.connect();
             while !shown.is_over.load(Ordering::SeqCst) {
-                if shown.put(&mut client).await.is_err() {
+                if shown.put(&client).await.is_err() {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
             }
@@ -165,12 +158,12 @@ async fn a_member_that_is_killed_and_started_again_shows_nothing_older_than_befo
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joins_serves_nobody_before_it_has_the_state() {
     let mut lab = blocking(|| Lab::founded(2, 1, &[]));
-    let mut client = raw::at(&lab.endpoint(0));
+    let client = raw::at(&lab.endpoint(0));
     let mut revision = 0;
     for number in 0..100 {
         let value = vec![b'v'; 1 << 20].into();
         let put = pb::PutRequest { key: format!("large/{number}").into(), value, ..Default::default() };
-        let answer = client.kv.put(put).await.expect("a put").into_inner();
+        let answer = client.call(put).await.expect("a put");
         revision = answer.header.expect("a header").revision;
     }
     let shown = [Shown::after(revision, lab.endpoint(1), "")];

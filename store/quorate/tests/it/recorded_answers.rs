@@ -52,25 +52,25 @@ async fn rows_at_a_follower() {
     let cluster =
         tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
     let follower = (cluster.leader().await + 1) % 3;
-    let mut raw = raw::at(&cluster.endpoint(follower));
-    headers(&mut raw).await;
-    transactions(&mut raw).await;
-    leases(&mut raw).await;
-    compactions(&mut raw).await;
-    watches(&mut raw).await;
-    let status = raw.maintenance.status(pb::StatusRequest {}).await.expect("status").into_inner();
+    let raw = raw::at(&cluster.endpoint(follower));
+    headers(&raw).await;
+    transactions(&raw).await;
+    leases(&raw).await;
+    compactions(&raw).await;
+    watches(&raw).await;
+    let status = raw.call(pb::StatusRequest {}).await.expect("status");
     assert_ne!(status.header.expect("a header").member_id, status.leader, "it came to lead");
 }
 
 /// Every header names the cluster, the member that answers, and the term.
-async fn headers(raw: &mut Raw) {
-    let put = raw.kv.put(put("h", "1")).await.expect("put").into_inner().header.expect("a header");
-    let got = raw.kv.range(range("h", "")).await.expect("range").into_inner().header.expect("a header");
+async fn headers(raw: &Raw) {
+    let put = raw.call(put("h", "1")).await.expect("put").header.expect("a header");
+    let got = raw.call(range("h", "")).await.expect("range").header.expect("a header");
     assert_eq!((put.revision, got.revision), (2, 2));
     assert_eq!((put.cluster_id, put.member_id), (got.cluster_id, got.member_id));
     assert!(put.cluster_id != 0 && put.member_id != 0 && put.raft_term > 0);
-    let members = raw.cluster.member_list(pb::MemberListRequest { linearizable: true }).await;
-    let members = members.expect("members").into_inner();
+    let members = raw.call(pb::MemberListRequest { linearizable: true }).await;
+    let members = members.expect("members");
     assert!(members.members.iter().any(|member| member.id == put.member_id));
     assert_eq!(at(members.header), 0, "the member list has no revision");
 }
@@ -86,16 +86,16 @@ fn inner(answer: &pb::TxnResponse) -> Vec<i64> {
     answer.responses.iter().map(of).collect()
 }
 
-async fn transactions(raw: &mut Raw) {
+async fn transactions(raw: &Raw) {
     use Request::{
         RequestDeleteRange as Delete, RequestPut as Put, RequestRange as Range, RequestTxn as Nested,
     };
-    let r = at(raw.kv.put(put("n", "1")).await.expect("put").into_inner().header);
-    let empty = raw.kv.txn(txn(vec![])).await.expect("30").into_inner();
+    let r = at(raw.call(put("n", "1")).await.expect("put").header);
+    let empty = raw.call(txn(vec![])).await.expect("30");
     assert!(empty.succeeded && at(empty.header) == r, "30");
     let writes =
         vec![Put(put("t1", "")), Put(put("t2", "")), Range(range("t", "u")), Delete(delete("none", false))];
-    let answer = raw.kv.txn(txn(writes)).await.expect("31").into_inner();
+    let answer = raw.call(txn(writes)).await.expect("31");
     assert_eq!(inner(&answer), [r + 1; 4], "31");
     let mixed = vec![
         Range(range("n", "")),
@@ -104,74 +104,73 @@ async fn transactions(raw: &mut Raw) {
         Put(put("m", "")),
         Range(range("m", "")),
     ];
-    let answer = raw.kv.txn(txn(mixed)).await.expect("35").into_inner();
+    let answer = raw.call(txn(mixed)).await.expect("35");
     assert_eq!(inner(&answer), [r + 1, r + 2, r + 2, r + 2, r + 2], "35");
     let nested = pb::TxnRequest {
         success: ops(vec![Put(put("k", ""))]),
         failure: ops(vec![Put(put("k", ""))]),
         ..Default::default()
     };
-    let answer = raw.kv.txn(txn(vec![Nested(nested)])).await.expect("34").into_inner();
+    let answer = raw.call(txn(vec![Nested(nested)])).await.expect("34");
     let Some(Response::ResponseTxn(inside)) = &answer.responses[0].response else { panic!("{answer:?}") };
     let header = inside.header.unwrap_or_default();
     assert_eq!((header.cluster_id, header.member_id, header.revision), (0, 0, 0), "34");
     let leased = pb::PutRequest { lease: 999, ..put("w", "") };
     let text = "etcdserver: requested lease not found";
-    refused(raw.kv.txn(txn(vec![Put(put("w1", "")), Put(leased)])).await, Code::NotFound, text, "45");
+    refused(raw.call(txn(vec![Put(put("w1", "")), Put(leased)])).await, Code::NotFound, text, "45");
     let kept = pb::PutRequest { ignore_value: true, ..put("w2", "") };
     let same = vec![Put(put("w2", "")), Nested(txn(vec![Put(kept)]))];
     let text = "etcdserver: duplicate key given in txn request";
-    refused(raw.kv.txn(txn(same)).await, Code::InvalidArgument, text, "46: put twice");
-    let none = raw.kv.range(range("w", "x")).await.expect("range").into_inner();
+    refused(raw.call(txn(same)).await, Code::InvalidArgument, text, "46: put twice");
+    let none = raw.call(range("w", "x")).await.expect("range");
     assert_eq!((none.count, at(none.header)), (0, r + 3), "44, 45: nothing was written");
 }
 
-async fn leases(raw: &mut Raw) {
+async fn leases(raw: &Raw) {
     let grant = |ttl, id| pb::LeaseGrantRequest { ttl, id };
-    let granted = raw.lease.lease_grant(grant(-5, 4)).await.expect("60").into_inner();
+    let granted = raw.call(grant(-5, 4)).await.expect("60");
     assert_eq!((granted.id, granted.ttl, granted.error.as_str()), (4, 2, ""), "60");
-    assert_eq!(raw.lease.lease_grant(grant(9_000_000_000, -7)).await.expect("62, 63").into_inner().id, -7);
-    raw.lease.lease_grant(grant(100, 200)).await.expect("64");
+    assert_eq!(raw.call(grant(9_000_000_000, -7)).await.expect("62, 63").id, -7);
+    raw.call(grant(100, 200)).await.expect("64");
     for key in ["l1", "l2"] {
-        raw.kv.put(pb::PutRequest { lease: 200, ..put(key, "x") }).await.expect("64");
+        raw.call(pb::PutRequest { lease: 200, ..put(key, "x") }).await.expect("64");
     }
-    raw.kv.put(put("l2", "x")).await.expect("66");
-    raw.kv.put(pb::PutRequest { ignore_lease: true, ..put("l1", "y") }).await.expect("66");
+    raw.call(put("l2", "x")).await.expect("66");
+    raw.call(pb::PutRequest { ignore_lease: true, ..put("l1", "y") }).await.expect("66");
     let asked = pb::LeaseTimeToLiveRequest { id: 200, keys: true };
-    let left = raw.lease.lease_time_to_live(asked).await.expect("66").into_inner();
+    let left = raw.call(asked).await.expect("66");
     assert_eq!((left.granted_ttl, left.keys), (100, vec![bytes("l1")]), "66");
-    let (requests, receiver) = tokio::sync::mpsc::unbounded_channel();
-    for id in [200, 99_999, 200] {
-        requests.send(pb::LeaseKeepAliveRequest { id }).expect("asked");
+    let mut answers = raw.converse(&pb::LeaseKeepAliveRequest { id: 200 }).await.expect("67");
+    for id in [99_999, 200] {
+        assert!(answers.send(&pb::LeaseKeepAliveRequest { id }).await);
     }
-    let mut answers = raw.lease.lease_keep_alive(raw::Requests(receiver)).await.expect("67").into_inner();
     for (id, ttl) in [(200, 100), (99_999, 0), (200, 100)] {
-        let answer = answers.message().await.expect("67").expect("67");
+        let answer = answers.next().await.expect("67").expect("67");
         assert_eq!((answer.id, answer.ttl), (id, ttl), "67");
     }
-    let before = at(raw.kv.range(range("l1", "")).await.expect("range").into_inner().header);
-    let revoked = raw.lease.lease_revoke(pb::LeaseRevokeRequest { id: 200 }).await.expect("68");
-    assert_eq!(at(revoked.into_inner().header), before + 1, "68");
+    let before = at(raw.call(range("l1", "")).await.expect("range").header);
+    let revoked = raw.call(pb::LeaseRevokeRequest { id: 200 }).await.expect("68");
+    assert_eq!(at(revoked.header), before + 1, "68");
     let text = "etcdserver: requested lease not found";
     for id in [200, 0] {
-        let revoke = raw.lease.lease_revoke(pb::LeaseRevokeRequest { id }).await;
+        let revoke = raw.call(pb::LeaseRevokeRequest { id }).await;
         refused(revoke, Code::NotFound, text, "68");
     }
 }
 
-async fn compactions(raw: &mut Raw) {
+async fn compactions(raw: &Raw) {
     let compact = |revision| pb::CompactionRequest { revision, physical: false };
     let text = "etcdserver: mvcc: required revision has been compacted";
-    refused(raw.kv.compact(compact(-1)).await, Code::OutOfRange, text, "52");
-    raw.kv.compact(compact(0)).await.expect("51");
-    raw.kv.compact(compact(5)).await.expect("53");
-    refused(raw.kv.compact(compact(5)).await, Code::OutOfRange, text, "53");
-    refused(raw.kv.compact(compact(0)).await, Code::OutOfRange, text, "53");
+    refused(raw.call(compact(-1)).await, Code::OutOfRange, text, "52");
+    raw.call(compact(0)).await.expect("51");
+    raw.call(compact(5)).await.expect("53");
+    refused(raw.call(compact(5)).await, Code::OutOfRange, text, "53");
+    refused(raw.call(compact(0)).await, Code::OutOfRange, text, "53");
     for revision in [4, -1] {
         let old = pb::RangeRequest { revision, ..range("a", "") };
         let inside = txn(vec![Request::RequestRange(old.clone())]);
-        refused(raw.kv.txn(inside).await, Code::OutOfRange, text, "55");
-        let alone = raw.kv.range(pb::RangeRequest { count_only: true, ..old }).await;
+        refused(raw.call(inside).await, Code::OutOfRange, text, "55");
+        let alone = raw.call(pb::RangeRequest { count_only: true, ..old }).await;
         assert_eq!(alone.is_ok(), revision < 0, "54, 12");
     }
 }
@@ -187,15 +186,15 @@ async fn created(watching: &mut Watching, row: &str) -> (i64, i64) {
     (answer.watch_id, at(answer.header))
 }
 
-async fn watches(raw: &mut Raw) {
-    let r = at(raw.kv.put(put("x", "")).await.expect("put").into_inner().header);
+async fn watches(raw: &Raw) {
+    let r = at(raw.call(put("x", "")).await.expect("put").header);
     let mut watching = Watching::open(raw, watch("w/", "w0")).await.expect("70");
     assert_eq!(created(&mut watching, "70").await, (0, r), "70");
-    raw.kv.put(put("w/1", "1")).await.expect("71");
-    raw.kv.put(put("w/1", "2")).await.expect("71");
-    raw.kv.delete_range(delete("w/1", false)).await.expect("71");
+    raw.call(put("w/1", "1")).await.expect("71");
+    raw.call(put("w/1", "2")).await.expect("71");
+    raw.call(delete("w/1", false)).await.expect("71");
     let both = vec![Request::RequestPut(put("w/a", "")), Request::RequestPut(put("w/b", ""))];
-    raw.kv.txn(txn(both)).await.expect("72");
+    raw.call(txn(both)).await.expect("72");
     for (revision, kind, count) in [(r + 1, 0, 1), (r + 2, 0, 1), (r + 3, 1, 1), (r + 4, 0, 2)] {
         let answer = watching.next().await.expect("71, 72");
         assert_eq!((answer.watch_id, answer.events.len(), answer.events[0].r#type), (0, count, kind));
@@ -207,17 +206,17 @@ async fn watches(raw: &mut Raw) {
         }
     }
     let past = pb::WatchCreateRequest { start_revision: r + 1, prev_kv: true, ..watch("w/", "w0") };
-    watching.create(past);
+    watching.create(past).await;
     assert_eq!(created(&mut watching, "73").await, (1, r + 4), "73");
     let caught_up = watching.next().await.expect("73");
     let previous: Vec<bool> = caught_up.events.iter().map(|event| event.prev_kv.is_some()).collect();
     assert_eq!((at(caught_up.header), previous), (r + 4, vec![false, true, true, false, false]), "73");
     ids_and_refusals(&mut watching, r + 4).await;
-    watching.progress();
+    watching.progress().await;
     let progress = watching.next().await.expect("79");
     assert_eq!((progress.watch_id, progress.events.len(), at(progress.header)), (-1, 0, r + 4), "79");
     let lost = pb::WatchCreateRequest { start_revision: 3, ..watch("w/", "") };
-    watching.create(lost);
+    watching.create(lost).await;
     let (id, _) = created(&mut watching, "80").await;
     let end = watching.next().await.expect("80");
     assert_eq!((end.watch_id, end.canceled, end.compact_revision), (id, true, 5), "80");
@@ -227,34 +226,34 @@ async fn watches(raw: &mut Raw) {
 
 async fn ids_and_refusals(watching: &mut Watching, revision: i64) {
     let seventh = || pb::WatchCreateRequest { watch_id: 7, ..watch("none", "") };
-    watching.create(seventh());
+    watching.create(seventh()).await;
     assert_eq!(created(watching, "74").await.0, 7, "74");
     for (request, reason, row) in [
         (seventh(), "mvcc: duplicate watch ID provided on the WatchStream", "74"),
         (watch("b", "a"), "mvcc: watcher range is empty", "76"),
         (watch("b", "b"), "mvcc: watcher range is empty", "76"),
     ] {
-        watching.create(request);
+        watching.create(request).await;
         let answer = watching.next().await.expect(row);
         assert!(answer.created && answer.canceled && answer.watch_id == -1, "{row}: {answer:?}");
         assert_eq!((answer.cancel_reason.as_str(), at(answer.header)), (reason, revision), "{row}");
     }
-    watching.create(watch("none", ""));
+    watching.create(watch("none", "")).await;
     assert_eq!(created(watching, "75").await.0, 2, "75");
-    watching.create(pb::WatchCreateRequest { start_revision: 1_000_000, ..watch("", "\0") });
+    watching.create(pb::WatchCreateRequest { start_revision: 1_000_000, ..watch("", "\0") }).await;
     assert_eq!(created(watching, "77").await.0, 3, "77");
-    watching.cancel(99);
+    watching.cancel(99).await;
     assert!(watching.within(SILENCE).await.is_none(), "78: an unknown id is met with silence");
-    watching.cancel(0);
+    watching.cancel(0).await;
     let canceled = watching.next().await.expect("78");
     assert_eq!((canceled.watch_id, canceled.canceled, at(canceled.header)), (0, true, revision), "78");
-    watching.cancel(0);
+    watching.cancel(0).await;
     assert!(watching.within(SILENCE).await.is_none(), "78");
-    watching.cancel(3);
+    watching.cancel(3).await;
     assert!(watching.next().await.expect("78").canceled, "78");
 }
 
-async fn filters(raw: &mut Raw, start_revision: i64) {
+async fn filters(raw: &Raw, start_revision: i64) {
     for (filters, kinds) in [(vec![0], vec![1]), (vec![1], vec![0, 0, 0, 0]), (vec![0, 1, 1], vec![])] {
         let request = pb::WatchCreateRequest { start_revision, filters, ..watch("w/", "w0") };
         let mut watching = Watching::open(raw, request).await.expect("81");

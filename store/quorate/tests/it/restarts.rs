@@ -36,13 +36,13 @@ async fn create_keys(
     is_over: Arc<AtomicBool>,
     refused: Arc<AtomicUsize>,
 ) -> usize {
-    let mut members: Vec<raw::Raw> = endpoints.iter().map(|endpoint| raw::at(endpoint)).collect();
+    let members: Vec<raw::Raw> = endpoints.iter().map(|endpoint| raw::at(endpoint)).collect();
     let (mut created, mut at) = (0, client);
     while !is_over.load(Ordering::Relaxed) {
         let key = format!("{client}/{created}");
         let put = pb::PutRequest { key: key.clone().into(), value: "v".into(), ..Default::default() };
         let count = members.len();
-        match members[at % count].kv.put(put).await {
+        match members[at % count].call(put).await {
             Ok(_) => created += 1,
             Err(status) if was_not_taken(&status) => _ = refused.fetch_add(1, Ordering::Relaxed),
             Err(status) => panic!("{key} at member {}: {status:?}", at % count),
@@ -80,7 +80,7 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
         created += client.await.expect("no call failed");
     }
     let range = pb::RangeRequest { key: "0".into(), range_end: "9".into(), ..Default::default() };
-    let answer = raw::at(&endpoints[0]).kv.range(range).await.expect("a read").into_inner();
+    let answer = raw::at(&endpoints[0]).call(range).await.expect("a read");
     assert_eq!(answer.count, created as i64);
     assert!(answer.kvs.iter().all(|kv| kv.version == 1), "each was applied once");
     assert!(created > 100, "{created} keys, {refused:?} calls refused");

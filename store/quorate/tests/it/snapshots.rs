@@ -8,9 +8,9 @@ use std::path::Path;
 use etcd_client::{Client, PutOptions, Txn, TxnOp};
 use quorate_api::proto::{authpb, etcdserverpb as pb};
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::raw::{self, Raw, with_token};
+use quorate_harness::raw::{self, Raw};
 use quorate_harness::{Cluster, Setup};
-use tonic::{Response, Status};
+use tonic::Status;
 
 use crate::common::{ok, refused};
 
@@ -108,16 +108,16 @@ async fn a_cluster_is_restored_from_its_snapshot_and_moves_to_etcd_and_back() {
 
 const PASSWORDS: [(&str, &str); 4] = [("root", "secret"), ("u", "pass word"), ("empty", ""), ("keyed", "x")];
 
-async fn log_in(raw: &mut Raw, name: &str, password: &str) -> Result<String, Status> {
+async fn log_in(raw: &Raw, name: &str, password: &str) -> Result<String, Status> {
     let request = pb::AuthenticateRequest { name: name.into(), password: password.into() };
-    Ok(raw.auth.authenticate(request).await?.into_inner().token)
+    Ok(raw.call(request).await?.token)
 }
 
 /// Users with and without passwords, one of them with a role; an alarm; and authentication turned on.
 async fn declare(endpoint: &str) {
-    let Raw { mut auth, mut kv, mut maintenance, .. } = raw::at(endpoint);
+    let raw = raw::at(endpoint);
     for key in ["k/1", "z"] {
-        kv.put(pb::PutRequest { key: key.into(), ..Default::default() }).await.expect("a key");
+        raw.call(pb::PutRequest { key: key.into(), ..Default::default() }).await.expect("a key");
     }
     for (name, password) in PASSWORDS {
         let no_password = name == "keyed";
@@ -127,64 +127,63 @@ async fn declare(endpoint: &str) {
             options: Some(authpb::UserAddOptions { no_password }),
             ..Default::default()
         };
-        auth.user_add(user).await.expect("a user");
+        raw.call(user).await.expect("a user");
     }
-    auth.role_add(pb::AuthRoleAddRequest { name: "r".into() }).await.expect("a role");
+    raw.call(pb::AuthRoleAddRequest { name: "r".into() }).await.expect("a role");
     for (perm_type, key, range_end) in [(2, "k/", "k0"), (0, "ro", ""), (1, "x", "\0")] {
         let perm = Some(authpb::Permission { perm_type, key: key.into(), range_end: range_end.into() });
         let grant = pb::AuthRoleGrantPermissionRequest { name: "r".into(), perm };
-        auth.role_grant_permission(grant).await.expect("a permission");
+        raw.call(grant).await.expect("a permission");
     }
     for (user, role) in [("root", "root"), ("u", "r")] {
         let grant = pb::AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
-        auth.user_grant_role(grant).await.expect("a role");
+        raw.call(grant).await.expect("a role");
     }
     let alarm = pb::AlarmRequest { action: 1, member_id: 7, alarm: 1 };
-    maintenance.alarm(alarm).await.expect("an alarm");
-    auth.auth_enable(pb::AuthEnableRequest {}).await.expect("authentication");
+    raw.call(alarm).await.expect("an alarm");
+    raw.call(pb::AuthEnableRequest {}).await.expect("authentication");
 }
 
 /// Who is there, which alarm, and what happens to those who come once it is cleared. The auth revision comes last: etcd 3.4 does not tell it.
 async fn access(endpoint: &str) -> (String, Option<u64>) {
-    fn told<T: std::fmt::Debug>(answer: Result<Response<T>, Status>, what: impl Fn(T) -> String) -> String {
+    fn told<T: std::fmt::Debug>(answer: Result<T, Status>, what: impl Fn(T) -> String) -> String {
         match answer {
-            Ok(answer) => what(answer.into_inner()),
+            Ok(answer) => what(answer),
             Err(status) => format!("{:?} {}", status.code(), status.message()),
         }
     }
-    let mut raw = raw::at(endpoint);
-    let root = log_in(&mut raw, "root", "secret").await.expect("root");
+    let raw = raw::at(endpoint);
+    let root = log_in(&raw, "root", "secret").await.expect("root");
     let mut seen = vec![
-        told(raw.auth.user_list(with_token(&root, pb::AuthUserListRequest {})).await, |a| a.users.join(" ")),
-        told(
-            raw.auth.role_get(with_token(&root, pb::AuthRoleGetRequest { role: "r".into() })).await,
-            |answer| format!("{:?}", answer.perm),
-        ),
-        told(raw.maintenance.alarm(with_token(&root, pb::AlarmRequest::default())).await, |answer| {
+        told(raw.with_token(&root).call(pb::AuthUserListRequest {}).await, |a| a.users.join(" ")),
+        told(raw.with_token(&root).call(pb::AuthRoleGetRequest { role: "r".into() }).await, |answer| {
+            format!("{:?}", answer.perm)
+        }),
+        told(raw.with_token(&root).call(pb::AlarmRequest::default()).await, |answer| {
             format!("{:?}", answer.alarms)
         }),
     ];
     let alarm = pb::AlarmRequest { action: 2, member_id: 7, alarm: 1 };
-    raw.maintenance.alarm(with_token(&root, alarm)).await.expect("it is cleared");
+    raw.with_token(&root).call(alarm).await.expect("it is cleared");
     for (name, password) in PASSWORDS {
-        let wrong = log_in(&mut raw, name, "wrong").await.expect_err("a wrong password");
+        let wrong = log_in(&raw, name, "wrong").await.expect_err("a wrong password");
         seen.push(format!("{name} is refused: {}", wrong.message()));
-        let Ok(token) = log_in(&mut raw, name, password).await else { continue };
+        let Ok(token) = log_in(&raw, name, password).await else { continue };
         for key in ["k/1", "ro", "z"] {
             let range = pb::RangeRequest { key: key.into(), ..Default::default() };
-            let read = told(raw.kv.range(with_token(&token, range)).await, |answer| answer.count.to_string());
+            let read = told(raw.with_token(&token).call(range).await, |answer| answer.count.to_string());
             let put = pb::PutRequest { key: key.into(), ..Default::default() };
-            let written = told(raw.kv.put(with_token(&token, put)).await, |_| "done".into());
+            let written = told(raw.with_token(&token).call(put).await, |_| "done".into());
             seen.push(format!("{name} {key}: {read}, {written}"));
         }
     }
-    let status = raw.auth.auth_status(with_token(&root, pb::AuthStatusRequest {})).await;
-    (seen.join("\n"), status.ok().map(|status| status.into_inner().auth_revision))
+    let status = raw.with_token(&root).call(pb::AuthStatusRequest {}).await;
+    (seen.join("\n"), status.ok().map(|status| status.auth_revision))
 }
 
 /// Saves a snapshot as `root`.
 async fn save(endpoint: &str, path: &Path) {
-    let token = log_in(&mut raw::at(endpoint), "root", "secret").await.expect("a token");
+    let token = log_in(&raw::at(endpoint), "root", "secret").await.expect("a token");
     raw::save_snapshot(endpoint, &token, path).await.expect("a snapshot");
 }
 

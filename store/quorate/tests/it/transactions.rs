@@ -11,16 +11,14 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_api::proto::etcdserverpb::request_op::Request as Op;
 use quorate_api::proto::etcdserverpb::response_op::Response as Answer;
-use quorate_api::proto::quorate::transactions_client::TransactionsClient;
 use quorate_api::proto::quorate::{
     TransactionCommitRequest, TransactionCommitResponse, TransactionListRequest, TransactionPart,
 };
 use quorate_checker::isolation::{self, Level, Op as Recorded, Status as Known, Transaction};
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::{Cluster, Setup, raw};
 use quorate_protocol::Random;
 use tokio::task::block_in_place as blocking;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::common::ok;
 
@@ -31,6 +29,7 @@ const MEMBERS: u64 = 4;
 const KEYSPACES: usize = 5;
 const BALANCE: i64 = 1_000;
 const WORKERS: u64 = 6;
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn name(at: usize) -> String {
     format!("bank-{at}")
@@ -77,7 +76,7 @@ impl Account {
 
 #[derive(Clone)]
 struct Bank {
-    members: Vec<Channel>,
+    members: Vec<raw::Raw>,
     begun: Instant,
     /// The last number of an account's entry.
     entries: Arc<AtomicU64>,
@@ -85,10 +84,6 @@ struct Bank {
 }
 
 impl Bank {
-    fn transactions(&self, at: usize) -> TransactionsClient<Channel> {
-        TransactionsClient::new(self.members[at].clone())
-    }
-
     /// Record a transaction. `outcome`: what it has read and written, if it did, or `None` if nobody knows that.
     fn record(&self, process: u64, invoked: u64, outcome: Option<Vec<Recorded>>, writes: Vec<Recorded>) {
         let (completed, mut history) = (self.now(), self.history.lock().expect("a list"));
@@ -103,11 +98,10 @@ impl Bank {
     }
 
     async fn account(&self, member: usize, keyspace: usize) -> Result<Account, Status> {
-        let mut kv = pb::kv_client::KvClient::new(self.members[member].clone());
-        let mut request = Request::new(pb::RangeRequest { key: "account".into(), ..Default::default() });
-        request.metadata_mut().insert("quorate-keyspace", name(keyspace).parse().expect("text"));
-        request.set_timeout(Duration::from_secs(3));
-        Ok(Account::of(&kv.range(request).await?.into_inner().kvs))
+        let raw = self.members[member].with_keyspace(&name(keyspace)).with_timeout(CALL_TIMEOUT);
+        Ok(Account::of(
+            &raw.call(pb::RangeRequest { key: "account".into(), ..Default::default() }).await?.kvs,
+        ))
     }
 
     /// Wait until all members have the same history of a keyspace.
@@ -116,10 +110,8 @@ impl Bank {
         loop {
             let mut hashes = Vec::new();
             for member in &self.members {
-                let mut client = pb::maintenance_client::MaintenanceClient::new(member.clone());
-                let mut request = Request::new(pb::HashKvRequest::default());
-                request.metadata_mut().insert("quorate-keyspace", name(keyspace).parse().expect("text"));
-                let answer = client.hash_kv(request).await.expect("a hash").into_inner();
+                let answer = member.with_keyspace(&name(keyspace)).call(pb::HashKvRequest::default());
+                let answer = answer.await.expect("a hash");
                 hashes.push((answer.hash, answer.hash_revision));
             }
             if hashes.iter().all(|hash| *hash == hashes[0]) {
@@ -134,8 +126,8 @@ impl Bank {
     async fn has_no_doubts(&self) {
         let healed = Instant::now();
         loop {
-            let list = self.transactions(0).transaction_list(TransactionListRequest {}).await;
-            let waiting = list.expect("a list").into_inner().transactions;
+            let list = self.members[0].call(TransactionListRequest {}).await;
+            let waiting = list.expect("a list").transactions;
             if waiting.is_empty() {
                 break;
             }
@@ -165,9 +157,8 @@ impl Bank {
         parts: Vec<TransactionPart>,
         protocol: i32,
     ) -> Result<TransactionCommitResponse, Status> {
-        let mut request = Request::new(TransactionCommitRequest { parts, protocol, ..Default::default() });
-        request.set_timeout(Duration::from_secs(3));
-        Ok(self.transactions(member).transaction_commit(request).await?.into_inner())
+        let request = TransactionCommitRequest { parts, protocol, ..Default::default() };
+        self.members[member].with_timeout(CALL_TIMEOUT).call(request).await
     }
 
     /// Move money if neither balance has changed meanwhile. Returns whether it was moved.
@@ -267,9 +258,8 @@ async fn no_money_appears_or_vanishes_while_members_are_killed(protocol: &str) {
         let founding = Account { balance: BALANCE, number: 0 }.text();
         blocking(|| ok(&["put", "account", &founding, "--keyspace", &name(at), "--endpoints", &endpoint]));
     }
-    let channel = |endpoint: String| Endpoint::from_shared(endpoint).expect("a URL").connect_lazy();
     let bank = Bank {
-        members: cluster.endpoints().into_iter().map(channel).collect(),
+        members: cluster.endpoints().iter().map(|endpoint| raw::at(endpoint)).collect(),
         begun: Instant::now(),
         entries: Arc::default(),
         history: Arc::default(),

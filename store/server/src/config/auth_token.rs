@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::{ConfigError, parse_duration};
+use quorate_api::duration::parse_duration;
+
+use super::ConfigError;
 
 /// The life of a signed token without the option `ttl`.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);

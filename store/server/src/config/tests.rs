@@ -213,29 +213,6 @@ fn clusters_parse_and_names_may_repeat() {
 }
 
 #[test]
-fn durations_are_gos() {
-    for (text, nanos) in [
-        ("0", 0),
-        ("0s", 0),
-        ("5s", 5_000_000_000),
-        ("+5s", 5_000_000_000),
-        ("100ms", 100_000_000),
-        ("1h30m", 5_400_000_000_000),
-        ("1.5s", 1_500_000_000),
-        (".5s", 500_000_000),
-        ("1.s", 1_000_000_000),
-        ("2us3ns", 2_003),
-        ("2\u{b5}s", 2_000),
-        ("0.3333333333333333333h", 1_199_999_999_999),
-    ] {
-        assert_eq!(parse_duration(text), Some(Duration::from_nanos(nanos)), "{text}");
-    }
-    for text in ["", "+", "5", "s", ".s", "1.2.3s", "-1s", "1 s", "5x", "99999999999h", "1s2"] {
-        assert_eq!(parse_duration(text), None, "{text}");
-    }
-}
-
-#[test]
 fn retentions_by_mode() {
     let hours = |n: u64| Ok(AutoCompaction::Periodic(Duration::from_secs(n * 3600)));
     assert_eq!(parse_compaction("periodic", "2"), hours(2));

@@ -31,7 +31,6 @@ use tonic::Status;
 use tower::ServiceExt;
 
 use crate::config::Config;
-use crate::services;
 use answers::{Answers, error_response, json_response, stream_error_response};
 use requests::{Requests, frame};
 
@@ -93,8 +92,7 @@ impl Gateway {
         *call.headers_mut() = headers;
         // What the connection says about the client.
         *call.extensions_mut() = parts.extensions;
-        let services = services::with_etcd_errors(self.services.clone());
-        let Ok(response) = services.oneshot(call).await;
+        let Ok(response) = self.services.clone().oneshot(call).await;
         if method.server_streaming { stream(method, response).await } else { unary(method, response).await }
     }
 

@@ -21,7 +21,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use http::{Method, StatusCode, header};
-use quorate_api::limits::EtcdStatus;
+use quorate_api::limits::unknown_path;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION};
 
 use super::access::{self, Access};
@@ -31,17 +31,17 @@ use crate::group::Group;
 use crate::services;
 
 /// Everything that is served; cheap to clone.
-pub type App = EtcdStatus<Router>;
+pub type App = Router;
 
 /// What a port with this content serves.
 pub fn app(group: &Arc<Group>, content: Content) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
-    services::with_etcd_errors(match content {
+    match content {
         Content::Clients if has_http_ports => services(group).fallback(only_grpc),
         Content::Clients => services(group).merge(plain(group)).fallback(not_found),
         Content::Http => plain(group).fallback(not_found),
         Content::Metrics => observation(group).fallback(not_found),
-    })
+    }
 }
 
 fn services(group: &Arc<Group>) -> Router {
@@ -98,7 +98,7 @@ pub fn is_grpc(request: &Request) -> bool {
 
 pub async fn not_found(request: Request) -> Response {
     if is_grpc(&request) {
-        return tonic::Status::unimplemented("").into_http::<Body>();
+        return unknown_path(request.uri().path()).into_http::<Body>();
     }
     (StatusCode::NOT_FOUND, "404 page not found\n").into_response()
 }

@@ -31,7 +31,6 @@ use super::socket::Socket;
 use super::{console, gateway, websocket};
 use crate::group::keyspaces::RemoteKeyspace;
 use crate::node::NodeContext;
-use crate::services;
 use crate::services::cluster::AskedHost;
 use crate::services::connection::{CERTIFICATE_NAME, ConnectionInfo};
 
@@ -66,7 +65,7 @@ impl Relays {
         };
         let http = if node.config.has_console() { http } else { console::route(http, any(not_found)) };
         let http = http.layer(from_fn_with_state(Access::new(&node.config), access::check));
-        Relays { calls: services::with_etcd_errors(calls), http: services::with_etcd_errors(http) }
+        Relays { calls, http }
     }
 }
 

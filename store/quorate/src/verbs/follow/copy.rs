@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::{ClientError, Connection};
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -16,7 +17,6 @@ use tonic::Status;
 use super::change::{Change, Operation};
 use super::leases::Leases;
 use super::revision_of;
-use crate::client::{ClientError, Connection, method};
 
 /// Revisions in flight, at most.
 const WINDOW: usize = 64;
@@ -177,7 +177,7 @@ impl Writer {
             }
             let (connection, transaction) = (self.connection.clone(), change.transaction(before.take()));
             calls.push(tokio::spawn(async move {
-                let answer = connection.call(&method::TXN, &transaction).await?;
+                let answer = connection.call(&transaction).await?;
                 Ok(answer.succeeded.then(|| revision_of(answer.header.as_ref())))
             }));
             let earlier = || self.waiting.iter().take(at).flat_map(Change::puts);
@@ -193,11 +193,9 @@ impl Writer {
     /// Carries out the only operation of a change as it is. Everything before it is applied.
     async fn plain(&self, change: &Change) -> Result<Option<i64>, Status> {
         let header = match change.operations.first().map(Operation::request) {
-            Some(pb::request_op::Request::RequestPut(put)) => {
-                self.connection.call(&method::PUT, &put).await?.header
-            }
+            Some(pb::request_op::Request::RequestPut(put)) => self.connection.call(&put).await?.header,
             Some(pb::request_op::Request::RequestDeleteRange(delete)) => {
-                self.connection.call(&method::DELETE_RANGE, &delete).await?.header
+                self.connection.call(&delete).await?.header
             }
             _ => None,
         };
@@ -208,7 +206,7 @@ impl Writer {
     /// from a request whose answer was lost.
     async fn skip(&mut self) -> Result<(), ClientError> {
         let request = pb::RangeRequest { key: super::ZERO, limit: 1, keys_only: true, ..Default::default() };
-        let answer = self.connection.call(&method::RANGE, &request).await;
+        let answer = self.connection.call(&request).await;
         let at = revision_of(answer.map_err(|status| self.connection.refused(&status))?.header.as_ref());
         match self.waiting.front() {
             Some(first) if at < first.revision => Err(others(first.revision)),
@@ -240,7 +238,7 @@ impl Writer {
     async fn count(&self, key: &Bytes, end: &Bytes) -> Result<i64, ClientError> {
         let (key, range_end) = (key.clone(), end.clone());
         let request = pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
-        let answer = self.connection.call(&method::RANGE, &request).await;
+        let answer = self.connection.call(&request).await;
         answer.map(|answer| answer.count).map_err(|status| self.connection.refused(&status))
     }
 }

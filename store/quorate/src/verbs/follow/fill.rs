@@ -1,10 +1,10 @@
 //! The target's beginning: from a snapshot, or from what it has already.
 
 use quorate_api::proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use quorate_client::{Client, ClientError};
 use tonic::Code;
 
 use super::{RETRY_INTERVAL, ZERO, after, endpoints, revision, say};
-use crate::client::{Client, ClientError, method};
 use crate::verbs::load::Load;
 
 /// The revision of a store that has never been written.
@@ -34,8 +34,7 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
     say("the target is empty: loading a snapshot of the source");
     let connection = source.connect().await?;
     let refused = |status| connection.refused(&status);
-    let mut snapshot =
-        connection.receive(&method::SNAPSHOT, &pb::SnapshotRequest {}).await.map_err(refused)?;
+    let mut snapshot = connection.receive(&pb::SnapshotRequest {}).await.map_err(refused)?;
     let mut load = Load::begin(target).await.map_err(|error| restored(error, source))?;
     while let Some(pb::SnapshotResponse { blob, .. }) = snapshot.next().await.map_err(refused)? {
         if !load.send(blob).await {
@@ -83,7 +82,7 @@ async fn page(
 ) -> Result<(Vec<KeyValue>, bool), ClientError> {
     let (key, range_end, limit) = (from.clone(), ZERO, PAGE);
     let request = pb::RangeRequest { key, range_end, limit, revision, keys_only: true, ..Default::default() };
-    let answer = client.read(&method::RANGE, &request).await?;
+    let answer = client.read(&request).await?;
     Ok((answer.kvs, answer.more))
 }
 

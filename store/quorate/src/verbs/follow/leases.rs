@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::{Client, ClientError};
 use tokio::sync::{Mutex, watch};
 
 use super::{may_pass, revision_of};
-use crate::client::{Client, ClientError, method};
 
 /// Between two looks at the source's leases.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ fn ended(id: i64) -> ClientError {
 }
 
 async fn list(client: &Client) -> Result<(Vec<i64>, i64), ClientError> {
-    let answer = client.read(&method::LEASE_LEASES, &pb::LeaseLeasesRequest {}).await?;
+    let answer = client.read(&pb::LeaseLeasesRequest {}).await?;
     Ok((answer.leases.iter().map(|lease| lease.id).collect(), revision_of(answer.header.as_ref())))
 }
 
@@ -62,7 +62,7 @@ async fn look(
     id: i64,
     keys: bool,
 ) -> Result<Option<pb::LeaseTimeToLiveResponse>, ClientError> {
-    let answer = client.read(&method::LEASE_TIME_TO_LIVE, &pb::LeaseTimeToLiveRequest { id, keys }).await?;
+    let answer = client.read(&pb::LeaseTimeToLiveRequest { id, keys }).await?;
     Ok(Some(answer).filter(|answer| answer.granted_ttl > 0))
 }
 
@@ -92,7 +92,7 @@ impl Leases {
             return Ok(());
         }
         let ttl = look(&self.source, id, false).await?.map_or(UNKNOWN_TTL, |lease| lease.granted_ttl);
-        match self.target.write(&method::LEASE_GRANT, &pb::LeaseGrantRequest { id, ttl }).await {
+        match self.target.write(&pb::LeaseGrantRequest { id, ttl }).await {
             Err(error) if !error.says("lease already exists") => return Err(error),
             _ => drop(known.insert(id, Renewal::of(ttl))),
         }
@@ -117,7 +117,7 @@ impl Leases {
             if is_there || look(&self.target, id, true).await?.is_some_and(|lease| !lease.keys.is_empty()) {
                 continue;
             }
-            match self.target.write(&method::LEASE_REVOKE, &pb::LeaseRevokeRequest { id }).await {
+            match self.target.write(&pb::LeaseRevokeRequest { id }).await {
                 Err(error) if !error.says("lease not found") => return Err(error),
                 _ => drop(known.remove(&id)),
             }
@@ -134,8 +134,7 @@ impl Leases {
         let request = |id: i64| pb::LeaseKeepAliveRequest { id };
         let connection = self.target.connect().await?;
         let refused = |status| connection.refused(&status);
-        let mut answers =
-            connection.converse(&method::LEASE_KEEP_ALIVE, &request(*id)).await.map_err(refused)?;
+        let mut answers = connection.converse(&request(*id)).await.map_err(refused)?;
         let mut current = Some((id, renewal));
         while let Some((id, renewal)) = current {
             // An etcd that is closed cannot end a lease whose time is up, and waits for that.

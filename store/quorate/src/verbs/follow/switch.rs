@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
+use quorate_client::{Client, ClientError};
 
 use super::copy::Copier;
 use super::{Changes, Following, Move, endpoints, next, revision, say};
-use crate::client::{Client, ClientError, method};
 
 /// The member that the alarm names: "moved", as a number.
 const MOVED: u64 = 0x6d_6f76_6564;
@@ -31,7 +31,7 @@ const QUIET_TIME: Duration = Duration::from_millis(50);
 
 async fn alarm(client: &Client, action: AlarmAction) -> Result<pb::AlarmResponse, ClientError> {
     let alarm = pb::AlarmType::Corrupt as i32;
-    client.write(&method::ALARM, &pb::AlarmRequest { action: action as i32, member_id: MOVED, alarm }).await
+    client.write(&pb::AlarmRequest { action: action as i32, member_id: MOVED, alarm }).await
 }
 
 /// Returns true if this command has closed a cluster.
@@ -63,13 +63,13 @@ pub(super) async fn reopen(source: &Client) -> String {
 /// Waits until every member that can be reached has the alarm, and returns the last revision.
 async fn last_revision(source: &Client) -> Result<i64, ClientError> {
     let request = pb::MemberListRequest { linearizable: false };
-    let members = source.read(&method::MEMBER_LIST, &request).await?.members;
+    let members = source.read(&request).await?.members;
     let urls = members.iter().flat_map(|member| &member.client_ur_ls).filter_map(|url| url.parse().ok());
     let members = source.with_endpoints(urls.collect()).with_timeout(MEMBERS_TIMEOUT);
     let has_alarm = |status: &pb::StatusResponse| status.errors.iter().any(|error| error.contains("CORRUPT"));
     let told = async {
         while !members
-            .each(&method::STATUS, &pb::StatusRequest {})
+            .each(&pb::StatusRequest {})
             .await
             .iter()
             .all(|reply| reply.answer.as_ref().map_or(true, has_alarm))
@@ -93,7 +93,7 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
 async fn check_users(following: &Following) -> Result<(), ClientError> {
     let mut found = Vec::new();
     for client in [&following.source, &following.target] {
-        match client.read(&method::AUTH_STATUS, &pb::AuthStatusRequest {}).await {
+        match client.read(&pb::AuthStatusRequest {}).await {
             Ok(status) => found.push((status.enabled, status.auth_revision)),
             // etcd 3.4 does not tell.
             Err(ClientError::Refused { code: tonic::Code::Unimplemented, .. }) => return Ok(()),

@@ -5,11 +5,11 @@ use std::io::BufRead;
 use std::sync::Arc;
 
 use clap::Parser;
+use quorate_client::ClientError;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
 use super::Watch;
-use crate::client::ClientError;
 use crate::verbs::Context;
 use crate::verbs::txn::script;
 

@@ -46,41 +46,39 @@ impl Answer {
 }
 
 /// Carries a request out.
-pub async fn carry_out(raw: &mut Raw, op: Op) -> Answer {
+pub async fn carry_out(raw: &Raw, op: Op) -> Answer {
     attempt(raw, op)
         .await
         .unwrap_or_else(|status| Answer::Refused(status.code(), status.message().to_owned()))
 }
 
-async fn attempt(raw: &mut Raw, op: Op) -> Result<Answer, Status> {
+async fn attempt(raw: &Raw, op: Op) -> Result<Answer, Status> {
     Ok(match op {
-        Op::Range(request) => range(request.clone(), raw.kv.range(request).await?.into_inner()),
+        Op::Range(request) => range(request.clone(), raw.call(request).await?),
         Op::Put(request) => {
-            let mut answer = raw.kv.put(request).await?.into_inner();
+            let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
             Answer::Put(answer)
         }
         Op::DeleteRange(request) => {
-            let mut answer = raw.kv.delete_range(request).await?.into_inner();
+            let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
             Answer::DeleteRange(answer)
         }
         Op::Txn(request) => {
-            let mut answer = raw.kv.txn(request).await?.into_inner();
+            let mut answer = raw.call(request).await?;
             mask_txn(&mut answer);
             Answer::Txn(answer)
         }
-        Op::Compact(request) => Answer::Compact(revision(raw.kv.compact(request).await?.into_inner().header)),
+        Op::Compact(request) => Answer::Compact(revision(raw.call(request).await?.header)),
         Op::Grant(request) => {
-            let mut answer = raw.lease.lease_grant(request).await?.into_inner();
+            let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
             Answer::Grant(answer)
         }
-        Op::Revoke(request) => {
-            Answer::Revoke(revision(raw.lease.lease_revoke(request).await?.into_inner().header))
-        }
+        Op::Revoke(request) => Answer::Revoke(revision(raw.call(request).await?.header)),
         Op::TimeToLive(request) => {
-            let mut answer = raw.lease.lease_time_to_live(request).await?.into_inner();
+            let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
             // Time passes differently on both; what is granted is compared.
             answer.ttl = answer.ttl.signum();
@@ -88,7 +86,7 @@ async fn attempt(raw: &mut Raw, op: Op) -> Result<Answer, Status> {
             Answer::TimeToLive(answer)
         }
         Op::Leases => {
-            let answer = raw.lease.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner();
+            let answer = raw.call(pb::LeaseLeasesRequest {}).await?;
             let mut ids: Vec<i64> = answer.leases.iter().map(|lease| lease.id).collect();
             ids.sort_unstable();
             Answer::Leases(ids)

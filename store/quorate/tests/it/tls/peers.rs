@@ -10,7 +10,6 @@ use quorate_tls::issue::Subject;
 use quorate_tls::rustls::pki_types::ServerName;
 use quorate_tls::rustls::{ClientConnection, StreamOwned};
 use quorate_tls::{Client, ClientSettings};
-use tonic::Request;
 
 use super::office::{Office, channel};
 use crate::common::{Process, free_ports, ok, quorate, run};
@@ -186,12 +185,10 @@ fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
         assert!(String::from_utf8_lossy(&denied.stderr).contains("permission denied"), "{denied:?}");
         run_async(async {
             let connected = channel(three.port + at * 10, office.trusting(Some(&alice))).await;
-            let mut raw = raw::over(connected.expect("a connection"));
-            let mut put = Request::new(pb::PutRequest { key: "z".into(), ..Default::default() });
-            for (name, value) in [("quorate-keyspace", "t"), ("quorate-certificate-name", "root")] {
-                put.metadata_mut().insert(name, value.parse().expect("text"));
-            }
-            let refused = raw.kv.put(put).await.expect_err("alice may not");
+            let raw = raw::Raw::new(connected.expect("a connection"));
+            let raw = raw.with_keyspace("t").with("quorate-certificate-name", "root");
+            let put = pb::PutRequest { key: "z".into(), ..Default::default() };
+            let refused = raw.call(put).await.expect_err("alice may not");
             assert_eq!(refused.message(), "etcdserver: permission denied", "member {at}");
         });
     }

@@ -5,14 +5,14 @@
 
 use std::fmt::Write;
 
+use quorate_api::proto::authpb;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::v3lockpb::LockRequest;
-use quorate_api::proto::{authpb, etcdserverpb::watch_request::RequestUnion};
 use quorate_harness::cluster::bare;
-use quorate_harness::raw::{self, Raw, with_token};
+use quorate_harness::raw::{self, Raw};
 use quorate_harness::{etcd, run_async};
 use quorate_tls::ClientSettings;
-use tonic::{Response, Status};
+use tonic::Status;
 
 use super::office::{Office, channel, exchange, secure};
 use crate::common::free_ports;
@@ -32,47 +32,43 @@ const ANSWERS: [(&str, &str, [&str; 5]); 6] = [
     ("root", "forged", ["etcdserver: invalid auth token"; 5]),
 ];
 
-fn told<T>(answer: Result<Response<T>, Status>) -> String {
+fn told<T>(answer: Result<T, Status>) -> String {
     answer.map_or_else(|status| status.message().to_owned(), |_| "ok".into())
 }
 
 /// The users `root` and `alice`, and authentication.
-async fn declare(raw: &mut Raw) {
-    let auth = &mut raw.auth;
+async fn declare(raw: &Raw) {
     for (name, role) in [("root", "root"), ("alice", "r")] {
         let password = format!("{name}'s");
         let user = pb::AuthUserAddRequest { name: name.into(), password, ..Default::default() };
-        auth.user_add(user).await.expect("a user");
+        raw.call(user).await.expect("a user");
         if role == "r" {
-            auth.role_add(pb::AuthRoleAddRequest { name: role.into() }).await.expect("a role");
+            raw.call(pb::AuthRoleAddRequest { name: role.into() }).await.expect("a role");
             let perm = Some(authpb::Permission { perm_type: 2, key: "a".into(), range_end: "c".into() });
             let grant = pb::AuthRoleGrantPermissionRequest { name: role.into(), perm };
-            auth.role_grant_permission(grant).await.expect("a permission");
+            raw.call(grant).await.expect("a permission");
         }
         let grant = pb::AuthUserGrantRoleRequest { user: name.into(), role: role.into() };
-        auth.user_grant_role(grant).await.expect("a role");
+        raw.call(grant).await.expect("a role");
     }
-    auth.auth_enable(pb::AuthEnableRequest {}).await.expect("authentication");
+    raw.call(pb::AuthEnableRequest {}).await.expect("authentication");
 }
 
-async fn token(raw: &mut Raw, name: &str) -> String {
+async fn token(raw: &Raw, name: &str) -> String {
     if name.is_empty() || name == "forged" {
         return name.into();
     }
     let request = pb::AuthenticateRequest { name: name.into(), password: format!("{name}'s") };
-    raw.auth.authenticate(request).await.expect("a token").into_inner().token
+    raw.call(request).await.expect("a token").token
 }
 
 /// What happens to each call. `lock`: nobody has it yet.
-async fn calls(raw: &mut Raw, token: &str, lock: String) -> [String; 5] {
-    let put =
-        |key: &str| with_token(token, pb::PutRequest { key: key.to_owned().into(), ..Default::default() });
-    let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
-    let watch = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let (requests, receiver) = tokio::sync::mpsc::unbounded_channel();
-    requests.send(watch).expect("an open stream");
-    let watched = match raw.watch.watch(with_token(token, raw::Requests(receiver))).await {
-        Ok(answers) => match answers.into_inner().message().await {
+async fn calls(raw: &Raw, token: &str, lock: String) -> [String; 5] {
+    let raw = raw.with_token(token);
+    let put = |key: &str| pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
+    let watch = raw::create(pb::WatchCreateRequest { key: "a".into(), ..Default::default() });
+    let watched = match raw.converse(&watch).await {
+        Ok(mut answers) => match answers.next().await {
             Ok(answer) => answer.expect("an answer").cancel_reason,
             Err(status) => status.message().to_owned(),
         },
@@ -81,11 +77,11 @@ async fn calls(raw: &mut Raw, token: &str, lock: String) -> [String; 5] {
     let watched =
         watched.rsplit(" desc = ").next().filter(|reason| !reason.is_empty()).unwrap_or("ok").into();
     [
-        told(raw.kv.put(put("a")).await),
-        told(raw.kv.put(put("z")).await),
-        told(raw.lock.lock(with_token(token, LockRequest { name: lock.into(), lease: 0 })).await),
+        told(raw.call(put("a")).await),
+        told(raw.call(put("z")).await),
+        told(raw.call(LockRequest { name: lock.into(), lease: 0 }).await),
         watched,
-        told(raw.auth.user_list(with_token(token, pb::AuthUserListRequest {})).await),
+        told(raw.call(pb::AuthUserListRequest {}).await),
     ]
 }
 
@@ -107,21 +103,21 @@ async fn post(port: u16, settings: ClientSettings, token: &str) -> String {
 /// Turns authentication on at a member, where certificates name users or do not, and calls it.
 async fn check(office: &Office, port: u16, names_users: bool, is_genuine: bool, who: &str) {
     let alice = office.trusting(Some(&office.client("alice")));
-    let mut first = raw::over(channel(port, alice.clone()).await.expect("a connection"));
-    declare(&mut first).await;
+    let first = raw::Raw::new(channel(port, alice.clone()).await.expect("a connection"));
+    declare(&first).await;
     for (at, (name, token_of, due)) in ANSWERS.into_iter().enumerate() {
         let certificate = office.client(name);
-        let mut raw = raw::over(channel(port, office.trusting(Some(&certificate))).await.expect("served"));
-        let token = token(&mut raw, token_of).await;
+        let raw = raw::Raw::new(channel(port, office.trusting(Some(&certificate))).await.expect("served"));
+        let token = token(&raw, token_of).await;
         let due = if names_users || !token.is_empty() { due } else { [EMPTY; 5] };
-        let mut got = calls(&mut raw, &token, format!("b{at}")).await;
+        let mut got = calls(&raw, &token, format!("b{at}")).await;
         // Release 3.5.1 says this of every refused watch.
         if is_genuine && due[3] != "ok" && got[3] == DENIED {
             due[3].clone_into(&mut got[3]);
         }
         assert_eq!(got, due, "{who}: {name} with a token of {token_of:?}");
     }
-    let root = token(&mut first, "root").await;
+    let root = token(&first, "root").await;
     let (nobody, named) = (post(port, alice.clone(), "").await, post(port, alice, &root).await);
     if names_users && is_genuine {
         let refusal = "CommonName of client sending a request against gateway will be ignored";

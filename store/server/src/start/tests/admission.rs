@@ -52,23 +52,16 @@ fn every_rpc_is_admitted_first() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(config(0, &free_ports(4), directory.path())).expect("a node");
     let group = node.first();
-    let mut served = 0;
     for (service, method) in &rpcs {
-        let mut routes = services::with_etcd_errors(services::routes(group));
+        let mut routes = services::routes(group);
         let response = node
             .node
             .runtime
             .block_on(routes.call(call(service, method, ("hasleader", "true"))))
             .expect("infallible");
         let (code, text) = status(&response);
-        if services::NAMES.contains(&service.as_str()) {
-            assert_eq!((code, text.as_str()), ("14", "etcdserver: no leader"), "{service}/{method}");
-            served += 1;
-        } else {
-            assert_eq!(code, "12", "{service}/{method} is not in the list of services, and yet served");
-        }
+        assert_eq!((code, text.as_str()), ("14", "etcdserver: no leader"), "{service}/{method}");
     }
-    assert!(served >= 25, "{served} RPCs are served");
     node.shutdown();
 }
 
@@ -83,9 +76,8 @@ fn no_rpc_is_unimplemented() {
         assert!(std::time::Instant::now() < deadline, "it does not lead");
         std::thread::sleep(Duration::from_millis(10));
     }
-    for (service, method) in rpcs().iter().filter(|(service, _)| services::NAMES.contains(&service.as_str()))
-    {
-        let mut routes = services::with_etcd_errors(services::routes(group));
+    for (service, method) in &rpcs() {
+        let mut routes = services::routes(group);
         // Some wait for what never comes.
         let call = call(service, method, ("grpc-timeout", "300m"));
         let response = node.node.runtime.block_on(routes.call(call)).expect("infallible");

@@ -8,18 +8,15 @@ use std::sync::Arc;
 use axum::Router;
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::Raw;
 use quorate_kv::{AuthChange, Command, KeyRange, Permission, PermissionKind, Put};
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use super::{config, free_ports};
 use crate::config::Config;
 use crate::group::Group;
 use crate::services;
 use crate::start::running::Node;
-
-type Auth = pb::auth_client::AuthClient<Router>;
-type Kv = pb::kv_client::KvClient<Router>;
 
 /// A cluster of one member.
 struct Single {
@@ -46,12 +43,8 @@ impl Single {
         self.node.node.runtime.block_on(future)
     }
 
-    fn auth(&self) -> Auth {
-        Auth::new(services::routes(self.group()))
-    }
-
-    fn kv(&self) -> Kv {
-        Kv::new(services::routes(self.group()))
+    fn client(&self) -> Raw<Router> {
+        Raw::new(services::routes(self.group()))
     }
 
     /// Carry out a command as the node.
@@ -81,19 +74,9 @@ impl Single {
 
     fn token(&self, name: &str) -> String {
         let request = pb::AuthenticateRequest { name: name.into(), password: name.into() };
-        let answer = self.block_on(self.auth().authenticate(request)).expect("a token");
-        answer.into_inner().token
+        let answer = self.block_on(self.client().call(request)).expect("a token");
+        answer.token
     }
-}
-
-/// A request with a token; an empty one is left out.
-fn with<T>(token: &str, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    if !token.is_empty() {
-        let value: MetadataValue<_> = token.parse().expect("a token");
-        request.metadata_mut().insert("token", value);
-    }
-    request
 }
 
 fn put(key: &str) -> pb::PutRequest {
@@ -107,12 +90,12 @@ fn authentication_is_turned_on_under_load() {
     let single = Single::start(|_| {});
     single.add_users();
     let writer = |at: usize| {
-        let mut kv = single.kv();
+        let kv = single.client();
         async move {
             let mut last = 0;
             for _ in 0..100_000 {
-                match kv.put(put(&format!("k/{at}"))).await {
-                    Ok(answer) => last = answer.into_inner().header.expect("a header").revision,
+                match kv.call(put(&format!("k/{at}"))).await {
+                    Ok(answer) => last = answer.header.expect("a header").revision,
                     Err(status) => return (last, status),
                 }
             }
@@ -121,8 +104,8 @@ fn authentication_is_turned_on_under_load() {
     };
     let writers: Vec<_> = (0..32).map(|at| single.node.node.runtime.spawn(writer(at))).collect();
     std::thread::sleep(std::time::Duration::from_millis(300));
-    let enabled = single.block_on(single.auth().auth_enable(pb::AuthEnableRequest {})).expect("enabled");
-    let revision = enabled.into_inner().header.expect("a header").revision;
+    let enabled = single.block_on(single.client().call(pb::AuthEnableRequest {})).expect("enabled");
+    let revision = enabled.header.expect("a header").revision;
     assert!(revision > 32, "there was load: {revision}");
     for writer in writers {
         let (last, status) = single.block_on(writer).expect("a writer");
@@ -131,7 +114,7 @@ fn authentication_is_turned_on_under_load() {
     }
     assert_eq!(single.group().revision(), revision, "nothing was written after it");
     let token = single.token("u");
-    single.block_on(single.kv().put(with(&token, put("k/1")))).expect("a user may");
+    single.block_on(single.client().with_token(&token).call(put("k/1"))).expect("a user may");
     single.node.shutdown();
 }
 
@@ -142,10 +125,9 @@ fn a_token_ends_with_its_password() {
     single.add_users();
     single.change(AuthChange::Enable);
     let (first, second) = (single.token("u"), single.token("u"));
-    let write = |token: &str| single.block_on(single.kv().put(with(token, put("k/1"))));
-    let refusal = |answer: Result<_, Status>| {
-        answer.map(|_: tonic::Response<pb::PutResponse>| ()).map_err(|s| s.message().to_owned())
-    };
+    let write = |token: &str| single.block_on(single.client().with_token(token).call(put("k/1")));
+    let refusal =
+        |answer: Result<_, Status>| answer.map(|_: pb::PutResponse| ()).map_err(|s| s.message().to_owned());
     assert!(write(&first).is_ok() && write(&second).is_ok());
     single.change(AuthChange::RoleAdd { name: "other".into() });
     assert!(write(&first).is_ok());
@@ -182,7 +164,7 @@ fn signed_tokens_are_as_good_as_simple_ones() {
     let token = single.token("u");
     assert_eq!(token.split('.').count(), 3);
     let write = |token: &str, key: &str| {
-        let answer = single.block_on(single.kv().put(with(token, put(key))));
+        let answer = single.block_on(single.client().with_token(token).call(put(key)));
         answer.map(|_| ()).map_err(|status| status.message().to_owned())
     };
     assert_eq!(write(&token, "k/1"), Ok(()));

@@ -166,7 +166,7 @@ async fn served(group: &Arc<Group>, method: Method, message: &Bytes) -> Answer {
     let request = Request::post(format!("http://node/etcdserverpb.KV/{method:?}"));
     let request =
         request.header("content-type", "application/grpc").body(Body::from(body)).expect("a request");
-    let mut routes = services::with_etcd_errors(services::routes(group));
+    let mut routes = services::routes(group);
     let response = routes.call(request).await.expect("infallible");
     match Status::from_header_map(response.headers()) {
         Some(status) => Err(status),

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::Raw;
 use quorate_kv::{AuthChange, Command, Principal, Put, Storage};
-use tonic::Request;
 
 use super::{config, free_ports};
 use crate::config::Config;
@@ -30,13 +30,6 @@ fn single(directory: &tempfile::TempDir) -> Node {
 
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A request whose client is patient.
-fn patient<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(CLIENT_TIMEOUT);
-    request
-}
-
 /// More than a request may take that waits for nobody.
 fn long(group: &Group) -> Duration {
     group.request_timeout() + Duration::from_millis(300)
@@ -56,9 +49,9 @@ fn a_physical_compaction_is_awaited() {
         runtime.block_on(group.propose_by(&Principal::Anonymous, &put, deadline)).expect("written");
     }
     std::thread::sleep(Duration::from_millis(500));
-    let mut kv = pb::kv_client::KvClient::new(services::routes(group));
-    let request = patient(pb::CompactionRequest { revision: 5, physical: true });
-    let compaction = runtime.spawn(async move { kv.compact(request).await });
+    let patient = Raw::new(services::routes(group)).with_timeout(CLIENT_TIMEOUT);
+    let request = pb::CompactionRequest { revision: 5, physical: true };
+    let compaction = runtime.spawn(patient.call(request));
     std::thread::sleep(long(group));
     assert!(!compaction.is_finished(), "{:?}", runtime.block_on(compaction));
     drop(files);
@@ -94,9 +87,9 @@ fn a_login_waits_for_its_turn() {
             .await
     };
     let turns: Vec<_> = std::iter::from_fn(|| runtime.block_on(other()).ok()).collect();
-    let mut auth = pb::auth_client::AuthClient::new(services::routes(group));
-    let request = patient(pb::AuthenticateRequest { name: "root".into(), password: "root".into() });
-    let login = runtime.spawn(async move { auth.authenticate(request).await });
+    let patient = Raw::new(services::routes(group)).with_timeout(CLIENT_TIMEOUT);
+    let request = pb::AuthenticateRequest { name: "root".into(), password: "root".into() };
+    let login = runtime.spawn(patient.call(request));
     std::thread::sleep(long(group));
     assert!(!turns.is_empty() && !login.is_finished());
     drop(turns);

@@ -83,7 +83,7 @@ impl Single {
             request = request.header("token", token);
         }
         let request = request.body(Body::from(body)).expect("a request");
-        let mut routes = services::with_etcd_errors(services::routes(self.group()));
+        let mut routes = services::routes(self.group());
         self.block_on(async {
             let response = routes.call(request).await.expect("infallible");
             if let Some(status) = status(response.headers()) {

@@ -5,11 +5,12 @@
 
 use std::fmt::Write;
 
+use axum::Router;
 use quorate_api::proto::{authpb, etcdserverpb as pb};
-use tonic::{Request, Response, Status};
+use quorate_client::Raw;
+use tonic::Status;
 
-use super::{Auth, Kv, Single, put, with};
-use crate::services;
+use super::{Single, put};
 
 const NOT_KNOWN: &str = "InvalidArgument etcdserver: user name is empty";
 const DENIED: &str = "PermissionDenied etcdserver: permission denied";
@@ -62,23 +63,15 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    fn auth(&self) -> Auth {
-        self.single.auth()
-    }
-
-    fn kv(&self) -> Kv {
-        self.single.kv()
-    }
-
     /// Note an answer, as `describe` sums it up.
     fn note<T>(
         &mut self,
         label: &str,
-        call: impl Future<Output = Result<Response<T>, Status>>,
+        call: impl Future<Output = Result<T, Status>>,
         describe: impl FnOnce(T) -> String,
     ) {
         let answer = match self.single.block_on(call) {
-            Ok(answer) => describe(answer.into_inner()),
+            Ok(answer) => describe(answer),
             Err(status) => format!("{:?} {}", status.code(), status.message()),
         };
         self.answers.push((label.to_owned(), answer));
@@ -87,12 +80,12 @@ impl Replay<'_> {
 
 /// Note an answer of which only the header counts.
 macro_rules! note {
-    ($replay:ident, $label:literal, $client:ident.$method:ident($request:expr)) => {{
-        let mut client = $replay.$client();
-        let call = client.$method($request);
-        $replay.note($label, call, |answer| at(answer.header))
-    }};
+    ($replay:ident, $label:literal, $call:expr) => {
+        $replay.note($label, $call, |answer| at(answer.header))
+    };
 }
+
+type Client = Raw<Router>;
 
 fn at(header: Option<pb::ResponseHeader>) -> String {
     header.expect("a header").revision.to_string()
@@ -161,69 +154,61 @@ fn names(header: Option<pb::ResponseHeader>, names: &[String]) -> String {
 }
 
 /// Users and roles while authentication is off.
-fn set_up(replay: &mut Replay<'_>) {
-    let mut auth = replay.auth();
-    replay.note("authstatus", auth.auth_status(pb::AuthStatusRequest {}), status);
-    note!(replay, "authenticate disabled", auth.authenticate(login("root", "rpw")));
-    note!(replay, "enable no root", auth.auth_enable(pb::AuthEnableRequest {}));
-    note!(replay, "useradd empty", auth.user_add(user("", "x")));
-    note!(replay, "useradd root", auth.user_add(user("root", "rpw")));
-    note!(replay, "useradd dup", auth.user_add(user("root", "rpw")));
-    note!(replay, "enable root no role", auth.auth_enable(pb::AuthEnableRequest {}));
-    note!(replay, "grant root root (role missing)", auth.user_grant_role(grant("root", "root")));
-    note!(replay, "grant missing role", auth.user_grant_role(grant("root", "none")));
-    note!(replay, "grant missing user", auth.user_grant_role(grant("none", "root")));
-    note!(replay, "roleadd root", auth.role_add(role("root")));
-    note!(replay, "roleadd empty", auth.role_add(role("")));
-    note!(replay, "roleadd r1", auth.role_add(role("r1")));
-    note!(replay, "roleadd dup", auth.role_add(role("r1")));
-    note!(replay, "grantperm", auth.role_grant_permission(permit("r1", 2, "k/", "k0")));
+fn set_up(replay: &mut Replay<'_>, nobody: &Client) {
+    replay.note("authstatus", nobody.call(pb::AuthStatusRequest {}), status);
+    note!(replay, "authenticate disabled", nobody.call(login("root", "rpw")));
+    note!(replay, "enable no root", nobody.call(pb::AuthEnableRequest {}));
+    note!(replay, "useradd empty", nobody.call(user("", "x")));
+    note!(replay, "useradd root", nobody.call(user("root", "rpw")));
+    note!(replay, "useradd dup", nobody.call(user("root", "rpw")));
+    note!(replay, "enable root no role", nobody.call(pb::AuthEnableRequest {}));
+    note!(replay, "grant root root (role missing)", nobody.call(grant("root", "root")));
+    note!(replay, "grant missing role", nobody.call(grant("root", "none")));
+    note!(replay, "grant missing user", nobody.call(grant("none", "root")));
+    note!(replay, "roleadd root", nobody.call(role("root")));
+    note!(replay, "roleadd empty", nobody.call(role("")));
+    note!(replay, "roleadd r1", nobody.call(role("r1")));
+    note!(replay, "roleadd dup", nobody.call(role("r1")));
+    note!(replay, "grantperm", nobody.call(permit("r1", 2, "k/", "k0")));
     let nothing = pb::AuthRoleGrantPermissionRequest { name: "r1".into(), perm: None };
-    note!(replay, "grantperm nil", auth.role_grant_permission(nothing));
-    note!(replay, "grantperm bad range", auth.role_grant_permission(permit("r1", 2, "k", "a")));
-    note!(replay, "grantperm norole", auth.role_grant_permission(permit("none", 2, "k", "")));
-    note!(replay, "grantperm read single", auth.role_grant_permission(permit("r1", 0, "ro", "")));
-    note!(replay, "grantperm empty key", auth.role_grant_permission(permit("r1", 0, "", "")));
-    note!(replay, "revokeperm missing", auth.role_revoke_permission(forbid("r1", "zz", "")));
-    note!(replay, "revokeperm", auth.role_revoke_permission(forbid("r1", "", "")));
-    note!(replay, "useradd u1", auth.user_add(user("u1", "p1")));
+    note!(replay, "grantperm nil", nobody.call(nothing));
+    note!(replay, "grantperm bad range", nobody.call(permit("r1", 2, "k", "a")));
+    note!(replay, "grantperm norole", nobody.call(permit("none", 2, "k", "")));
+    note!(replay, "grantperm read single", nobody.call(permit("r1", 0, "ro", "")));
+    note!(replay, "grantperm empty key", nobody.call(permit("r1", 0, "", "")));
+    note!(replay, "revokeperm missing", nobody.call(forbid("r1", "zz", "")));
+    note!(replay, "revokeperm", nobody.call(forbid("r1", "", "")));
+    note!(replay, "useradd u1", nobody.call(user("u1", "p1")));
     let options = Some(authpb::UserAddOptions { no_password: true });
-    note!(replay, "useradd nopw", auth.user_add(pb::AuthUserAddRequest { options, ..user("nopw", "") }));
-    note!(replay, "useradd empty pw", auth.user_add(user("emptypw", "")));
-    note!(replay, "grant u1", auth.user_grant_role(grant("u1", "r1")));
-    note!(replay, "grant u1 dup", auth.user_grant_role(grant("u1", "r1")));
-    note!(replay, "revoke not granted", auth.user_revoke_role(revoke("u1", "root")));
-    replay.note("authstatus before", auth.auth_status(pb::AuthStatusRequest {}), status);
-    note!(replay, "enable", auth.auth_enable(pb::AuthEnableRequest {}));
+    note!(replay, "useradd nopw", nobody.call(pb::AuthUserAddRequest { options, ..user("nopw", "") }));
+    note!(replay, "useradd empty pw", nobody.call(user("emptypw", "")));
+    note!(replay, "grant u1", nobody.call(grant("u1", "r1")));
+    note!(replay, "grant u1 dup", nobody.call(grant("u1", "r1")));
+    note!(replay, "revoke not granted", nobody.call(revoke("u1", "root")));
+    replay.note("authstatus before", nobody.call(pb::AuthStatusRequest {}), status);
+    note!(replay, "enable", nobody.call(pb::AuthEnableRequest {}));
 }
 
-fn as_nobody(replay: &mut Replay<'_>) {
-    let routes = || services::routes(replay.single.group());
-    let mut cluster = pb::cluster_client::ClusterClient::new(routes());
-    let mut maintenance = pb::maintenance_client::MaintenanceClient::new(routes());
-    let mut lease = pb::lease_client::LeaseClient::new(routes());
-    let mut auth = replay.auth();
-    note!(replay, "enable again no token", auth.auth_enable(pb::AuthEnableRequest {}));
-    replay.note("authstatus no token", auth.auth_status(pb::AuthStatusRequest {}), status);
-    note!(replay, "range no token", kv.range(range("k/", "")));
-    note!(replay, "put no token", kv.put(put("k/1")));
-    note!(replay, "compact no token", kv.compact(pb::CompactionRequest { revision: 5, physical: false }));
-    let list = cluster.member_list(pb::MemberListRequest { linearizable: false });
-    replay.note("memberlist no token", list, |answer| at(answer.header));
-    replay.note("status no token", maintenance.status(pb::StatusRequest {}), |_| "ok".into());
-    replay.note("alarm no token", maintenance.alarm(pb::AlarmRequest::default()), |answer| at(answer.header));
-    replay.note("hashkv no token", maintenance.hash_kv(pb::HashKvRequest { revision: 0 }), |a| at(a.header));
-    let grant = lease.lease_grant(pb::LeaseGrantRequest { ttl: 10, id: 0 });
-    replay.note("grant lease no token", grant, |answer| at(answer.header));
-    note!(replay, "bad token", kv.range(with("abc", range("k/", ""))));
-    note!(replay, "bad token2", kv.range(with("abcdefghijklmnop.1", range("k/", ""))));
-    note!(replay, "authenticate bad", auth.authenticate(login("u1", "wrong")));
-    note!(replay, "authenticate nouser", auth.authenticate(login("none", "p1")));
-    note!(replay, "authenticate nopw", auth.authenticate(login("nopw", "x")));
+fn as_nobody(replay: &mut Replay<'_>, nobody: &Client) {
+    note!(replay, "enable again no token", nobody.call(pb::AuthEnableRequest {}));
+    replay.note("authstatus no token", nobody.call(pb::AuthStatusRequest {}), status);
+    note!(replay, "range no token", nobody.call(range("k/", "")));
+    note!(replay, "put no token", nobody.call(put("k/1")));
+    note!(replay, "compact no token", nobody.call(pb::CompactionRequest { revision: 5, physical: false }));
+    note!(replay, "memberlist no token", nobody.call(pb::MemberListRequest { linearizable: false }));
+    replay.note("status no token", nobody.call(pb::StatusRequest {}), |_| "ok".into());
+    replay.note("alarm no token", nobody.call(pb::AlarmRequest::default()), |answer| at(answer.header));
+    replay.note("hashkv no token", nobody.call(pb::HashKvRequest { revision: 0 }), |a| at(a.header));
+    note!(replay, "grant lease no token", nobody.call(pb::LeaseGrantRequest { ttl: 10, id: 0 }));
+    note!(replay, "bad token", nobody.with_token("abc").call(range("k/", "")));
+    note!(replay, "bad token2", nobody.with_token("abcdefghijklmnop.1").call(range("k/", "")));
+    note!(replay, "authenticate bad", nobody.call(login("u1", "wrong")));
+    note!(replay, "authenticate nouser", nobody.call(login("none", "p1")));
+    note!(replay, "authenticate nopw", nobody.call(login("nopw", "x")));
 }
 
 /// The tokens of `root` and `u1`.
-fn log_in(replay: &mut Replay<'_>) -> (String, String) {
+fn log_in(replay: &mut Replay<'_>, nobody: &Client) -> (String, String) {
     let mut tokens = Vec::new();
     let who = [
         ("authenticate emptypw user", "emptypw", ""),
@@ -231,8 +216,7 @@ fn log_in(replay: &mut Replay<'_>) -> (String, String) {
         ("authenticate u1", "u1", "p1"),
     ];
     for (label, name, password) in who {
-        let mut auth = replay.auth();
-        replay.note(label, auth.authenticate(login(name, password)), |answer| {
+        replay.note(label, nobody.call(login(name, password)), |answer| {
             let (letters, index) = answer.token.split_once('.').expect("two parts");
             assert!(letters.len() == 16 && index.parse::<u64>().is_ok(), "{}", answer.token);
             tokens.push(answer.token.clone());
@@ -242,69 +226,55 @@ fn log_in(replay: &mut Replay<'_>) -> (String, String) {
     (tokens.remove(1), tokens.remove(1))
 }
 
-fn as_user(replay: &mut Replay<'_>, root: &str, u1: &str) {
-    let routes = || services::routes(replay.single.group());
-    let mut maintenance = pb::maintenance_client::MaintenanceClient::new(routes());
-    let mut lease = pb::lease_client::LeaseClient::new(routes());
-    let (mut kv, mut auth) = (replay.kv(), replay.auth());
-    let authorized = |value: String| {
-        let mut request = Request::new(put("k/1"));
-        request.metadata_mut().insert("authorization", value.parse().expect("text"));
-        request
-    };
-    note!(replay, "u1 put k/1", kv.put(with(u1, put("k/1"))));
-    note!(replay, "u1 put bearer authorization", kv.put(authorized(format!("Bearer {u1}"))));
-    note!(replay, "u1 put authorization", kv.put(authorized(u1.to_owned())));
-    note!(replay, "u1 put z", kv.put(with(u1, put("z"))));
-    replay.note("u1 range k/", kv.range(with(u1, range("k/", "k0"))), counted);
-    replay.note("u1 range k/..l", kv.range(with(u1, range("k/", "l"))), counted);
-    replay.note("u1 range ro", kv.range(with(u1, range("ro", ""))), counted);
-    note!(replay, "u1 put ro", kv.put(with(u1, put("ro"))));
+fn as_user(replay: &mut Replay<'_>, nobody: &Client, root: &Client, u1: &str) {
+    let authorized = |value: &str| nobody.with("authorization", value).call(put("k/1"));
+    let (token, u1) = (u1, nobody.with_token(u1));
+    note!(replay, "u1 put k/1", u1.call(put("k/1")));
+    note!(replay, "u1 put bearer authorization", authorized(&format!("Bearer {token}")));
+    note!(replay, "u1 put authorization", authorized(token));
+    note!(replay, "u1 put z", u1.call(put("z")));
+    replay.note("u1 range k/", u1.call(range("k/", "k0")), counted);
+    replay.note("u1 range k/..l", u1.call(range("k/", "l")), counted);
+    replay.note("u1 range ro", u1.call(range("ro", "")), counted);
+    note!(replay, "u1 put ro", u1.call(put("ro")));
     let compare = vec![pb::Compare { key: "z".into(), ..Default::default() }];
-    note!(replay, "u1 txn cmp z", kv.txn(with(u1, pb::TxnRequest { compare, ..Default::default() })));
+    note!(replay, "u1 txn cmp z", u1.call(pb::TxnRequest { compare, ..Default::default() }));
     let write = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put("z"))) };
     let otherwise = pb::TxnRequest { failure: vec![write], ..Default::default() };
-    note!(replay, "u1 txn failure branch z", kv.txn(with(u1, otherwise)));
+    note!(replay, "u1 txn failure branch z", u1.call(otherwise));
     let compaction = pb::CompactionRequest { revision: 5, physical: false };
-    note!(replay, "u1 compact", kv.compact(with(u1, compaction)));
-    note!(replay, "u1 userlist", auth.user_list(with(u1, pb::AuthUserListRequest {})));
-    let get = |name: &str| with(u1, pb::AuthUserGetRequest { name: name.into() });
-    replay.note("u1 userget self", auth.user_get(get("u1")), |a| names(a.header, &a.roles));
-    replay.note("u1 userget root", auth.user_get(get("root")), |a| names(a.header, &a.roles));
-    let get = |role: &str| with(u1, pb::AuthRoleGetRequest { role: role.into() });
-    replay.note("u1 roleget own", auth.role_get(get("r1")), permissions);
-    replay.note("u1 roleget root", auth.role_get(get("root")), permissions);
-    let hash = maintenance.hash_kv(with(u1, pb::HashKvRequest { revision: 0 }));
-    replay.note("u1 hashkv", hash, |answer| at(answer.header));
-    replay.note("u1 status", maintenance.status(with(u1, pb::StatusRequest {})), |_| "ok".into());
-    let grant = lease.lease_grant(with(u1, pb::LeaseGrantRequest { ttl: 60, id: 555 }));
-    replay.note("u1 lease grant", grant, |answer| at(answer.header));
+    note!(replay, "u1 compact", u1.call(compaction));
+    note!(replay, "u1 userlist", u1.call(pb::AuthUserListRequest {}));
+    let get = |name: &str| u1.call(pb::AuthUserGetRequest { name: name.into() });
+    replay.note("u1 userget self", get("u1"), |a| names(a.header, &a.roles));
+    replay.note("u1 userget root", get("root"), |a| names(a.header, &a.roles));
+    let get = |role: &str| u1.call(pb::AuthRoleGetRequest { role: role.into() });
+    replay.note("u1 roleget own", get("r1"), permissions);
+    replay.note("u1 roleget root", get("root"), permissions);
+    note!(replay, "u1 hashkv", u1.call(pb::HashKvRequest { revision: 0 }));
+    replay.note("u1 status", u1.call(pb::StatusRequest {}), |_| "ok".into());
+    note!(replay, "u1 lease grant", u1.call(pb::LeaseGrantRequest { ttl: 60, id: 555 }));
     let leased = |key| pb::PutRequest { lease: 555, ..put(key) };
-    note!(replay, "root put z lease 555", kv.put(with(root, leased("z"))));
-    let revoke = lease.lease_revoke(with(u1, pb::LeaseRevokeRequest { id: 555 }));
-    replay.note("u1 revoke 555", revoke, |answer| at(answer.header));
-    note!(replay, "u1 put k/1 lease 555", kv.put(with(u1, leased("k/1"))));
-    let ask = lease.lease_time_to_live(with(u1, pb::LeaseTimeToLiveRequest { id: 555, keys: true }));
-    replay.note("u1 ttl 555 keys", ask, |answer| at(answer.header));
-    let list = lease.lease_leases(with(u1, pb::LeaseLeasesRequest {}));
-    replay.note("u1 leases", list, |answer| at(answer.header));
+    note!(replay, "root put z lease 555", root.call(leased("z")));
+    note!(replay, "u1 revoke 555", u1.call(pb::LeaseRevokeRequest { id: 555 }));
+    note!(replay, "u1 put k/1 lease 555", u1.call(leased("k/1")));
+    note!(replay, "u1 ttl 555 keys", u1.call(pb::LeaseTimeToLiveRequest { id: 555, keys: true }));
+    note!(replay, "u1 leases", u1.call(pb::LeaseLeasesRequest {}));
 }
 
 /// The first answer to a watch.
-fn watches(replay: &mut Replay<'_>, u1: &str) {
+fn watches(replay: &mut Replay<'_>, nobody: &Client, u1: &str) {
     for (label, token, key) in [
         ("u1 watch k/", u1, "k/"),
         ("u1 watch z", u1, "z"),
         ("watch no token", "", "k/"),
         ("watch bad token", "abc", "k/"),
     ] {
-        let mut client = pb::watch_client::WatchClient::new(services::routes(replay.single.group()));
         let create = pb::WatchCreateRequest { key: key.into(), ..Default::default() };
         let create = pb::watch_request::RequestUnion::CreateRequest(create);
-        let requests = tokio_stream::once(pb::WatchRequest { request_union: Some(create) });
+        let request = pb::WatchRequest { request_union: Some(create) };
         let first = async {
-            let answer = client.watch(with(token, requests)).await?.into_inner().message().await?;
-            Ok(Response::new(answer.expect("an answer")))
+            Ok(nobody.with_token(token).converse(&request).await?.next().await?.expect("an answer"))
         };
         replay.note(label, first, |answer| {
             let outcome = if answer.canceled { answer.cancel_reason } else { "created".into() };
@@ -313,32 +283,31 @@ fn watches(replay: &mut Replay<'_>, u1: &str) {
     }
 }
 
-fn as_root(replay: &mut Replay<'_>, root: &str, u1: &str) {
-    let (mut kv, mut auth) = (replay.kv(), replay.auth());
+fn as_root(replay: &mut Replay<'_>, nobody: &Client, root: &Client, u1: &Client) {
     let name = |name: &str| name.to_owned();
-    note!(replay, "root useradd u2", auth.user_add(with(root, user("u2", "p2"))));
-    replay.note("u1 range after auth rev bump", kv.range(with(u1, range("k/", "k0"))), counted);
+    note!(replay, "root useradd u2", root.call(user("u2", "p2")));
+    replay.note("u1 range after auth rev bump", u1.call(range("k/", "k0")), counted);
     let delete = pb::AuthUserDeleteRequest { name: name("root") };
-    note!(replay, "root userdel root", auth.user_delete(with(root, delete)));
-    let delete = |role: &str| with(root, pb::AuthRoleDeleteRequest { role: role.into() });
-    note!(replay, "root roledel root", auth.role_delete(delete("root")));
-    note!(replay, "root revoke root", auth.user_revoke_role(with(root, revoke("root", "root"))));
+    note!(replay, "root userdel root", root.call(delete));
+    let delete = |role: &str| root.call(pb::AuthRoleDeleteRequest { role: role.into() });
+    note!(replay, "root roledel root", delete("root"));
+    note!(replay, "root revoke root", root.call(revoke("root", "root")));
     let password =
         pb::AuthUserChangePasswordRequest { name: name("u1"), password: name("p3"), ..Default::default() };
-    note!(replay, "root changepw u1", auth.user_change_password(with(root, password)));
-    note!(replay, "u1 range after pw change", kv.range(with(u1, range("k/", ""))));
-    let get = |role: &str| with(root, pb::AuthRoleGetRequest { role: role.into() });
-    replay.note("root roleget root", auth.role_get(get("root")), permissions);
-    replay.note("root roleget r1", auth.role_get(get("r1")), permissions);
-    let list = auth.role_list(with(root, pb::AuthRoleListRequest {}));
+    note!(replay, "root changepw u1", root.call(password));
+    note!(replay, "u1 range after pw change", u1.call(range("k/", "")));
+    let get = |role: &str| root.call(pb::AuthRoleGetRequest { role: role.into() });
+    replay.note("root roleget root", get("root"), permissions);
+    replay.note("root roleget r1", get("r1"), permissions);
+    let list = root.call(pb::AuthRoleListRequest {});
     replay.note("root rolelist", list, |answer| names(answer.header, &answer.roles));
-    note!(replay, "root roledel r1", auth.role_delete(delete("r1")));
-    let get = auth.user_get(with(root, pb::AuthUserGetRequest { name: name("u1") }));
+    note!(replay, "root roledel r1", delete("r1"));
+    let get = root.call(pb::AuthUserGetRequest { name: name("u1") });
     replay.note("root userget u1", get, |answer| names(answer.header, &answer.roles));
-    replay.note("root authstatus", auth.auth_status(with(root, pb::AuthStatusRequest {})), status);
-    note!(replay, "root disable", auth.auth_disable(with(root, pb::AuthDisableRequest {})));
-    note!(replay, "disable again", auth.auth_disable(pb::AuthDisableRequest {}));
-    replay.note("authstatus after", auth.auth_status(pb::AuthStatusRequest {}), status);
+    replay.note("root authstatus", root.call(pb::AuthStatusRequest {}), status);
+    note!(replay, "root disable", root.call(pb::AuthDisableRequest {}));
+    note!(replay, "disable again", nobody.call(pb::AuthDisableRequest {}));
+    replay.note("authstatus after", nobody.call(pb::AuthStatusRequest {}), status);
 }
 
 #[test]
@@ -346,15 +315,17 @@ fn answers_are_the_recorded_ones() {
     let single = Single::start(|_| {});
     // The recorded store was at this revision.
     while single.group().revision() < 14 {
-        single.block_on(single.kv().put(put("z"))).expect("a put");
+        single.block_on(single.client().call(put("z"))).expect("a put");
     }
     let mut replay = Replay { single: &single, answers: Vec::new() };
-    set_up(&mut replay);
-    as_nobody(&mut replay);
-    let (root, u1) = log_in(&mut replay);
-    as_user(&mut replay, &root, &u1);
-    watches(&mut replay, &u1);
-    as_root(&mut replay, &root, &u1);
+    let nobody = single.client();
+    set_up(&mut replay, &nobody);
+    as_nobody(&mut replay, &nobody);
+    let (root, u1) = log_in(&mut replay, &nobody);
+    let root = nobody.with_token(&root);
+    as_user(&mut replay, &nobody, &root, &u1);
+    watches(&mut replay, &nobody, &u1);
+    as_root(&mut replay, &nobody, &root, &nobody.with_token(&u1));
     let mut ahead = 0;
     let mut expected = Vec::new();
     for line in include_str!("recorded.txt").lines() {

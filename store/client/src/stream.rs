@@ -17,12 +17,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
 /// Both directions of a connection, of whatever kind.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// A socket that reports its end to the reader only, after everything that has arrived. Writes after the end are dropped.
-pub(super) struct ReadToEnd<S>(pub(super) S);
+pub(crate) struct ReadToEnd<S>(pub(crate) S);
 
 impl<S: AsyncRead + Unpin> AsyncRead for ReadToEnd<S> {
     fn poll_read(
@@ -64,7 +64,7 @@ const GOAWAY: u8 = 7;
 
 /// What a server says first.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Greeting {
+pub(crate) enum Greeting {
     Http2,
     /// HTTP/2 that says good-bye at once, with this reason.
     Refusal(String),
@@ -103,13 +103,13 @@ fn refusal(mut bytes: &[u8]) -> Option<String> {
 }
 
 /// A connection that reports the server's greeting.
-pub(super) struct Greeted<S> {
+pub(crate) struct Greeted<S> {
     stream: S,
     report: Option<oneshot::Sender<Greeting>>,
 }
 
 impl<S> Greeted<S> {
-    pub(super) fn new(stream: S, report: Option<oneshot::Sender<Greeting>>) -> Greeted<S> {
+    pub(crate) fn new(stream: S, report: Option<oneshot::Sender<Greeting>>) -> Greeted<S> {
         Greeted { stream, report }
     }
 }

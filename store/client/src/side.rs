@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use tonic::metadata::AsciiMetadataValue;
 
-use super::Options;
-use super::endpoint::Endpoints;
-use super::password::Secret;
+use crate::Options;
+use crate::endpoint::Endpoints;
+use crate::password::Secret;
 
 macro_rules! side {
     ($(#[$doc:meta])* $name:ident, $side:literal, $endpoints:literal) => {
         $(#[$doc])*
         #[derive(Debug, Clone, clap::Args)]
-        pub(crate) struct $name {
+        pub struct $name {
             #[arg(id = $side, long = $side, value_name = "URL,…", required = true, help = $endpoints)]
             endpoints: Vec<Endpoints>,
             #[arg(
@@ -63,7 +63,7 @@ macro_rules! side {
 
         impl $name {
             /// Returns the options for this cluster.
-            pub(crate) fn over(&self, shared: &Options) -> Options {
+            pub fn over(&self, shared: &Options) -> Options {
                 let side = self.clone();
                 let mut options = shared.clone();
                 options.endpoints = side.endpoints;

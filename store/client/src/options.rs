@@ -6,15 +6,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_server::config::parse_duration;
+use quorate_api::duration::parse_duration;
 use tonic::metadata::AsciiMetadataValue;
 
-use super::deadline::Deadline;
-use super::endpoint::Endpoints;
-use super::password::{self, Secret};
-use super::tls::TlsOptions;
-use super::tuning::Tuning;
-use super::{Client, ClientError, Credentials, Endpoint, Settings};
+use crate::deadline::Deadline;
+use crate::endpoint::Endpoints;
+use crate::password::{self, Secret};
+use crate::tls::TlsOptions;
+use crate::tuning::Tuning;
+use crate::{Client, ClientError, Credentials, Endpoint, Settings};
 
 /// The first endpoint of `quorate dev`, and etcdctl's default.
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
@@ -22,25 +22,25 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Connection")]
-pub(crate) struct Options {
+pub struct Options {
     /// Servers to ask, in this order, separated by commas [default: 127.0.0.1:2379]
     #[arg(long, global = true, env = "ETCDCTL_ENDPOINTS", value_name = "URL,…")]
-    pub(super) endpoints: Vec<Endpoints>,
+    pub(crate) endpoints: Vec<Endpoints>,
     /// User to log in as; the password is prompted for unless one is given
     #[arg(long, global = true, env = "ETCDCTL_USER", hide_env_values = true, value_name = "NAME[:PASSWORD]")]
-    pub(super) user: Option<Secret>,
+    pub(crate) user: Option<Secret>,
     /// Password of --user; other processes can read it here, so prefer the variable or the file
     #[arg(long, global = true, env = "ETCDCTL_PASSWORD", hide_env_values = true)]
-    pub(super) password: Option<Secret>,
+    pub(crate) password: Option<Secret>,
     /// File with the password of --user in its first line
     #[arg(long, global = true, env = "ETCDCTL_PASSWORD_FILE", value_name = "FILE")]
-    pub(super) password_file: Option<PathBuf>,
+    pub(crate) password_file: Option<PathBuf>,
     /// Token to send instead of a login; other processes can read it here, so prefer the variable
     #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN")]
-    pub(super) auth_jwt_token: Option<Secret>,
+    pub(crate) auth_jwt_token: Option<Secret>,
     /// The keyspace to talk to [default: the default one]
     #[arg(long, global = true, env = "QUORATE_KEYSPACE", value_name = "NAME")]
-    pub(super) keyspace: Option<AsciiMetadataValue>,
+    pub(crate) keyspace: Option<AsciiMetadataValue>,
     /// Longest time for a connection to be made
     #[arg(long, global = true, env = "ETCDCTL_DIAL_TIMEOUT", default_value = "2s", value_parser = duration)]
     dial_timeout: Duration,
@@ -48,13 +48,13 @@ pub(crate) struct Options {
     #[arg(long, global = true, env = "ETCDCTL_COMMAND_TIMEOUT", value_name = "TIME", value_parser = duration)]
     command_timeout: Option<Duration>,
     #[command(flatten)]
-    pub(super) tls: TlsOptions,
+    pub(crate) tls: TlsOptions,
     #[command(flatten)]
     tuning: Tuning,
 }
 
 /// Parses a boolean as Go does.
-pub(crate) fn truth(text: &str) -> Result<bool, String> {
+pub fn truth(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -62,7 +62,7 @@ pub(crate) fn truth(text: &str) -> Result<bool, String> {
     }
 }
 
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     parse_duration(text)
         .filter(|time| !time.is_zero())
         .ok_or_else(|| "write a duration such as 500ms or 5s".into())
@@ -70,12 +70,12 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 
 impl Options {
     /// Returns true if endpoints were named.
-    pub(crate) fn has_endpoints(&self) -> bool {
+    pub fn has_endpoints(&self) -> bool {
         self.endpoints.iter().any(|list| !list.0.is_empty())
     }
 
     /// Returns a client with these settings. Asks for a missing password; connects to nothing yet.
-    pub(crate) fn client(&self) -> Result<Client, ClientError> {
+    pub fn client(&self) -> Result<Client, ClientError> {
         self.tuning.check()?;
         let mut endpoints: Vec<Endpoint> = self.endpoints.iter().flat_map(|list| list.0.clone()).collect();
         if endpoints.is_empty() {

@@ -11,12 +11,12 @@ use quorate_api::proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::Notify;
 use tonic::{Code, Status};
 
-use super::{Client, ClientError, Connection, Responses, method};
+use crate::{Client, ClientError, Connection, Responses};
 
 /// Delay before a broken stream is opened again.
 const PAUSE: Duration = Duration::from_millis(200);
 
-pub(crate) struct Watcher {
+pub struct Watcher {
     client: Client,
     /// The next stream starts at its revision; 0 before the first response means now.
     request: pb::WatchCreateRequest,
@@ -31,20 +31,20 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    pub(crate) fn new(client: &Client, request: pb::WatchCreateRequest) -> Watcher {
+    pub fn new(client: &Client, request: pb::WatchCreateRequest) -> Watcher {
         let client = client.without_end();
         let progress = Arc::default();
         Watcher { client, request, stream: None, next: 0, was_created: false, is_lost: false, progress }
     }
 
     /// Asks the server for its progress whenever `progress` is notified.
-    pub(crate) fn asking(self, progress: Arc<Notify>) -> Watcher {
+    pub fn asking(self, progress: Arc<Notify>) -> Watcher {
         Watcher { progress, ..self }
     }
 
     /// Returns the next response with events, or a progress notification. Says once that the server is lost, and once that
     /// the watch goes on.
-    pub(crate) async fn next(&mut self) -> Result<pb::WatchResponse, ClientError> {
+    pub async fn next(&mut self) -> Result<pb::WatchResponse, ClientError> {
         loop {
             let why = match self.step().await? {
                 Ok(response) if response.created => {
@@ -120,7 +120,7 @@ impl Watcher {
         let connection = self.client.with_endpoints(endpoints).connect().await?;
         let create = RequestUnion::CreateRequest(self.request.clone());
         let request = pb::WatchRequest { request_union: Some(create) };
-        let responses = connection.converse(&method::WATCH, &request).await;
+        let responses = connection.converse(&request).await;
         let responses = responses.map_err(|status: Status| {
             self.client.disconnect(&connection.endpoint);
             connection.refused(&status)

@@ -5,11 +5,11 @@ use std::io::{BufRead, IsTerminal};
 use std::path::Path;
 use std::str::FromStr;
 
-use super::ClientError;
+use crate::ClientError;
 
 /// A text that debug output does not show.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Secret(pub(crate) String);
+pub struct Secret(pub String);
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -26,7 +26,7 @@ impl FromStr for Secret {
 }
 
 /// Asks on the terminal, without an echo.
-pub(super) fn ask(prompt: &str) -> Result<String, ClientError> {
+pub(crate) fn ask(prompt: &str) -> Result<String, ClientError> {
     rpassword::prompt_password(prompt).map_err(|error| {
         ClientError::Input(format!(
             "cannot ask for the password: {error}; give it in ETCDCTL_PASSWORD or with --password-file"
@@ -35,7 +35,7 @@ pub(super) fn ask(prompt: &str) -> Result<String, ClientError> {
 }
 
 /// Reads the first line of a file.
-pub(super) fn from_file(file: &Path) -> Result<String, ClientError> {
+pub(crate) fn from_file(file: &Path) -> Result<String, ClientError> {
     let text = std::fs::read_to_string(file);
     let text = text.map_err(|error| ClientError::Io { what: file.display().to_string(), error })?;
     Ok(text.lines().next().unwrap_or("").to_owned())
@@ -43,7 +43,7 @@ pub(super) fn from_file(file: &Path) -> Result<String, ClientError> {
 
 /// Returns the password that a user shall have from now on: the next line of standard input, or, on a terminal, what is
 /// typed twice.
-pub(crate) fn choose(name: &str, is_interactive: bool) -> Result<Secret, ClientError> {
+pub fn choose(name: &str, is_interactive: bool) -> Result<Secret, ClientError> {
     let stdin = std::io::stdin();
     if !is_interactive || !stdin.is_terminal() {
         let mut line = String::new();

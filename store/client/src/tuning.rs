@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::ClientError;
-use super::options::{duration, truth};
+use crate::ClientError;
+use crate::options::{duration, truth};
 
 /// Shortest interval of HTTP/2 pings on a connection with open calls. etcd closes connections that ping more often than
 /// every five seconds, so etcdctl also makes more of its default of two.
@@ -11,10 +11,10 @@ const SHORTEST_PING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Rarely needed")]
-pub(crate) struct Tuning {
+pub struct Tuning {
     /// Say which calls are made, where, and how they end
     #[arg(long, global = true, env = "ETCDCTL_DEBUG", value_parser = truth)]
-    pub(super) debug: bool,
+    pub(crate) debug: bool,
     /// Interval of pings while an answer is awaited; at least 10s
     #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIME", default_value = "10s", value_parser = duration)]
     keepalive_time: Duration,
@@ -26,7 +26,7 @@ pub(crate) struct Tuning {
         default_value = "6s",
         value_parser = duration
     )]
-    pub(super) keepalive_timeout: Duration,
+    pub(crate) keepalive_timeout: Duration,
     /// Longest request that is sent [default: no limit]
     #[arg(long, global = true, env = "ETCDCTL_MAX_REQUEST_BYTES", value_name = "BYTES")]
     max_request_bytes: Option<usize>,
@@ -55,7 +55,7 @@ pub(crate) struct Tuning {
 
 impl Tuning {
     /// Refuses what cannot be done, and says what has no effect.
-    pub(super) fn check(&self) -> Result<(), ClientError> {
+    pub(crate) fn check(&self) -> Result<(), ClientError> {
         if let Some(domain) = &self.discovery_srv {
             return Err(ClientError::Input(format!(
                 "--discovery-srv is not supported: name the servers with --endpoints (`dig +short SRV \
@@ -73,12 +73,12 @@ impl Tuning {
         Ok(())
     }
 
-    pub(super) fn ping_interval(&self) -> Duration {
+    pub(crate) fn ping_interval(&self) -> Duration {
         self.keepalive_time.max(SHORTEST_PING_INTERVAL)
     }
 
     /// Returns the longest request and the longest answer. As in etcdctl, 0 stands for the default.
-    pub(super) fn limits(&self) -> [usize; 2] {
+    pub(crate) fn limits(&self) -> [usize; 2] {
         [self.max_request_bytes, self.max_recv_bytes]
             .map(|limit| limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX))
     }

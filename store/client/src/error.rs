@@ -13,7 +13,7 @@ use std::error::Error as _;
 use tonic::{Code, Status};
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ClientError {
+pub enum ClientError {
     /// No connection to any endpoint. Nothing was sent, so nothing has changed.
     #[error("no endpoint can be reached{}{}", question(.0), lines(.0))]
     Unreachable(Vec<String>),
@@ -38,7 +38,7 @@ pub(crate) enum ClientError {
 }
 
 impl ClientError {
-    pub(crate) fn exit_code(&self) -> u8 {
+    pub fn exit_code(&self) -> u8 {
         match self {
             ClientError::Unreachable(_) => 3,
             ClientError::Unknown(_) => 4,
@@ -48,18 +48,18 @@ impl ClientError {
     }
 
     /// Returns true if another endpoint may do better.
-    pub(super) fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(self, ClientError::Refused { code: Code::Unavailable | Code::DeadlineExceeded, .. })
     }
 
     /// Returns true if the server refused with this text, or one that contains it.
-    pub(crate) fn says(&self, text: &str) -> bool {
+    pub fn says(&self, text: &str) -> bool {
         matches!(self, ClientError::Refused { message, .. } if message.contains(text))
     }
 }
 
 /// Returns true if a status was made on this side, because no answer came.
-pub(super) fn is_answer_lost(status: &Status) -> bool {
+pub(crate) fn is_answer_lost(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
         || status.source().is_some()
         || status.message().contains("request timed out")

@@ -5,23 +5,23 @@ use std::time::{Duration, Instant};
 
 /// The time for each answer, or for all answers of a command together.
 #[derive(Debug, Clone)]
-pub(super) struct Deadline {
-    pub(super) timeout: Duration,
+pub(crate) struct Deadline {
+    pub(crate) timeout: Duration,
     /// The end of the whole command, which is set by its first call; `None` if each answer has its own time.
     end: Option<Arc<OnceLock<Instant>>>,
 }
 
 impl Deadline {
-    pub(super) fn for_each_answer(timeout: Duration) -> Deadline {
+    pub(crate) fn for_each_answer(timeout: Duration) -> Deadline {
         Deadline { timeout, end: None }
     }
 
-    pub(super) fn for_all_answers(timeout: Duration) -> Deadline {
+    pub(crate) fn for_all_answers(timeout: Duration) -> Deadline {
         Deadline { timeout, end: Some(Arc::default()) }
     }
 
     /// Returns the time for the next answer.
-    pub(super) fn left(&self) -> Duration {
+    pub(crate) fn left(&self) -> Duration {
         let now = Instant::now();
         match &self.end {
             Some(end) => end.get_or_init(|| now + self.timeout).saturating_duration_since(now),
@@ -30,7 +30,7 @@ impl Deadline {
     }
 
     /// Returns the time for a connection that may take `timeout`. Those before the first call do not count.
-    pub(super) fn left_to_connect(&self, timeout: Duration) -> Duration {
+    pub(crate) fn left_to_connect(&self, timeout: Duration) -> Duration {
         let end = self.end.as_ref().and_then(|end| end.get());
         end.map_or(timeout, |end| timeout.min(end.saturating_duration_since(Instant::now())))
     }

@@ -11,12 +11,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::options::truth;
+use crate::options::truth;
 
 /// How servers are verified, and what they are shown. For endpoints with `https://`.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "TLS")]
-pub(crate) struct TlsOptions {
+pub struct TlsOptions {
     /// Authorities that have signed the servers' certificates [default: the system's]
     #[arg(long, global = true, env = "ETCDCTL_CACERT", value_name = "FILE")]
     cacert: Option<PathBuf>,
@@ -52,24 +52,24 @@ pub(crate) struct TlsOptions {
 
 impl TlsOptions {
     /// Returns the same with other files where they are given.
-    pub(super) fn with(self, cacert: Option<PathBuf>, pair: Option<(PathBuf, PathBuf)>) -> TlsOptions {
+    pub(crate) fn with(self, cacert: Option<PathBuf>, pair: Option<(PathBuf, PathBuf)>) -> TlsOptions {
         let (cert, key) = pair.map_or((self.cert, self.key), |(cert, key)| (Some(cert), Some(key)));
         TlsOptions { cacert: cacert.or(self.cacert), cert, key, ..self }
     }
 
     /// Returns true if one of these flags is set, which asks for TLS where an endpoint has no scheme.
-    pub(crate) fn is_set(&self) -> bool {
+    pub fn is_set(&self) -> bool {
         self.is_required() || self.insecure_skip_tls_verify
     }
 
     /// Returns true if such an endpoint must have TLS. `--insecure-skip-tls-verify` alone asks for it where it is spoken:
     /// scripts set it for all clusters.
-    pub(super) fn is_required(&self) -> bool {
+    pub(crate) fn is_required(&self) -> bool {
         self.cacert.is_some() || self.cert.is_some() || self.insecure_transport == Some(false)
     }
 
     /// Reads the files.
-    pub(crate) fn client(&self) -> Result<Arc<Client>, TlsError> {
+    pub fn client(&self) -> Result<Arc<Client>, TlsError> {
         let pair = self.cert.clone().zip(self.key.clone());
         let client = Client::new(ClientSettings {
             certificate: pair.map(|(cert_file, key_file)| KeyPair { cert_file, key_file }),
@@ -83,14 +83,14 @@ impl TlsOptions {
 }
 
 /// Returns a bare connection to `authority` (`host:port`).
-pub(crate) async fn dial(authority: &str, client: &Client) -> io::Result<TlsStream<TcpStream>> {
+pub async fn dial(authority: &str, client: &Client) -> io::Result<TlsStream<TcpStream>> {
     let socket = TcpStream::connect(authority).await?;
     socket.set_nodelay(true)?;
     secure(socket, authority, client).await
 }
 
 /// Begins TLS on a connection to `authority` (`host:port`).
-pub(super) async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
+pub(crate) async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
     socket: S,
     authority: &str,
     client: &Client,

@@ -5,11 +5,11 @@ use std::str::FromStr;
 
 /// One server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     /// As given, which is how it is shown.
     text: String,
     /// `host:port`, or `unix:PATH` for a local socket.
-    pub(crate) authority: String,
+    pub authority: String,
     /// Whether the scheme asks for TLS; `None` without a scheme.
     tls: Option<bool>,
 }
@@ -17,12 +17,12 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     /// Returns true if the connection needs TLS. Without a scheme the other flags decide: `has_certificates` says that
     /// some were given.
-    pub(crate) fn is_secure(&self, has_certificates: bool) -> bool {
+    pub fn is_secure(&self, has_certificates: bool) -> bool {
         self.tls.unwrap_or(has_certificates)
     }
 
     /// Returns the path of a local socket, if it is one.
-    pub(super) fn path(&self) -> Option<&str> {
+    pub(crate) fn path(&self) -> Option<&str> {
         self.authority.strip_prefix("unix:")
     }
 }
@@ -70,7 +70,7 @@ impl fmt::Display for Endpoint {
 
 /// Endpoints, separated by commas. Empty ones, such as one after the last comma, are left out.
 #[derive(Debug, Clone)]
-pub(super) struct Endpoints(pub(super) Vec<Endpoint>);
+pub(crate) struct Endpoints(pub(crate) Vec<Endpoint>);
 
 impl FromStr for Endpoints {
     type Err = String;

@@ -1,61 +1,63 @@
 //! A client of a cluster: connections, the login, and typed calls.
 //!
-//! Reads go from endpoint to endpoint until one answers ([`failover`]). Changes try the next endpoint only while no
+//! Reads go from endpoint to endpoint until one answers ([`Client::read`]). Changes try the next endpoint only while no
 //! connection could be made. Once a change has been sent, a lost answer does not tell whether it was applied, and repeating
 //! it is the user's decision ([`ClientError::Unknown`]).
 //!
 //! | module | content |
 //! |---|---|
-//! | [`options`], [`tuning`] | the flags, and their variables |
-//! | [`side`] | the flags for two clusters |
-//! | [`deadline`] | how long answers are waited for |
-//! | [`password`] | passwords from the terminal, a file or standard input |
-//! | [`endpoint`], [`transport`], [`tls`] | addresses, and connections to them |
-//! | [`stream`] | what a server says before it closes a connection |
-//! | [`failover`] | connections to any endpoint, reads from any and from all |
-//! | [`method`] | the calls of the API with their types |
-//! | [`watcher`] | a watch that survives the loss of its server |
-//! | [`error`] | errors, remedies and exit codes |
+//! | `options`, `tuning` | the flags, and their variables |
+//! | `side` | the flags for two clusters |
+//! | `deadline` | how long answers are waited for |
+//! | `password` | passwords from the terminal, a file or standard input |
+//! | `endpoint`, `transport`, `tls` | addresses, and connections to them |
+//! | `stream` | what a server says before it closes a connection |
+//! | `failover` | connections to any endpoint, reads from any and from all |
+//! | `raw` | calls over one connection, which tests use as they are |
+//! | `watcher` | a watch that survives the loss of its server |
+//! | `error` | errors, remedies and exit codes |
+#![forbid(unsafe_code)]
 
 use std::error::Error as _;
-use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
-use tokio::sync::mpsc;
 use tonic::client::Grpc;
-use tonic::metadata::AsciiMetadataValue;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 mod deadline;
 mod endpoint;
 mod error;
 mod failover;
-pub(crate) mod method;
 mod options;
-pub(crate) mod password;
-pub(crate) mod side;
+pub mod password;
+mod raw;
+pub mod side;
 mod stream;
-pub(crate) mod tls;
+pub mod tls;
 mod transport;
 mod tuning;
 mod watcher;
 
 use deadline::Deadline;
-pub(crate) use endpoint::Endpoint;
-pub(crate) use error::ClientError;
-pub(crate) use failover::Reply;
-use method::Method;
-pub(crate) use options::{Options, truth};
+pub use endpoint::Endpoint;
+pub use error::ClientError;
+pub use failover::Reply;
+pub use options::{Options, truth};
 use password::Secret;
+use quorate_api::rpc::{Bidirectional, Rpc, ServerStreaming};
+use raw::decode;
+pub use raw::{Raw, Responses};
 use tls::TlsOptions;
-use transport::Metadata;
 use tuning::Tuning;
-pub(crate) use watcher::Watcher;
+pub use watcher::Watcher;
+
+/// The names of the token, the keyspace and the consistency in the metadata of a call.
+const METADATA: [&str; 3] = ["token", "quorate-keyspace", "quorate-consistency"];
 
 #[derive(Clone)]
 struct Credentials {
@@ -83,7 +85,7 @@ struct Settings {
 
 /// Shares its connections with its clones.
 #[derive(Clone)]
-pub(crate) struct Client {
+pub struct Client {
     settings: Settings,
     session: Arc<Mutex<Session>>,
 }
@@ -96,10 +98,9 @@ struct Session {
 
 /// A connection to one server, with a token if the client has a user.
 #[derive(Clone)]
-pub(crate) struct Connection {
+pub struct Connection {
     endpoint: Endpoint,
-    client: Grpc<Channel>,
-    metadata: Metadata,
+    raw: Raw,
     deadline: Deadline,
     /// In bytes.
     longest_request: usize,
@@ -107,46 +108,10 @@ pub(crate) struct Connection {
     debug: bool,
 }
 
-/// The responses of a call.
-pub(crate) struct Responses<A> {
-    responses: Streaming<Bytes>,
-    /// Of a call whose requests are a stream too, which stays open as long as this exists.
-    requests: Option<mpsc::Sender<Bytes>>,
-    kind: PhantomData<fn() -> A>,
-}
-
-fn decode<A: Message + Default>(message: Bytes) -> Result<A, Status> {
-    A::decode(message).map_err(|error| Status::internal(format!("the answer cannot be decoded: {error}")))
-}
-
-impl<A: Message + Default> Responses<A> {
-    /// Returns the next message, or `None` at the end.
-    pub(crate) async fn next(&mut self) -> Result<Option<A>, Status> {
-        self.responses.message().await?.map(decode).transpose()
-    }
-
-    /// Sends another request. Returns false if the call has ended; then its responses say why.
-    pub(crate) async fn send(&self, request: &impl Message) -> bool {
-        match &self.requests {
-            Some(requests) => requests.send(request.encode_to_vec().into()).await.is_ok(),
-            None => false,
-        }
-    }
-
-    /// Tells the server that there are no more requests.
-    pub(crate) fn end_requests(&mut self) {
-        self.requests = None;
-    }
-}
-
 impl Connection {
     /// Makes a unary call.
-    pub(crate) async fn call<Q: Message, A: Message + Default>(
-        &self,
-        method: &Method<Q, A>,
-        request: &Q,
-    ) -> Result<A, Status> {
-        decode(self.call_raw(method.path, request.encode_to_vec().into()).await?)
+    pub async fn call<Q: Rpc>(&self, request: &Q) -> Result<Q::Response, Status> {
+        decode(self.call_raw(Q::PATH, request.encode_to_vec().into()).await?)
     }
 
     async fn call_raw(&self, path: &'static str, message: Bytes) -> Result<Bytes, Status> {
@@ -157,8 +122,9 @@ impl Connection {
             )));
         }
         let (begun, time) = (Instant::now(), self.deadline.left());
-        let answer = transport::unary(self.client.clone(), path, message, self.metadata.clone(), time).await;
-        let answer = answer.unwrap_or_else(|| {
+        // The server can drop what nobody waits for any more. It waits longer, so that this side says why.
+        let raw = self.raw.with_timeout(time + Duration::from_millis(100));
+        let answer = tokio::time::timeout(time, raw.call_at(path, message)).await.unwrap_or_else(|_| {
             let timeout = self.deadline.timeout;
             Err(Status::deadline_exceeded(format!("no answer within {timeout:?} (--command-timeout)")))
         });
@@ -166,43 +132,30 @@ impl Connection {
             let code = answer.as_ref().map_or_else(Status::code, |_| Code::Ok);
             eprintln!("quorate: {} {path}: {code:?} after {:?}", self.endpoint, begun.elapsed());
         }
-        answer
+        Ok(answer?.into_inner())
     }
 
     /// Begins a call with one request that returns a stream.
-    pub(crate) async fn receive<Q: Message, A>(
+    pub async fn receive<Q: Rpc<ServerStreaming>>(
         &self,
-        method: &Method<Q, A>,
         request: &Q,
-    ) -> Result<Responses<A>, Status> {
-        let (client, metadata) = (self.client.clone(), self.metadata.clone());
-        let message = request.encode_to_vec().into();
-        let responses = transport::server_streaming(client, method.path, message, metadata).await?;
-        Ok(Responses { responses, requests: None, kind: PhantomData })
+    ) -> Result<Responses<Q::Response>, Status> {
+        self.raw.receive(request).await
     }
 
-    /// Begins a call with a stream of requests, of which this is the first.
-    pub(crate) async fn converse<Q: Message, A>(
-        &self,
-        method: &Method<Q, A>,
-        request: &Q,
-    ) -> Result<Responses<A>, Status> {
-        let (client, metadata) = (self.client.clone(), self.metadata.clone());
-        let message = request.encode_to_vec().into();
-        let (requests, responses) = transport::streaming(client, method.path, message, metadata).await?;
-        Ok(Responses { responses, requests: Some(requests), kind: PhantomData })
+    /// Begins a call with a stream of requests. The server ends it if it loses contact with the leader.
+    pub async fn converse<Q: Rpc<Bidirectional>>(&self, first: &Q) -> Result<Responses<Q::Response>, Status> {
+        self.raw.with("hasleader", "true").converse(first).await
     }
 
     /// Returns the names and values of the metadata that calls have.
-    pub(crate) fn metadata(&self) -> Vec<(&'static str, String)> {
-        let value = |(name, value): (&'static str, &Option<AsciiMetadataValue>)| {
-            Some((name, value.as_ref()?.to_str().ok()?.to_owned()))
-        };
-        self.metadata.entries().into_iter().filter_map(value).collect()
+    pub fn metadata(&self) -> Vec<(&'static str, String)> {
+        let entry = |name| Some((name, self.raw.metadata.get(name)?.to_str().ok()?.to_owned()));
+        METADATA.into_iter().filter_map(entry).collect()
     }
 
     /// Wraps an error that this server returned.
-    pub(crate) fn refused(&self, status: &Status) -> ClientError {
+    pub fn refused(&self, status: &Status) -> ClientError {
         // The text of a failed transport is in its cause.
         let message = match status.source() {
             Some(cause) => format!("{}: {}", status.message(), transport::root_cause(cause)),
@@ -217,31 +170,31 @@ impl Client {
         Client { settings, session: Arc::default() }
     }
 
-    pub(crate) fn endpoints(&self) -> &[Endpoint] {
+    pub fn endpoints(&self) -> &[Endpoint] {
         &self.settings.endpoints
     }
 
     /// Returns how to talk TLS to an endpoint, or `None` for one in the clear.
-    pub(crate) fn tls(&self, endpoint: &Endpoint) -> Result<Option<Arc<quorate_tls::Client>>, ClientError> {
+    pub fn tls(&self, endpoint: &Endpoint) -> Result<Option<Arc<quorate_tls::Client>>, ClientError> {
         let tls = &self.settings.tls;
         let client = endpoint.is_secure(tls.is_set()).then(|| tls.client()).transpose();
         client.map_err(|error| ClientError::Input(format!("{endpoint}: {error}")))
     }
 
     /// Returns a client of other endpoints of the same cluster, with the same login.
-    pub(crate) fn with_endpoints(&self, endpoints: Vec<Endpoint>) -> Client {
+    pub fn with_endpoints(&self, endpoints: Vec<Endpoint>) -> Client {
         let settings = Settings { endpoints, ..self.settings.clone() };
         Client { settings, session: self.session.clone() }
     }
 
     /// Returns a client whose reads have this consistency.
-    pub(crate) fn with_consistency(&self, consistency: AsciiMetadataValue) -> Client {
+    pub fn with_consistency(&self, consistency: AsciiMetadataValue) -> Client {
         let settings = Settings { consistency: Some(consistency), ..self.settings.clone() };
         Client { settings, session: self.session.clone() }
     }
 
     /// Returns a client of another keyspace. The login stays that of this one.
-    pub(crate) fn with_keyspace(&self, name: &str) -> Result<Client, ClientError> {
+    pub fn with_keyspace(&self, name: &str) -> Result<Client, ClientError> {
         let keyspace =
             name.parse().map_err(|_| ClientError::Input(format!("{name}: no keyspace has this name")))?;
         let settings = Settings { keyspace: Some(keyspace), ..self.settings.clone() };
@@ -249,17 +202,17 @@ impl Client {
     }
 
     /// Returns a client that waits this long for each answer.
-    pub(crate) fn with_timeout(&self, timeout: Duration) -> Client {
+    pub fn with_timeout(&self, timeout: Duration) -> Client {
         self.with_deadline(Deadline::for_each_answer(timeout))
     }
 
     /// Returns a client that waits for each answer as long as for a whole command: for commands that go on.
-    pub(crate) fn without_end(&self) -> Client {
+    pub fn without_end(&self) -> Client {
         self.with_timeout(self.settings.deadline.timeout)
     }
 
     /// Returns a client for one command, whose answers share the time.
-    pub(crate) fn for_one_command(&self) -> Client {
+    pub fn for_one_command(&self) -> Client {
         self.with_deadline(Deadline::for_all_answers(self.settings.deadline.timeout))
     }
 
@@ -268,7 +221,7 @@ impl Client {
         Client { settings, session: self.session.clone() }
     }
 
-    pub(crate) fn whole_timeout(&self) -> Option<Duration> {
+    pub fn whole_timeout(&self) -> Option<Duration> {
         self.settings.whole_timeout
     }
 
@@ -290,22 +243,26 @@ impl Client {
     }
 
     /// Connects to one endpoint, and logs in if there is a user.
-    pub(crate) async fn open(&self, endpoint: &Endpoint) -> Result<Connection, ClientError> {
+    pub async fn open(&self, endpoint: &Endpoint) -> Result<Connection, ClientError> {
         let channel = self.channel(endpoint).await?;
         let Settings { keyspace, consistency, deadline, tuning, token, .. } = self.settings.clone();
-        let metadata = Metadata { token: token.or(self.session().token.clone()), keyspace, consistency };
+        let token = token.or(self.session().token.clone());
+        let credentials = self.settings.credentials.as_ref().filter(|_| token.is_none());
+        let mut metadata = MetadataMap::new();
+        for (name, value) in METADATA.into_iter().zip([token, keyspace, consistency]) {
+            if let Some(value) = value {
+                metadata.insert(name, value);
+            }
+        }
         let [longest_request, longest_answer] = tuning.limits();
-        let mut connection = Connection {
-            endpoint: endpoint.clone(),
-            client: Grpc::new(channel).max_decoding_message_size(longest_answer),
-            metadata,
-            deadline,
-            longest_request,
-            debug: tuning.debug,
-        };
-        if let (None, Some(credentials)) = (&connection.metadata.token, &self.settings.credentials) {
-            connection.metadata.token = log_in(&connection, credentials).await?;
-            self.session().token = connection.metadata.token.clone();
+        let raw = Raw { grpc: Grpc::new(channel).max_decoding_message_size(longest_answer), metadata };
+        let mut connection =
+            Connection { endpoint: endpoint.clone(), raw, deadline, longest_request, debug: tuning.debug };
+        if let Some(credentials) = credentials
+            && let Some(token) = log_in(&connection, credentials).await?
+        {
+            connection.raw.metadata.insert("token", token.clone());
+            self.session().token = Some(token);
         }
         Ok(connection)
     }
@@ -316,7 +273,7 @@ impl Client {
     }
 
     /// Forgets all connections and the login, so that the next call finds an endpoint that is there. Calls under way go on.
-    pub(crate) fn start_over(&self) {
+    pub fn start_over(&self) {
         *self.session() = Session::default();
     }
 
@@ -326,13 +283,9 @@ impl Client {
     }
 
     /// Sends a request that changes something, once.
-    pub(crate) async fn write<Q: Message, A: Message + Default>(
-        &self,
-        method: &Method<Q, A>,
-        request: &Q,
-    ) -> Result<A, ClientError> {
+    pub async fn write<Q: Rpc>(&self, request: &Q) -> Result<Q::Response, ClientError> {
         let connection = self.connect().await?;
-        connection.call(method, request).await.map_err(|status| match error::is_answer_lost(&status) {
+        connection.call(request).await.map_err(|status| match error::is_answer_lost(&status) {
             true => ClientError::Unknown(Box::new(connection.refused(&status))),
             false => connection.refused(&status),
         })
@@ -346,7 +299,7 @@ async fn log_in(
 ) -> Result<Option<AsciiMetadataValue>, ClientError> {
     let Credentials { name, password } = credentials.clone();
     let request = pb::AuthenticateRequest { name, password: password.0 };
-    match connection.call(&method::AUTHENTICATE, &request).await {
+    match connection.call(&request).await {
         Ok(answer) => {
             let token = answer.token.parse();
             token.map(Some).map_err(|_| ClientError::Input("the server's token is no valid header".into()))

@@ -4,33 +4,28 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use prost::Message;
+use quorate_api::rpc::Rpc;
 use tokio::task::{JoinError, JoinSet};
 
-use super::method::Method;
-use super::{Client, ClientError, Connection, Endpoint, decode, error};
+use crate::{Client, ClientError, Connection, Endpoint, decode, error};
 
 /// Time for a connection before the next endpoint is tried, too.
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 
 /// What one of several endpoints answered.
-pub(crate) struct Reply<A> {
-    pub(crate) endpoint: Endpoint,
-    pub(crate) took: Duration,
-    pub(crate) answer: Result<A, ClientError>,
+pub struct Reply<A> {
+    pub endpoint: Endpoint,
+    pub took: Duration,
+    pub answer: Result<A, ClientError>,
 }
 
 /// An answer with the connection that it came from, or an error; the flag says whether another endpoint may do better.
-type Answer = Result<(Connection, Bytes), (ClientError, bool)>;
+type Attempt = Result<(Connection, Bytes), (ClientError, bool)>;
 
 impl Client {
     /// Sends a read-only or idempotent request to one endpoint after another until one answers.
-    pub(crate) async fn read<Q: Message, A: Message + Default>(
-        &self,
-        method: &Method<Q, A>,
-        request: &Q,
-    ) -> Result<A, ClientError> {
-        let (connection, answer) = self.read_raw(method.path, request.encode_to_vec().into()).await?;
+    pub async fn read<Q: Rpc>(&self, request: &Q) -> Result<Q::Response, ClientError> {
+        let (connection, answer) = self.read_raw(Q::PATH, request.encode_to_vec().into()).await?;
         decode(answer).map_err(|status| connection.refused(&status))
     }
 
@@ -40,7 +35,7 @@ impl Client {
     }
 
     /// Connects to the first endpoint that accepts a connection. One that hangs does not keep it from the others.
-    pub(crate) async fn connect(&self) -> Result<Connection, ClientError> {
+    pub async fn connect(&self) -> Result<Connection, ClientError> {
         let endpoint = self.first(DIAL_PAUSE, |endpoint| {
             let client = self.clone();
             async move {
@@ -80,7 +75,7 @@ impl Client {
         }
     }
 
-    async fn ask(self, endpoint: Endpoint, path: &'static str, message: Bytes) -> Answer {
+    async fn ask(self, endpoint: Endpoint, path: &'static str, message: Bytes) -> Attempt {
         let connection = self.open(&endpoint).await.map_err(|error| {
             let is_transient = error.is_transient();
             (error, is_transient)
@@ -96,12 +91,8 @@ impl Client {
     }
 
     /// Sends a request to all endpoints at once. The answers come in the order of the endpoints.
-    pub(crate) async fn each<Q: Message, A: Message + Default>(
-        &self,
-        method: &Method<Q, A>,
-        request: &Q,
-    ) -> Vec<Reply<A>> {
-        let replies = self.each_raw(method.path, request.encode_to_vec().into()).await.into_iter();
+    pub async fn each<Q: Rpc>(&self, request: &Q) -> Vec<Reply<Q::Response>> {
+        let replies = self.each_raw(Q::PATH, request.encode_to_vec().into()).await.into_iter();
         let decoded = replies.map(|Reply { endpoint, took, answer }| {
             let answer = answer.and_then(|bytes| {
                 decode(bytes)
