@@ -25,13 +25,13 @@ use quorate_checker::{Violation, acknowledged, events, linearizable, replay, rev
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use crate::follow::{self, Seen};
+use crate::follow::{self, Watcher};
 use crate::load::{Load, Writer};
 use crate::{Cluster, TIMEOUT, records};
 
 /// The result of a run.
 #[derive(Debug)]
-pub struct Verdict {
+pub struct Report {
     /// Loaded records, each found exactly once.
     pub records: usize,
     pub answered: usize,
@@ -52,7 +52,7 @@ pub struct Verdict {
 ///
 /// # Errors
 /// The first violation.
-pub fn run(cluster: &mut Cluster, records: Vec<records::Record>, writers: u64) -> Result<Verdict, Violation> {
+pub fn run(cluster: &mut Cluster, records: Vec<records::Record>, writers: u64) -> Result<Report, Violation> {
     run_while(cluster, records, writers, break_things)
 }
 
@@ -82,13 +82,12 @@ pub fn run_while(
     records: Vec<records::Record>,
     writers: u64,
     disturb: impl FnOnce(&mut Cluster, &Runtime, &Progress<'_>),
-) -> Result<Verdict, Violation> {
+) -> Result<Report, Violation> {
     let runtime = Runtime::new().expect("a runtime");
     let begun = Instant::now();
     let wanted = records.clone();
     let load = Load::new(records);
-    let seen = Arc::new(Seen::default());
-    let watching = runtime.spawn(follow::everything(cluster.endpoints(), 0, Arc::clone(&seen)));
+    let mut watcher = Watcher::start(runtime.handle(), cluster.endpoints(), 0, 1);
     let tasks: Vec<JoinHandle<()>> = (0..writers)
         .map(|number| {
             let (load, endpoints) = (Arc::clone(&load), cluster.endpoints());
@@ -104,21 +103,18 @@ pub fn run_while(
     }
     let loaded_in = begun.elapsed();
     let (hash, revision) = runtime.block_on(cluster.agree());
-    let history = settled(&runtime, cluster, revision as u64);
-    wait_for(&seen, revision as u64);
-    seen.over.store(true, Ordering::SeqCst);
-    let mut stream = runtime.block_on(watching).expect("the follower does not panic");
-    stream.complete_through = revision as u64;
+    let history = runtime.block_on(follow::history(cluster.endpoints(), 1, revision as u64))?;
+    let stream = runtime.block_on(watcher.finish(revision as u64))?;
     let operations = load.recorded().into_operations();
     judge(&operations, &history, &stream)?;
     every_record_once(&wanted, &history)?;
-    Ok(Verdict {
+    Ok(Report {
         records: wanted.len(),
         answered: load.answered.load(Ordering::SeqCst),
         unknown: load.unknown.load(Ordering::SeqCst),
         revision: revision as u64,
         hash,
-        resumed: seen.resumed.load(Ordering::SeqCst),
+        resumed: watcher.resumed(),
         loaded_in,
         memory_bytes: (0..cluster.len()).map(|at| cluster.member(at).memory_bytes()).collect(),
     })
@@ -141,24 +137,6 @@ fn break_things(cluster: &mut Cluster, runtime: &Runtime, progress: &Progress<'_
     loaded(80);
     (0..cluster.len()).for_each(|at| cluster.kill(at));
     cluster.start_all();
-}
-
-/// Reads the whole history up to `revision` from a member at which the watch did not start.
-fn settled(runtime: &Runtime, cluster: &Cluster, revision: u64) -> Vec<Event> {
-    let seen = Arc::new(Seen::default());
-    let reading = runtime.spawn(follow::everything(cluster.endpoints(), 1, Arc::clone(&seen)));
-    wait_for(&seen, revision);
-    seen.over.store(true, Ordering::SeqCst);
-    follow::events(&runtime.block_on(reading).expect("the follower does not panic"))
-}
-
-fn wait_for(seen: &Seen, revision: u64) {
-    let begun = Instant::now();
-    while seen.revision.load(Ordering::SeqCst) < revision {
-        let at = seen.revision.load(Ordering::SeqCst);
-        assert!(begun.elapsed() < 2 * TIMEOUT, "the watch stands at {at}, the store at {revision}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn judge(operations: &[Operation], history: &[Event], stream: &Stream) -> Result<(), Violation> {

@@ -1,5 +1,7 @@
 //! A cluster of members, each a process.
 
+mod operator;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -9,7 +11,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, ConnectOptions};
 use rustix::process::Signal;
 
-use crate::{Process, TIMEOUT, ports, raw};
+use crate::{Process, TIMEOUT, ports, raw, wait_until};
 
 /// How long to wait for the metrics of a member before it is asked again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,6 +26,9 @@ pub struct Setup {
     /// If true, members reach each other through proxies, which the caller provides (see
     /// [`Proxies`](crate::proxy::Proxies)).
     pub proxied: bool,
+    /// `http` or `https`.
+    pub client_scheme: &'static str,
+    pub peer_scheme: &'static str,
 }
 
 impl Setup {
@@ -31,7 +36,14 @@ impl Setup {
         // Small log segments, since each member preallocates them.
         let mut flags = vec!["--wal-segment-bytes=8388608".into(), "--log-format=console".into()];
         flags.extend(crate::protocol_flag());
-        Setup { binary: binary.into(), members, flags, proxied: false }
+        Setup {
+            binary: binary.into(),
+            members,
+            flags,
+            proxied: false,
+            client_scheme: "http",
+            peer_scheme: "http",
+        }
     }
 
     pub fn proxied(mut self) -> Setup {
@@ -79,6 +91,14 @@ impl Cluster {
         cluster
     }
 
+    /// Starts the first `founders` members as a cluster, which the others may join.
+    pub fn found(setup: Setup, founders: usize) -> Cluster {
+        let (mut cluster, founders) = (Cluster::prepare(setup), Vec::from_iter(0..founders));
+        founders.iter().for_each(|&at| cluster.launch_among(at, &founders, &[]));
+        founders.iter().for_each(|&at| cluster.await_ready(at));
+        cluster
+    }
+
     /// Starts all members that do not run, and waits until all serve.
     pub fn start_all(&mut self) {
         for at in 0..self.members.len() {
@@ -97,7 +117,22 @@ impl Cluster {
     /// Starts a member with additional flags, without waiting. One that runs is killed first.
     pub fn launch_with(&mut self, at: usize, flags: &[&str]) {
         self.bury(at);
-        self.members[at] = Some(Process::start(self.command(at).args(flags)));
+        self.members[at] = Some(Process::start(bare(&self.binaries[at]).args(self.words(at)).args(flags)));
+    }
+
+    /// The same for a member that is told of these members only, itself among them.
+    pub fn launch_among(&mut self, at: usize, members: &[usize], flags: &[&str]) {
+        let members = self.initial_cluster(members);
+        self.launch_with(at, &[&[members.as_str()], flags].concat());
+    }
+
+    fn initial_cluster(&self, members: &[usize]) -> String {
+        let peers: Vec<String> = members.iter().map(|&at| format!("m{at}={}", self.peer_url(at))).collect();
+        format!("--initial-cluster={}", peers.join(","))
+    }
+
+    fn all(&self) -> Vec<usize> {
+        (0..self.len()).collect()
     }
 
     /// Waits until a member serves.
@@ -111,24 +146,16 @@ impl Cluster {
         self.await_ready(at);
     }
 
-    pub fn command(&self, at: usize) -> Command {
-        let mut command = bare(&self.binaries[at]);
-        command.args(self.words(at));
-        command
-    }
-
     pub fn words(&self, at: usize) -> Vec<String> {
-        let peers: Vec<String> =
-            (0..self.members.len()).map(|at| format!("m{at}={}", self.peer_url(at))).collect();
         let mut words = vec![
             "serve".into(),
             format!("--name=m{at}"),
             format!("--data-dir={}", self.data_dir(at).display()),
             format!("--listen-client-urls={}", self.endpoint(at)),
             format!("--advertise-client-urls={}", self.endpoint(at)),
-            format!("--listen-peer-urls=http://127.0.0.1:{}", self.peer_port(at)),
+            format!("--listen-peer-urls={}://127.0.0.1:{}", self.setup.peer_scheme, self.peer_port(at)),
             format!("--initial-advertise-peer-urls={}", self.peer_url(at)),
-            format!("--initial-cluster={}", peers.join(",")),
+            self.initial_cluster(&self.all()),
         ];
         words.extend(self.setup.flags.iter().cloned());
         words
@@ -161,7 +188,7 @@ impl Cluster {
 
     /// Returns the client URL of a member.
     pub fn endpoint(&self, at: usize) -> String {
-        format!("http://127.0.0.1:{}", self.client_port(at))
+        format!("{}://127.0.0.1:{}", self.setup.client_scheme, self.client_port(at))
     }
 
     /// Returns the port of the proxy in front of a member's peer port, if the cluster is proxied.
@@ -170,14 +197,24 @@ impl Cluster {
     }
 
     /// Returns the advertised peer URL of a member.
-    fn peer_url(&self, at: usize) -> String {
+    pub fn peer_url(&self, at: usize) -> String {
         let port = if self.setup.proxied { self.proxy_port(at) } else { self.peer_port(at) };
-        format!("http://127.0.0.1:{port}")
+        format!("{}://127.0.0.1:{port}", self.setup.peer_scheme)
     }
 
     /// Returns the client URLs of all members.
     pub fn endpoints(&self) -> Vec<String> {
         (0..self.len()).map(|at| self.endpoint(at)).collect()
+    }
+
+    /// Returns the value of `--endpoints` for these members.
+    pub fn endpoints_of(&self, members: &[usize]) -> String {
+        members.iter().map(|&at| self.endpoint(at)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns a third URL of a member that has no proxy, for peers or metrics.
+    pub fn spare_url(&self, at: usize) -> String {
+        format!("http://127.0.0.1:{}", self.proxy_port(at))
     }
 
     /// Returns true if a member was started and not ended through this value. It may have ended by itself.
@@ -205,9 +242,7 @@ impl Cluster {
 
     /// Sends SIGTERM and waits for the orderly end.
     pub fn stop(&mut self, at: usize) {
-        self.member(at).signal(Signal::TERM);
-        let status = self.member_mut(at).ends();
-        assert_eq!(status.code(), Some(0), "{}", self.member(at).everything());
+        self.member_mut(at).stop(Signal::TERM);
         self.bury(at);
     }
 
@@ -239,11 +274,19 @@ impl Cluster {
         connect(&self.endpoint(at)).await
     }
 
+    pub fn raw(&self, at: usize) -> raw::Raw {
+        raw::at(&self.endpoint(at))
+    }
+
     /// Waits until a running member reports that it leads. Returns the member.
     pub async fn leader(&self) -> usize {
+        self.leader_among(&self.all()).await
+    }
+
+    pub async fn leader_among(&self, members: &[usize]) -> usize {
         let begun = Instant::now();
         loop {
-            for at in (0..self.len()).filter(|&at| self.members[at].is_some()) {
+            for &at in members.iter().filter(|&&at| self.runs(at)) {
                 if let Some(status) = raw::status(&self.endpoint(at)).await
                     && status.leader != 0
                     && status.header.is_some_and(|header| header.member_id == status.leader)
@@ -258,11 +301,15 @@ impl Cluster {
 
     /// Waits until all members have the same history. Returns its hash and revision.
     pub async fn agree(&self) -> (u32, i64) {
+        self.agree_among(&self.all()).await
+    }
+
+    pub async fn agree_among(&self, members: &[usize]) -> (u32, i64) {
         let begun = Instant::now();
         loop {
             let mut seen = Vec::new();
-            for endpoint in self.endpoints() {
-                seen.push(raw::hash_kv(&endpoint, 0).await);
+            for &at in members {
+                seen.push(raw::hash_kv(&self.endpoint(at), 0).await);
             }
             if let Some(first) = seen[0]
                 && seen.iter().all(|hash| *hash == Some(first))
@@ -298,15 +345,13 @@ pub fn bare(binary: &Path) -> Command {
 
 /// Waits until the metrics at this endpoint contain this line.
 pub fn shows(endpoint: &str, line: &str) {
-    let begun = Instant::now();
-    loop {
-        let metrics = metrics(endpoint).unwrap_or_default();
-        if metrics.lines().any(|shown| shown == line) {
-            return;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "it never shows {line:?}: {metrics}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let metrics = || metrics(endpoint).unwrap_or_default();
+    wait_until!(
+        metrics().lines().any(|shown| shown == line),
+        TIMEOUT,
+        "it never shows {line:?}: {}",
+        metrics()
+    );
 }
 
 /// Reads `/metrics`.

@@ -7,7 +7,7 @@ use crate::{Process, cluster, ports};
 
 /// A single etcd member; ended on drop.
 pub struct Etcd {
-    process: Process,
+    _process: Process,
     port: u16,
     /// The first line of `--version`.
     pub version: String,
@@ -15,7 +15,7 @@ pub struct Etcd {
 }
 
 /// Finds etcd binaries: `$ETCD_BIN` (paths separated by colons), then `etcd` on PATH. A
-/// script that starts etcd as its child does not work, since only the script would be ended.
+/// script that starts etcd as its child does not work, since only the script would be ended. Says so if there is none.
 pub fn find() -> Vec<PathBuf> {
     let named = std::env::var_os("ETCD_BIN");
     let named = named.iter().flat_map(std::env::split_paths).collect::<Vec<_>>();
@@ -28,6 +28,9 @@ pub fn find() -> Vec<PathBuf> {
         if version(&candidate).is_some() && !found.contains(&candidate) {
             found.push(candidate);
         }
+    }
+    if found.is_empty() {
+        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, nothing was compared with it");
     }
     found
 }
@@ -78,14 +81,10 @@ impl Etcd {
         let mut process = Process::start(&mut command);
         process.says("ready to serve client requests");
         let version = version(binary).expect("looked at before");
-        Etcd { process, port, version, _home: home }
+        Etcd { _process: process, port, version, _home: home }
     }
 
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
-    }
-
-    pub fn log(&self) -> String {
-        self.process.said()
     }
 }

@@ -3,34 +3,85 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use etcd_client::{Client, Error, EventType, WatchOptions, WatchResponse};
+use quorate_checker::Violation;
 use quorate_checker::events::{Change, Event};
 use quorate_checker::watch::{Received, Stream};
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+use crate::TIMEOUT;
 
 /// How long a member may be silent at the start of a stream before the next one is tried.
 const BEGINNING: Duration = Duration::from_secs(3);
 
-/// The progress of a follower, shared with the test.
+/// The state that a [`Watcher`] shares with its task.
 #[derive(Debug, Default)]
-pub struct Seen {
-    pub revision: AtomicU64,
-    /// Number of times the watch was opened again.
-    pub resumed: AtomicU64,
-    /// Set to make the follower switch to the next member.
-    pub cut: AtomicBool,
-    /// Set to stop the follower.
-    pub over: AtomicBool,
+struct Seen {
+    revision: AtomicU64,
+    resumed: AtomicU64,
+    /// Set to switch to the next member.
+    cut: AtomicBool,
+    /// Set to stop.
+    over: AtomicBool,
 }
 
-/// Follows all keys from revision 2, starting at `endpoints[first]`, until `stop` is set.
-pub async fn everything(endpoints: Vec<String>, first: usize, seen: Arc<Seen>) -> Stream {
+pub struct Watcher {
+    seen: Arc<Seen>,
+    task: JoinHandle<Stream>,
+}
+
+impl Watcher {
+    /// Follows all keys after a revision (1 for the whole history), starting at `endpoints[first]`.
+    pub fn start(runtime: &Handle, endpoints: Vec<String>, first: usize, after: u64) -> Watcher {
+        let seen = Arc::new(Seen { revision: after.into(), ..Seen::default() });
+        Watcher { task: runtime.spawn(everything(endpoints, first, Arc::clone(&seen))), seen }
+    }
+
+    /// Makes it continue at the next endpoint.
+    pub fn cut(&self) {
+        self.seen.cut.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns the number of times the watch was opened again.
+    pub fn resumed(&self) -> u64 {
+        self.seen.resumed.load(Ordering::SeqCst)
+    }
+
+    /// Waits until it has seen a revision.
+    pub async fn reaches(&self, revision: u64) -> Result<(), Violation> {
+        let (begun, at) = (Instant::now(), || self.seen.revision.load(Ordering::SeqCst));
+        while at() < revision {
+            if begun.elapsed() > TIMEOUT {
+                let detail = format!("a watch stands at revision {}, the store at {revision}", at());
+                return Err(Violation::new("Convergence", detail));
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Ok(())
+    }
+
+    /// Stops it once it has seen a revision. Returns its recording.
+    pub async fn finish(&mut self, revision: u64) -> Result<Stream, Violation> {
+        self.reaches(revision).await?;
+        self.seen.over.store(true, Ordering::SeqCst);
+        Ok(Stream { complete_through: revision, ..(&mut self.task).await.expect("it does not panic") })
+    }
+}
+
+/// Reads the whole history up to a revision by a new watch, starting at `endpoints[first]`.
+pub async fn history(endpoints: Vec<String>, first: usize, revision: u64) -> Result<Vec<Event>, Violation> {
+    Ok(events(&Watcher::start(&Handle::current(), endpoints, first, 1).finish(revision).await?))
+}
+
+async fn everything(endpoints: Vec<String>, first: usize, seen: Arc<Seen>) -> Stream {
     let mut stream = Stream {
         key: Bytes::from_static(&[0]),
         range_end: Bytes::from_static(&[0]),
-        start_revision: 2,
+        start_revision: seen.revision.load(Ordering::SeqCst) + 1,
         ..Stream::default()
     };
     let mut at = first;
@@ -42,7 +93,7 @@ pub async fn everything(endpoints: Vec<String>, first: usize, seen: Arc<Seen>) -
         }
         at += 1;
         seen.resumed.fetch_add(1, Ordering::SeqCst);
-        let start_revision = seen.revision.load(Ordering::SeqCst).max(1) + 1;
+        let start_revision = seen.revision.load(Ordering::SeqCst) + 1;
         stream.received.push(Received::Reconnected { start_revision });
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -50,7 +101,7 @@ pub async fn everything(endpoints: Vec<String>, first: usize, seen: Arc<Seen>) -
 }
 
 async fn listen(endpoint: &str, seen: &Seen, stream: &mut Stream) -> Result<(), Error> {
-    let start = seen.revision.load(Ordering::SeqCst).max(1) + 1;
+    let start = seen.revision.load(Ordering::SeqCst) + 1;
     let mut client = Client::connect([endpoint], None).await?;
     let options = WatchOptions::new().with_all_keys().with_start_revision(start as i64);
     let watch = tokio::time::timeout(BEGINNING, client.watch("", Some(options))).await;

@@ -4,9 +4,9 @@
 //! |---|---|
 //! | [`process`] | a child process whose output is collected; killed on drop |
 //! | [`ports`] | pairs of free loopback ports |
-//! | [`cluster`] | members as processes: start, kill, stop, restart; the leader; equal hashes |
+//! | [`cluster`] | members as processes: start, kill, stop, restart; the leader; equal hashes; an operator's commands |
 //! | [`etcd`] | a genuine etcd, if this machine has one |
-//! | [`raw`] | gRPC clients for requests that a client library cannot express |
+//! | [`raw`] | gRPC calls for requests that a client library cannot express |
 //! | [`records`] | records made of this machine's files |
 //! | [`load`] | concurrent writers that retry and record their answers |
 //! | [`follow`] | a watch that resumes after every loss and records its events |
@@ -73,7 +73,23 @@ pub fn is_selected(protocol: &str) -> bool {
     selected
 }
 
-/// Runs an asynchronous test as `#[tokio::test(flavor = "multi_thread")]` does.
+/// Blocks the thread until a condition holds. After the timeout it panics with the message.
+#[macro_export]
+macro_rules! wait_until {
+    ($condition:expr, $timeout:expr, $($message:tt)+) => {{
+        let begun = std::time::Instant::now();
+        loop {
+            if $condition {
+                break;
+            }
+            assert!(begun.elapsed() < $timeout, $($message)+);
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
+    }};
+}
+
+/// Runs an asynchronous test as `#[tokio::test(flavor = "multi_thread")]` does. The test itself may block: it has a
+/// thread of its own, and its tasks run on others.
 pub fn run_async(test: impl Future<Output = ()>) {
     tokio::runtime::Runtime::new().expect("a runtime").block_on(test);
 }

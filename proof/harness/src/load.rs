@@ -11,8 +11,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, ResponseHeader, Txn, TxnOp, TxnOpResponse};
-use quorate_checker::history::{Call, Completion, Record, Recorder, Return, Ticket};
+use etcd_client::{
+    Client, Compare, CompareOp, DeleteResponse, Error, GetResponse, KeyValue, PutResponse, ResponseHeader,
+    Txn, TxnOp, TxnOpResponse, TxnResponse,
+};
+use quorate_checker::history::{Answer, Call, Outcome, Record, Recorder};
 use quorate_protocol::Random;
 
 use crate::records;
@@ -53,18 +56,6 @@ impl Load {
     pub fn recorded(&self) -> Recorder {
         self.recorder.lock().expect("writers do not panic").clone()
     }
-
-    fn invoke(&self, client: u64, call: Call) -> Ticket {
-        self.recorder.lock().expect("writers do not panic").invoke(client, call)
-    }
-
-    fn end(&self, ticket: Ticket, outcome: Completion) {
-        match outcome {
-            Completion::Ambiguous => self.unknown.fetch_add(1, Ordering::Relaxed),
-            _ => self.answered.fetch_add(1, Ordering::Relaxed),
-        };
-        self.recorder.lock().expect("writers do not panic").end(ticket, outcome);
-    }
 }
 
 pub struct Writer {
@@ -76,7 +67,6 @@ pub struct Writer {
 }
 
 impl Writer {
-    ///
     /// # Errors
     /// An endpoint is invalid.
     pub async fn new(load: Arc<Load>, number: u64, endpoints: &[String]) -> Result<Writer, Error> {
@@ -110,16 +100,8 @@ impl Writer {
     /// Returns true if there was an answer.
     async fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> bool {
         let call = Call::Put { key: key.clone().into(), value: value.clone().into() };
-        let ticket = self.load.invoke(self.number, call);
-        let answer = tokio::time::timeout(ANSWER, self.client.put(key, value, None)).await;
-        let outcome = match answer {
-            Ok(Ok(answer)) => Completion::Ok(Return::Put { revision: revision(answer.header()) }),
-            Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Completion::Ambiguous,
-        };
-        let answered = matches!(outcome, Completion::Ok(_));
-        self.load.end(ticket, outcome);
-        answered
+        let answer = |answer: &PutResponse| Answer::Put { revision: revision(answer.header()) };
+        self.attempt(call, self.client.kv_client().put(key, value, None), answer).await.is_some()
     }
 
     async fn put_once(&mut self, key: Vec<u8>, value: Vec<u8>) {
@@ -130,26 +112,19 @@ impl Writer {
     async fn compare_and_put(&mut self, key: &[u8], expect: u64, value: &[u8]) -> bool {
         let own = Bytes::copy_from_slice(key);
         let call = Call::Cas { key: own, expect, value: Bytes::copy_from_slice(value) };
-        let ticket = self.load.invoke(self.number, call);
         let txn = Txn::new()
             .when([Compare::mod_revision(key, CompareOp::Equal, expect as i64)])
             .and_then([TxnOp::put(key, value, None)])
             .or_else([TxnOp::get(key, None)]);
-        let outcome = match tokio::time::timeout(ANSWER, self.client.txn(txn)).await {
-            Ok(Ok(answer)) => {
-                let found = answer.op_responses().into_iter().find_map(|response| match response {
-                    TxnOpResponse::Get(get) => get.kvs().first().map(record),
-                    _ => None,
-                });
-                let revision = revision(answer.header());
-                Completion::Ok(Return::Cas { revision, succeeded: answer.succeeded(), found })
-            }
-            Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Completion::Ambiguous,
+        let answer = |answer: &TxnResponse| {
+            let found = answer.op_responses().into_iter().find_map(|response| match response {
+                TxnOpResponse::Get(get) => get.kvs().first().map(record),
+                _ => None,
+            });
+            let revision = revision(answer.header());
+            Answer::Cas { revision, succeeded: answer.succeeded(), found }
         };
-        let answered = matches!(outcome, Completion::Ok(_));
-        self.load.end(ticket, outcome);
-        answered
+        self.attempt(call, self.client.kv_client().txn(txn), answer).await.is_some()
     }
 
     /// Reads or writes a contended key.
@@ -171,41 +146,49 @@ impl Writer {
     }
 
     async fn delete(&mut self, key: Vec<u8>) {
-        let ticket = self.load.invoke(self.number, Call::Delete { key: key.clone().into() });
-        let outcome = match tokio::time::timeout(ANSWER, self.client.delete(key, None)).await {
-            Ok(Ok(answer)) => {
-                let (revision, deleted) = (revision(answer.header()), answer.deleted() as u64);
-                Completion::Ok(Return::Delete { revision, deleted })
-            }
-            Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Completion::Ambiguous,
+        let call = Call::Delete { key: key.clone().into() };
+        let answer = |answer: &DeleteResponse| Answer::Delete {
+            revision: revision(answer.header()),
+            deleted: answer.deleted() as u64,
         };
-        self.load.end(ticket, outcome);
+        self.attempt(call, self.client.kv_client().delete(key, None), answer).await;
     }
 
     /// Returns the key's mod_revision, 0 if it does not exist, or `None` without an answer.
     async fn get(&mut self, key: &[u8]) -> Option<u64> {
-        let ticket = self.load.invoke(self.number, Call::Get { key: Bytes::copy_from_slice(key) });
-        let outcome = match tokio::time::timeout(ANSWER, self.client.get(key, None)).await {
-            Ok(Ok(answer)) => {
-                let record = answer.kvs().first().map(record);
-                Completion::Ok(Return::Get { revision: revision(answer.header()), record })
-            }
-            Ok(Err(error)) => self.failed(&error).await,
-            Err(_) => Completion::Ambiguous,
+        let call = Call::Get { key: Bytes::copy_from_slice(key) };
+        let answer = |answer: &GetResponse| Answer::Get {
+            revision: revision(answer.header()),
+            record: answer.kvs().first().map(record),
         };
-        let found = match &outcome {
-            Completion::Ok(Return::Get { record, .. }) => {
-                Some(record.as_ref().map_or(0, |record| record.mod_revision))
-            }
-            _ => None,
-        };
-        self.load.end(ticket, outcome);
-        found
+        let found = self.attempt(call, self.client.kv_client().get(key, None), answer).await?;
+        Some(found.kvs().first().map_or(0, |kv| kv.mod_revision() as u64))
     }
 
-    /// Records an unknown outcome. Any error but a lost server is a bug of the test or of the server.
-    async fn failed(&mut self, error: &Error) -> Completion {
+    /// Sends a request once, and records the call and its outcome.
+    async fn attempt<T>(
+        &mut self,
+        call: Call,
+        request: impl Future<Output = Result<T, Error>>,
+        answer: impl FnOnce(&T) -> Answer,
+    ) -> Option<T> {
+        let ticket = self.load.recorder.lock().expect("writers do not panic").invoke(self.number, call);
+        let (count, outcome, response) = match tokio::time::timeout(ANSWER, request).await {
+            Ok(Ok(response)) => (&self.load.answered, Outcome::Ok(answer(&response)), Some(response)),
+            failure => {
+                if let Ok(Err(error)) = failure {
+                    self.back_off(&error).await;
+                }
+                (&self.load.unknown, Outcome::Ambiguous, None)
+            }
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+        self.load.recorder.lock().expect("writers do not panic").end(ticket, outcome);
+        response
+    }
+
+    /// Pauses after an error. Any error but a lost server is a bug of the test or of the server.
+    async fn back_off(&mut self, error: &Error) {
         use tonic::Code;
         match error {
             Error::GRpcStatus(status)
@@ -219,7 +202,6 @@ impl Writer {
             other => panic!("writer {}: an unexpected refusal: {other}", self.number),
         }
         tokio::time::sleep(Duration::from_millis(self.random.between(5, 50))).await;
-        Completion::Ambiguous
     }
 }
 

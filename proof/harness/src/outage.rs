@@ -193,11 +193,7 @@ async fn write(board: Arc<Board>, number: usize, endpoints: Vec<String>) {
     while !board.over.load(Ordering::SeqCst) {
         let member = members[at % members.len()].clone();
         made += 1;
-        let put = pb::PutRequest {
-            key: format!("outage/{number}").into(),
-            value: made.to_string().into(),
-            ..pb::PutRequest::default()
-        };
+        let put = raw::put(format!("outage/{number}"), made.to_string());
         let asked = board.now();
         let answer = tokio::time::timeout(ANSWER, member.call(put)).await;
         if matches!(answer, Ok(Ok(_))) {

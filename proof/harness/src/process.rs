@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::TIMEOUT;
+use crate::{TIMEOUT, wait_until};
 
 /// A running process; killed when dropped.
 pub struct Process {
@@ -87,14 +87,22 @@ impl Process {
 
     /// Waits until the process has ended.
     pub fn ends(&mut self) -> ExitStatus {
-        let begun = Instant::now();
-        loop {
-            if let Some(status) = self.ended() {
-                return status;
-            }
-            assert!(begun.elapsed() < TIMEOUT, "it does not end: {}", self.everything());
-            thread::sleep(Duration::from_millis(20));
-        }
+        wait_until!(self.ended().is_some(), TIMEOUT, "it does not end: {}", self.everything());
+        self.child.wait().expect("a child")
+    }
+
+    /// Waits until the process has ended with this exit code, and with these texts on standard error.
+    pub fn ends_with(&mut self, code: i32, texts: &[&str]) {
+        assert_eq!(self.ends().code(), Some(code), "{}", self.everything());
+        // The last lines may not have arrived yet.
+        let has_all = || texts.iter().all(|text| self.said().contains(text));
+        wait_until!(has_all(), Duration::from_secs(5), "{texts:?} were due: {}", self.everything());
+    }
+
+    /// Sends a signal, and waits for the orderly end.
+    pub fn stop(&mut self, signal: Signal) {
+        self.signal(signal);
+        self.ends_with(0, &[]);
     }
 
     /// Kills the process (SIGKILL).

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::mvccpb;
+use quorate_checker::history::Record;
 pub use quorate_client::Raw;
 use quorate_client::Responses;
 use tonic::Status;
@@ -96,4 +98,23 @@ impl Watching {
 pub fn create(request: pb::WatchCreateRequest) -> pb::WatchRequest {
     use pb::watch_request::RequestUnion::CreateRequest;
     pb::WatchRequest { request_union: Some(CreateRequest(request)) }
+}
+
+pub fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> pb::PutRequest {
+    pb::PutRequest { key: key.into().into(), value: value.into().into(), ..Default::default() }
+}
+
+/// An empty `end` asks for a single key.
+pub fn range(key: impl Into<Vec<u8>>, end: impl Into<Vec<u8>>) -> pb::RangeRequest {
+    pb::RangeRequest { key: key.into().into(), range_end: end.into().into(), ..Default::default() }
+}
+
+/// Returns a record as the checkers take it.
+pub(crate) fn record(kv: &mvccpb::KeyValue) -> Record {
+    Record {
+        value: kv.value.clone(),
+        create_revision: kv.create_revision as u64,
+        mod_revision: kv.mod_revision as u64,
+        version: kv.version as u64,
+    }
 }

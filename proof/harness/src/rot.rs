@@ -3,7 +3,7 @@
 //! One member of three is stopped, one bit of one file in its data directory is flipped, and it is started again. Within
 //! [`RECOVERY_TIMEOUT`] it must have the state of the others, by HashKV, which covers every revision. Its answers to serializable
 //! reads in the meantime must match the history at the revision they name. Alternatively it may end with a message that
-//! says what it cannot repair and names `--replace-lost-disk`. Everything else is a failure ([`Verdict::good`]). Then the
+//! says what it cannot repair and names `--replace-lost-disk`. Everything else is a failure ([`FlipResult::good`]). Then the
 //! bit is flipped back, unless that place was overwritten, and a member that was not repaired must recover with its sound
 //! disk before the next flip.
 //!
@@ -19,8 +19,6 @@ mod tally;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -34,12 +32,12 @@ use tokio::task::JoinSet;
 
 pub use bits::Flip;
 use bits::{files, forget_what_was_set_aside, invert, sector};
-pub use tally::{Rot, Verdict};
+pub use tally::{FlipResult, Rot};
 use tally::{ended, plain, spoke_of_damage, tail};
 
-use crate::follow::{self, Seen};
+use crate::follow::{self, Watcher};
 use crate::raw::{self, Raw};
-use crate::{Cluster, Setup, TIMEOUT};
+use crate::{Cluster, Setup};
 
 /// The longest time a member may take to recover.
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -68,7 +66,7 @@ pub struct Options {
     pub flags: Vec<String>,
 }
 
-pub fn run(options: &Options, progress: &dyn Fn(&Flip, &Verdict)) -> Rot {
+pub fn run(options: &Options, progress: &dyn Fn(&Flip, &FlipResult)) -> Rot {
     let mut rot = Rot::default();
     let mut field = Field::prepare(options, options.seed);
     for number in 0..options.flips {
@@ -105,7 +103,6 @@ struct Field {
     /// The history, and the resulting records.
     events: Vec<Event>,
     state: BTreeMap<Bytes, Record>,
-    seen: Arc<Seen>,
     keys: u64,
     written: u64,
 }
@@ -128,7 +125,6 @@ impl Field {
             compacted: 0,
             events: Vec::new(),
             state: BTreeMap::new(),
-            seen: Arc::new(Seen::default()),
             keys: options.keys,
             written: 0,
         }
@@ -156,9 +152,7 @@ impl Field {
         let (from, upto) = (self.written, self.written + count);
         self.written = upto;
         let endpoint = self.cluster.endpoint(self.leader);
-        self.seen.over.store(false, Ordering::SeqCst);
-        let following =
-            self.runtime.spawn(follow::everything(vec![endpoint.clone()], 0, Arc::clone(&self.seen)));
+        let mut watcher = Watcher::start(self.runtime.handle(), vec![endpoint.clone()], 0, first);
         let revision = self.runtime.block_on(async {
             let mut lanes = JoinSet::new();
             for lane in 0..AT_ONCE {
@@ -172,13 +166,8 @@ impl Field {
             while lanes.join_next().await.is_some() {}
             self.cluster.agree().await.1
         });
-        let begun = Instant::now();
-        while self.seen.revision.load(Ordering::SeqCst) < revision as u64 {
-            assert!(begun.elapsed() < TIMEOUT, "the watch stands still: {}", self.cluster.post_mortem());
-            std::thread::sleep(LOOK);
-        }
-        self.seen.over.store(true, Ordering::SeqCst);
-        let stream = self.runtime.block_on(following).expect("the follower does not panic");
+        let stream = self.runtime.block_on(watcher.finish(revision as u64));
+        let stream = stream.unwrap_or_else(|violation| panic!("{violation}: {}", self.cluster.post_mortem()));
         self.events.extend(follow::events(&stream));
         let compact = pb::CompactionRequest { revision: first as i64 + count as i64 / 2, physical: true };
         let done = self.runtime.block_on(async { raw::at(&endpoint).call(compact).await });
@@ -223,7 +212,7 @@ impl Field {
     }
 
     /// Flips the bit, starts the member, judges it, and flips it back. Also returns the message it ended with.
-    fn flip(&mut self, flip: &Flip) -> (Verdict, Option<String>) {
+    fn flip(&mut self, flip: &Flip) -> (FlipResult, Option<String>) {
         let directory = self.cluster.data_dir(self.victim);
         invert(&directory, flip);
         let spoilt = sector(&directory.join(&flip.file), flip.offset);
@@ -238,8 +227,8 @@ impl Field {
         let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
         match verdict {
             // Only places and numbers differ between these lines.
-            Verdict::Refused => (Verdict::Refused, Some(plain(last))),
-            Verdict::Unharmed if spoke_of_damage(&said) => (Verdict::Repaired, None),
+            FlipResult::Refused => (FlipResult::Refused, Some(plain(last))),
+            FlipResult::Unharmed if spoke_of_damage(&said) => (FlipResult::Repaired, None),
             other => (other, None),
         }
     }
@@ -252,10 +241,10 @@ impl Field {
         whole
     }
 
-    fn await_verdict(&mut self) -> Verdict {
+    fn await_verdict(&mut self) -> FlipResult {
         let begun = Instant::now();
         let within = self.runtime.enter();
-        let member = raw::at(&self.cluster.endpoint(self.victim));
+        let member = self.cluster.raw(self.victim);
         drop(within);
         let mut last = String::new();
         while begun.elapsed() < RECOVERY_TIMEOUT {
@@ -265,14 +254,14 @@ impl Field {
                 return ended(status, &self.cluster.member(self.victim).everything());
             }
             match self.runtime.block_on(self.look(&member)) {
-                Ok(true) => return Verdict::Unharmed,
+                Ok(true) => return FlipResult::Unharmed,
                 Ok(false) => {}
-                Err(Looked::Wrong(violation)) => return Verdict::Wrong(violation.to_string()),
+                Err(Looked::Wrong(violation)) => return FlipResult::Wrong(violation.to_string()),
                 Err(Looked::NoAnswer(error)) => last = error,
             }
             std::thread::sleep(LOOK);
         }
-        Verdict::Stuck(format!("{last}: {}", tail(&self.cluster.member(self.victim).said())))
+        FlipResult::Stuck(format!("{last}: {}", tail(&self.cluster.member(self.victim).said())))
     }
 
     /// Reads all keys from the member, then its hash. Returns true if it has recovered.
@@ -298,16 +287,11 @@ impl Field {
 
     /// Reads all keys serializably. Returns the revision of the answer.
     async fn read_all(&self, member: &Raw) -> Result<i64, Looked> {
-        let all = pb::RangeRequest {
-            key: Bytes::from_static(&[0]),
-            range_end: Bytes::from_static(&[0]),
-            serializable: true,
-            ..pb::RangeRequest::default()
-        };
+        let all = pb::RangeRequest { serializable: true, ..raw::range("\0", "\0") };
         let answer = answered(member.call(all)).await?;
         let revision = answer.header.map_or(0, |header| header.revision);
         let found: BTreeMap<Bytes, Record> =
-            answer.kvs.into_iter().map(|kv| (kv.key.clone(), record(kv))).collect();
+            answer.kvs.iter().map(|kv| (kv.key.clone(), raw::record(kv))).collect();
         if revision == self.expected.1 && found == self.state {
             return Ok(revision);
         }
@@ -345,13 +329,4 @@ async fn change(member: Raw, number: u64) {
         }
     };
     done.expect("the cluster is whole");
-}
-
-fn record(kv: quorate_api::proto::mvccpb::KeyValue) -> Record {
-    Record {
-        value: kv.value,
-        create_revision: kv.create_revision as u64,
-        mod_revision: kv.mod_revision as u64,
-        version: kv.version as u64,
-    }
 }

@@ -31,20 +31,17 @@ mod verdict;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_checker::Violation;
-use quorate_checker::events::Event;
-use quorate_checker::watch::Stream;
 use quorate_protocol::Random;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use crate::follow::{self, Seen};
+use crate::follow::{self, Watcher};
 use crate::proxy::Proxies;
 use crate::tmpfs::Tmpfs;
-use crate::{Cluster, Setup, TIMEOUT};
+use crate::{Cluster, Setup};
 
 use history::History;
 pub use report::Report;
@@ -91,7 +88,7 @@ struct Storm {
     cluster: Cluster,
     history: Arc<History>,
     clients: Vec<JoinHandle<()>>,
-    watchers: Vec<(Arc<Seen>, JoinHandle<Stream>)>,
+    watchers: Vec<Watcher>,
 }
 
 /// Runs the storm and checks the recording.
@@ -145,12 +142,8 @@ impl Storm {
             let holder = leases::Holder::new(number, &endpoints, random.fork(), Arc::clone(&history));
             clients.push(runtime.spawn(holder.run()));
         }
-        let watchers = (0..WATCHERS)
-            .map(|at| {
-                let seen = Arc::new(Seen::default());
-                (Arc::clone(&seen), runtime.spawn(follow::everything(endpoints.clone(), at, seen)))
-            })
-            .collect();
+        let watchers =
+            (0..WATCHERS).map(|at| Watcher::start(runtime.handle(), endpoints.clone(), at, 1)).collect();
         drop(within);
         Storm { runtime, proxies, disk, cluster, history, clients, watchers }
     }
@@ -170,41 +163,15 @@ impl Storm {
         let (hash, revision) = self.runtime.block_on(verdict::one_state(&self.cluster, Instant::now()))?;
         (report.hash, report.revision) = (hash, revision);
         report.converged_in = healed.elapsed();
-        let events = self.records(revision)?;
+        let events = self.runtime.block_on(follow::history(self.cluster.endpoints(), 1, revision))?;
         let mut streams = Vec::new();
-        for (seen, task) in std::mem::take(&mut self.watchers) {
-            wait_for(&seen, revision, "a watcher")?;
-            seen.over.store(true, Ordering::SeqCst);
-            report.resumed += seen.resumed.load(Ordering::SeqCst);
-            let mut stream = self.runtime.block_on(task).expect("a watcher does not panic");
-            stream.complete_through = revision;
-            streams.push(stream);
+        for watcher in &mut self.watchers {
+            streams.push(self.runtime.block_on(watcher.finish(revision))?);
+            report.resumed += watcher.resumed();
         }
         report.events = events.len();
         self.history.judge(&events, &streams)
     }
-
-    /// Reads the whole history by a new watch from the first revision.
-    fn records(&self, revision: u64) -> Result<Vec<Event>, Violation> {
-        let seen = Arc::new(Seen::default());
-        let reading = self.runtime.spawn(follow::everything(self.cluster.endpoints(), 1, Arc::clone(&seen)));
-        wait_for(&seen, revision, "a watch of the whole history")?;
-        seen.over.store(true, Ordering::SeqCst);
-        Ok(follow::events(&self.runtime.block_on(reading).expect("a watcher does not panic")))
-    }
-}
-
-fn wait_for(seen: &Seen, revision: u64, who: &str) -> Result<(), Violation> {
-    let begun = Instant::now();
-    while seen.revision.load(Ordering::SeqCst) < revision {
-        if begun.elapsed() > TIMEOUT {
-            let at = seen.revision.load(Ordering::SeqCst);
-            let detail = format!("{who} stands at revision {at}, the store at {revision}");
-            return Err(Violation::new("Convergence", detail));
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
 }
 
 impl std::fmt::Display for Broken {

@@ -22,6 +22,12 @@ impl Tmpfs {
         done.is_ok_and(|status| status.success()).then(|| Tmpfs { at: at.to_owned() })
     }
 
+    pub fn resize(&self, bytes: u64) {
+        let done =
+            Command::new("mount").args(["-o", &format!("remount,size={bytes}")]).arg(&self.at).status();
+        assert!(done.is_ok_and(|status| status.success()), "it cannot be resized");
+    }
+
     fn filler(&self) -> PathBuf {
         self.at.join("filler")
     }

@@ -6,14 +6,14 @@
 //! understand each other would be no majority.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_checker::Violation;
 use tokio::runtime::Runtime;
 
-use crate::chaos::{self, Progress, Verdict};
-use crate::{Cluster, TIMEOUT, cluster, process, raw, records, wipe};
+use crate::chaos::{self, Progress, Report};
+use crate::{Cluster, TIMEOUT, raw, records, wait_until, wipe};
 
 struct Upgrade<'a> {
     cluster: &'a mut Cluster,
@@ -34,7 +34,7 @@ pub fn run(
     old: &Path,
     new: &Path,
     records: Vec<records::Record>,
-) -> Result<Verdict, Violation> {
+) -> Result<Report, Violation> {
     chaos::run_while(cluster, records, 6, |cluster, runtime, progress| {
         let releases = vec![old.to_owned(); cluster.len()];
         let mut upgrade = Upgrade { cluster, runtime, progress, releases, keyspaces: Vec::new(), steps: 0 };
@@ -59,13 +59,13 @@ pub fn run(
 
 impl Upgrade<'_> {
     /// The load goes on to its next part.
-    fn go_on(&mut self) {
+    fn advance_load(&mut self) {
         self.steps += 1;
         self.progress.reaches((self.steps * 5).min(95));
     }
 
     fn exchange(&mut self, at: usize, release: &Path) {
-        self.go_on();
+        self.advance_load();
         self.cluster.stop(at);
         self.write("while one member is away");
         self.cluster.set_binary(at, release);
@@ -97,7 +97,7 @@ impl Upgrade<'_> {
         releases.sort();
         releases.dedup();
         for release in releases {
-            self.go_on();
+            self.advance_load();
             let leader = self.releases.iter().position(|of| *of == release).expect("it has a member");
             let emptied = (leader + 1 + self.steps % 2) % self.cluster.len();
             self.lead(leader);
@@ -129,17 +129,7 @@ impl Upgrade<'_> {
 
     /// Runs a command of the release that a member has, until it succeeds.
     fn command(&self, at: usize, words: &[&str]) -> String {
-        let begun = Instant::now();
-        loop {
-            let mut command = cluster::bare(&self.releases[at]);
-            command.args(words).args(["--endpoints", &self.cluster.endpoint(at)]);
-            let output = process::output(&mut command);
-            if output.status.success() {
-                return String::from_utf8_lossy(&output.stdout).into_owned();
-            }
-            assert!(begun.elapsed() < TIMEOUT, "{words:?}: {output:?}: {}", self.cluster.post_mortem());
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        self.cluster.retry(&[at], words, TIMEOUT)
     }
 
     fn add_keyspace(&mut self, at: usize) {
@@ -175,11 +165,12 @@ impl Upgrade<'_> {
         let held = levels(self);
         assert!(held.iter().all(|(level, max)| level + 1 == *max), "it was raised too early: {held:?}");
         self.hold(false);
-        let begun = Instant::now();
-        while !levels(self).iter().all(|(level, max)| level == max) {
-            assert!(begun.elapsed() < TIMEOUT, "it is not raised: {:?}", levels(self));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        wait_until!(
+            levels(self).iter().all(|(level, max)| level == max),
+            TIMEOUT,
+            "it is not raised: {:?}",
+            levels(self)
+        );
         self.cluster.stop(0);
         self.cluster.set_binary(0, old);
         self.cluster.launch(0);

@@ -87,7 +87,7 @@ pub async fn all_vote(cluster: &Cluster, at: usize, lost: usize) -> Result<(), S
         // A new leader may not have reported it; by then enough time has passed.
         let said = (0..cluster.len()).any(|at| cluster.log(at).contains(&votes))
             || begun.elapsed() > RECOVERY_TIMEOUT / 4;
-        let member = raw::at(&cluster.endpoint(at));
+        let member = cluster.raw(at);
         let asked = member.call(pb::MemberListRequest { linearizable: true });
         let list = match tokio::time::timeout(RECOVERY_TIMEOUT, asked).await {
             Ok(Ok(answer)) => answer.members,

@@ -12,7 +12,7 @@ const REMEDY: &str = "--replace-lost-disk";
 
 /// The outcome of one flip.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub enum FlipResult {
     /// The member recovered without a message.
     Unharmed,
     /// The member recovered, and logged the damage.
@@ -29,26 +29,26 @@ pub enum Verdict {
     Stuck(String),
 }
 
-impl Verdict {
+impl FlipResult {
     /// Returns true if the outcome is acceptable.
     pub fn good(&self) -> bool {
-        matches!(self, Verdict::Unharmed | Verdict::Repaired | Verdict::Refused)
+        matches!(self, FlipResult::Unharmed | FlipResult::Repaired | FlipResult::Refused)
     }
 
     /// Returns true if the member has the state of the others.
     pub(super) fn whole(&self) -> bool {
-        matches!(self, Verdict::Unharmed | Verdict::Repaired)
+        matches!(self, FlipResult::Unharmed | FlipResult::Repaired)
     }
 
     fn name(&self) -> &'static str {
         match self {
-            Verdict::Unharmed => "unharmed",
-            Verdict::Repaired => "repaired",
-            Verdict::Refused => "refused",
-            Verdict::Unhelpful(_) => "UNHELPFUL",
-            Verdict::Crashed(_) => "CRASHED",
-            Verdict::Wrong(_) => "WRONG",
-            Verdict::Stuck(_) => "STUCK",
+            FlipResult::Unharmed => "unharmed",
+            FlipResult::Repaired => "repaired",
+            FlipResult::Refused => "refused",
+            FlipResult::Unhelpful(_) => "UNHELPFUL",
+            FlipResult::Crashed(_) => "CRASHED",
+            FlipResult::Wrong(_) => "WRONG",
+            FlipResult::Stuck(_) => "STUCK",
         }
     }
 }
@@ -58,7 +58,7 @@ impl Verdict {
 pub struct Rot {
     pub tally: BTreeMap<(String, &'static str), u64>,
     /// Flips with an unacceptable outcome.
-    pub bad: Vec<(Flip, Verdict)>,
+    pub bad: Vec<(Flip, FlipResult)>,
     /// One example of each message that a member ended with.
     pub texts: BTreeMap<String, (u64, Flip)>,
     pub flips: u64,
@@ -67,7 +67,7 @@ pub struct Rot {
 }
 
 impl Rot {
-    pub(super) fn count(&mut self, flip: Flip, verdict: Verdict, text: Option<String>) {
+    pub(super) fn count(&mut self, flip: Flip, verdict: FlipResult, text: Option<String>) {
         self.flips += 1;
         *self.tally.entry((kind(&flip.file), verdict.name())).or_default() += 1;
         if let Some(text) = text {
@@ -104,7 +104,7 @@ impl fmt::Display for Rot {
         for (text, (count, flip)) in &self.texts {
             writeln!(f, "  {count} times, e.g. {flip}:\n    {text}")?;
         }
-        let mut alike: BTreeMap<String, Vec<&(Flip, Verdict)>> = BTreeMap::new();
+        let mut alike: BTreeMap<String, Vec<&(Flip, FlipResult)>> = BTreeMap::new();
         for bad in &self.bad {
             alike.entry(plain(&format!("{:?}", bad.1))).or_default().push(bad);
         }
@@ -127,13 +127,13 @@ fn kind(file: &Path) -> String {
 }
 
 /// Judges a member that has ended.
-pub(super) fn ended(status: ExitStatus, everything: &str) -> Verdict {
+pub(super) fn ended(status: ExitStatus, everything: &str) -> FlipResult {
     if status.code().is_none() || everything.contains("panicked at") {
-        return Verdict::Crashed(format!("{status}: {}", tail(everything)));
+        return FlipResult::Crashed(format!("{status}: {}", tail(everything)));
     }
     match everything.contains(REMEDY) {
-        true => Verdict::Refused,
-        false => Verdict::Unhelpful(format!("{status}: {}", tail(everything))),
+        true => FlipResult::Refused,
+        false => FlipResult::Unhelpful(format!("{status}: {}", tail(everything))),
     }
 }
 
@@ -165,11 +165,11 @@ mod tests {
     #[test]
     fn an_end_must_name_the_remedy() {
         let code = |code: i32| ExitStatus::from_raw(code << 8);
-        assert_eq!(ended(code(1), "damaged: start again with --replace-lost-disk"), Verdict::Refused);
-        assert!(matches!(ended(code(1), "damaged"), Verdict::Unhelpful(_)));
+        assert_eq!(ended(code(1), "damaged: start again with --replace-lost-disk"), FlipResult::Refused);
+        assert!(matches!(ended(code(1), "damaged"), FlipResult::Unhelpful(_)));
         let panicked = "thread 'x' panicked at y: use --replace-lost-disk";
-        assert!(matches!(ended(code(101), panicked), Verdict::Crashed(_)));
-        assert!(matches!(ended(ExitStatus::from_raw(11), "--replace-lost-disk"), Verdict::Crashed(_)));
+        assert!(matches!(ended(code(101), panicked), FlipResult::Crashed(_)));
+        assert!(matches!(ended(ExitStatus::from_raw(11), "--replace-lost-disk"), FlipResult::Crashed(_)));
     }
 
     #[test]

@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_api::proto::mvccpb;
+use quorate_api::rpc::Rpc;
 use quorate_checker::Violation;
-use quorate_checker::history::{Call, Completion, Record, Return};
+use quorate_checker::history::{Answer, Call, Outcome};
 use quorate_protocol::Random;
 use tonic::{Code, Status};
 
 use super::history::{History, operation};
-use crate::raw::{self, Raw};
+use crate::raw::{self, Raw, record};
 
 /// How long a client waits for an answer.
 pub const ANSWER: Duration = Duration::from_secs(3);
@@ -113,12 +113,10 @@ impl Client {
         }
     }
 
-    fn member(&self) -> Raw {
-        self.members[self.at % self.members.len()].clone()
-    }
-
-    fn who(&self) -> String {
-        format!("client {}", self.number)
+    /// Sends a request to the current member. Also returns the time before it was sent.
+    async fn send<Q: Rpc>(&self, request: Q) -> (u64, Result<Q::Response, NoAnswer>) {
+        let (member, who) = (&self.members[self.at % self.members.len()], format!("client {}", self.number));
+        (self.history.now(), ask(&self.history, &who, member.call(request)).await)
     }
 
     fn prefix(&self) -> String {
@@ -169,39 +167,33 @@ impl Client {
     }
 
     async fn put(&mut self) -> Result<(), NoAnswer> {
-        let (key, value, member) = (self.key(), self.value(), self.member());
-        let request = pb::PutRequest { key: key.clone(), value: value.clone(), ..pb::PutRequest::default() };
-        let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.call(request)).await;
+        let (key, value) = (self.key(), self.value());
+        let (invoked, answer) = self.send(raw::put(key.clone(), value.clone())).await;
         let answer = answer.map(|answer| vec![Return::Put { revision: revision(answer.header) }]);
         self.end(invoked, vec![Call::Put { key, value }], answer)
     }
 
     async fn get(&mut self) -> Result<(), NoAnswer> {
-        let (key, member) = (self.key(), self.member());
-        let request = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
-        let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.call(request)).await;
+        let key = self.key();
+        let (invoked, answer) = self.send(raw::range(key.clone(), "")).await;
         self.end(invoked, vec![Call::Get { key }], answer.map(|answer| vec![got(&answer)]))
     }
 
     /// A serializable read.
     async fn read_stale(&mut self) -> Result<(), NoAnswer> {
-        let (key, member) = (self.key(), self.member());
+        let key = self.key();
         let request =
             pb::RangeRequest { key: key.clone(), serializable: true, ..pb::RangeRequest::default() };
-        let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.call(request)).await?;
-        let (answered, outcome) = (self.history.now(), Completion::Ok(got(&answer)));
+        let (invoked, answer) = self.send(request).await;
+        let (answered, outcome) = (self.history.now(), Completion::Ok(got(&answer?)));
         self.history.record_stale(operation(self.number, invoked, answered, Call::Get { key }, outcome));
         Ok(())
     }
 
     async fn delete(&mut self) -> Result<(), NoAnswer> {
-        let (key, member) = (self.key(), self.member());
+        let key = self.key();
         let request = pb::DeleteRangeRequest { key: key.clone(), ..pb::DeleteRangeRequest::default() };
-        let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.call(request)).await;
+        let (invoked, answer) = self.send(request).await;
         let deleted = |answer: pb::DeleteRangeResponse| {
             vec![Return::Delete { revision: revision(answer.header), deleted: answer.deleted as u64 }]
         };
@@ -210,10 +202,10 @@ impl Client {
 
     /// Writes the key if its revision is the last known one, otherwise reads it.
     async fn compare_and_swap(&mut self) -> Result<(), NoAnswer> {
-        let (key, value, member) = (self.key(), self.value(), self.member());
+        let (key, value) = (self.key(), self.value());
         let expect = self.seen.get(&key).copied().unwrap_or(0);
-        let put = pb::PutRequest { key: key.clone(), value: value.clone(), ..pb::PutRequest::default() };
-        let get = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
+        let put = raw::put(key.clone(), value.clone());
+        let get = raw::range(key.clone(), "");
         let compare = pb::Compare {
             key: key.clone(),
             target: pb::compare::CompareTarget::Mod.into(),
@@ -226,8 +218,7 @@ impl Client {
             success: vec![step(pb::request_op::Request::RequestPut(put))],
             failure: vec![step(pb::request_op::Request::RequestRange(get))],
         };
-        let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.call(txn)).await;
+        let (invoked, answer) = self.send(txn).await;
         let swapped = |answer: pb::TxnResponse| {
             let found = answer.responses.first().and_then(|response| match &response.response {
                 Some(pb::response_op::Response::ResponseRange(range)) => range.kvs.first().map(record),
@@ -244,15 +235,13 @@ impl Client {
         while other == one {
             other = self.key();
         }
-        let member = self.member();
         let put = |key: &Bytes| {
             let (key, value) = (key.clone(), value.clone());
             step(pb::request_op::Request::RequestPut(pb::PutRequest { key, value, ..Default::default() }))
         };
         let txn = pb::TxnRequest { success: vec![put(&one), put(&other)], ..pb::TxnRequest::default() };
         self.history.record_transaction(vec![(one.clone(), value.clone()), (other.clone(), value.clone())]);
-        let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.call(txn)).await;
+        let (invoked, answer) = self.send(txn).await;
         let answer = answer.map(|answer| vec![Return::Put { revision: revision(answer.header) }; 2]);
         let calls = [one, other].map(|key| Call::Put { key, value: value.clone() });
         self.end(invoked, calls.into(), answer)
@@ -260,17 +249,12 @@ impl Client {
 
     /// Reads all keys of the generation at one revision.
     async fn range(&mut self) -> Result<(), NoAnswer> {
-        let (prefix, member) = (self.prefix(), self.member());
+        let prefix = self.prefix();
         // '0' is the character after '/'.
         let range_end = format!("{}0", prefix.trim_end_matches('/'));
-        let request = pb::RangeRequest {
-            key: prefix.clone().into(),
-            range_end: range_end.into(),
-            ..pb::RangeRequest::default()
-        };
+        let request = raw::range(prefix.clone(), range_end);
         let calls = (0..KEYS).map(|n| Call::Get { key: format!("{prefix}{n}").into() }).collect::<Vec<_>>();
-        let invoked = self.history.now();
-        let answer = ask(&self.history, &self.who(), member.call(request)).await;
+        let (invoked, answer) = self.send(request).await;
         let split = |answer: pb::RangeResponse| {
             let revision = revision(answer.header);
             let find = |key: &Bytes| answer.kvs.iter().find(|kv| kv.key == key).map(record);
@@ -292,13 +276,4 @@ fn revision(header: Option<pb::ResponseHeader>) -> u64 {
 fn got(answer: &pb::RangeResponse) -> Return {
     let revision = answer.header.as_ref().map_or(0, |header| header.revision as u64);
     Return::Get { revision, record: answer.kvs.first().map(record) }
-}
-
-fn record(kv: &mvccpb::KeyValue) -> Record {
-    Record {
-        value: kv.value.clone(),
-        create_revision: kv.create_revision as u64,
-        mod_revision: kv.mod_revision as u64,
-        version: kv.version as u64,
-    }
 }

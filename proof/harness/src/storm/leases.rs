@@ -29,7 +29,7 @@ pub struct Holder {
 }
 
 /// A lease: its id, its time to live, and when its last successful renewal was sent.
-struct Held {
+struct Lease {
     id: i64,
     ttl_s: u64,
     renewed_at: u64,
@@ -88,7 +88,7 @@ impl Holder {
         Ok(())
     }
 
-    async fn grant(&mut self) -> Result<Held, NoAnswer> {
+    async fn grant(&mut self) -> Result<Lease, NoAnswer> {
         self.made += 1;
         let id = (self.number as i64 + 1) * 1_000_000 + self.made as i64;
         let ttl_s = self.random.between(2, 5);
@@ -100,7 +100,7 @@ impl Holder {
         let (key, value) = (format!("{PREFIX}{id}").into(), "held".into());
         let put = pb::PutRequest { key, value, lease: id, ..pb::PutRequest::default() };
         match tokio::time::timeout(ANSWER, member.call(put)).await {
-            Ok(Ok(_)) => Ok(Held { id, ttl_s, renewed_at }),
+            Ok(Ok(_)) => Ok(Lease { id, ttl_s, renewed_at }),
             Ok(Err(status)) => {
                 // With answers this late the lease may have expired before the put.
                 let late = self.history.now() - renewed_at > ttl_s * 1_000_000_000;
@@ -116,7 +116,7 @@ impl Holder {
         }
     }
 
-    async fn keep_alive(&mut self, held: &mut Held) -> Result<(), NoAnswer> {
+    async fn keep_alive(&mut self, held: &mut Lease) -> Result<(), NoAnswer> {
         let member = self.member();
         let asked = self.history.now();
         let request = pb::LeaseKeepAliveRequest { id: held.id };
@@ -134,14 +134,14 @@ impl Holder {
     }
 
     /// Returns true if the lease cannot have expired yet.
-    fn still(&self, held: &Held) -> bool {
+    fn still(&self, held: &Lease) -> bool {
         self.history.now() < held.renewed_at + held.ttl_s * 1_000_000_000
     }
 
     /// Reads the key. Returns true if it exists.
-    async fn look(&self, held: &Held) -> Result<bool, NoAnswer> {
+    async fn look(&self, held: &Lease) -> Result<bool, NoAnswer> {
         let member = self.member();
-        let get = pb::RangeRequest { key: format!("{PREFIX}{}", held.id).into(), ..Default::default() };
+        let get = raw::range(format!("{PREFIX}{}", held.id), "");
         let there = !ask(&self.history, &self.who(), member.call(get)).await?.kvs.is_empty();
         if !there && self.still(held) {
             self.early(&format!("the key of lease {} is gone", held.id), held.renewed_at);
@@ -149,7 +149,7 @@ impl Holder {
         Ok(there)
     }
 
-    async fn revoke(&self, held: &Held) -> Result<(), NoAnswer> {
+    async fn revoke(&self, held: &Lease) -> Result<(), NoAnswer> {
         let member = self.member();
         let revoke = pb::LeaseRevokeRequest { id: held.id };
         match tokio::time::timeout(ANSWER, member.call(revoke)).await {
@@ -164,7 +164,7 @@ impl Holder {
             }
             _ => return Err(NoAnswer),
         }
-        let get = pb::RangeRequest { key: format!("{PREFIX}{}", held.id).into(), ..Default::default() };
+        let get = raw::range(format!("{PREFIX}{}", held.id), "");
         let asked = self.history.now();
         if !ask(&self.history, &self.who(), member.call(get)).await?.kvs.is_empty() {
             let detail = format!("lease {} was revoked, its key is read at [{asked}..?]", held.id);

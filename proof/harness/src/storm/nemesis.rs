@@ -54,49 +54,26 @@ enum Class {
     DiskFull,
 }
 
-impl Class {
-    const ALL: [Class; 17] = [
-        Class::KillLeader,
-        Class::KillFollower,
-        Class::KillTwo,
-        Class::KillAll,
-        Class::CrashLoop,
-        Class::PauseLeader,
-        Class::PauseFollower,
-        Class::PauseTwo,
-        Class::IsolateLeader,
-        Class::IsolateFollower,
-        Class::LeaderMute,
-        Class::LeaderDeaf,
-        Class::OneWay,
-        Class::Delay,
-        Class::Slow,
-        Class::Flap,
-        Class::DiskFull,
-    ];
-
-    fn name(self) -> &'static str {
-        match self {
-            Class::KillLeader => "kill the leader",
-            Class::KillFollower => "kill a follower",
-            Class::KillTwo => "kill two",
-            Class::KillAll => "kill all",
-            Class::CrashLoop => "crash loop",
-            Class::PauseLeader => "stop the leader",
-            Class::PauseFollower => "stop a follower",
-            Class::PauseTwo => "stop two",
-            Class::IsolateLeader => "cut off the leader",
-            Class::IsolateFollower => "cut off a follower",
-            Class::LeaderMute => "leader unheard",
-            Class::LeaderDeaf => "leader hears nobody",
-            Class::OneWay => "one link cut",
-            Class::Delay => "late links",
-            Class::Slow => "slow links",
-            Class::Flap => "flapping links",
-            Class::DiskFull => "disk full",
-        }
-    }
-}
+/// All classes, with their names in reports.
+const CLASSES: [(Class, &str); 17] = [
+    (Class::KillLeader, "kill the leader"),
+    (Class::KillFollower, "kill a follower"),
+    (Class::KillTwo, "kill two"),
+    (Class::KillAll, "kill all"),
+    (Class::CrashLoop, "crash loop"),
+    (Class::PauseLeader, "stop the leader"),
+    (Class::PauseFollower, "stop a follower"),
+    (Class::PauseTwo, "stop two"),
+    (Class::IsolateLeader, "cut off the leader"),
+    (Class::IsolateFollower, "cut off a follower"),
+    (Class::LeaderMute, "leader unheard"),
+    (Class::LeaderDeaf, "leader hears nobody"),
+    (Class::OneWay, "one link cut"),
+    (Class::Delay, "late links"),
+    (Class::Slow, "slow links"),
+    (Class::Flap, "flapping links"),
+    (Class::DiskFull, "disk full"),
+];
 
 /// Injects faults and counts them.
 pub struct Nemesis {
@@ -186,7 +163,7 @@ impl Nemesis {
 
     fn next(&mut self, disk: bool) -> Class {
         if self.left.is_empty() {
-            self.left = Class::ALL.to_vec();
+            self.left = CLASSES.map(|(class, _)| class).to_vec();
             self.left.retain(|class| disk || *class != Class::DiskFull);
         }
         let at = self.random.below(self.left.len() as u64) as usize;
@@ -194,12 +171,13 @@ impl Nemesis {
     }
 
     fn strike(&mut self, class: Class, lasts: u64, stage: &mut Stage<'_>) {
-        *self.counts.entry(class.name()).or_default() += 1;
+        let (_, name) = CLASSES.into_iter().find(|(listed, _)| *listed == class).expect("all are listed");
+        *self.counts.entry(name).or_default() += 1;
         let members = stage.cluster.len();
         let leader = self.leader(stage.cluster);
         let follower = (leader + 1 + self.random.below(members as u64 - 1) as usize) % members;
         let other = (0..members).find(|&at| at != leader && at != follower).unwrap_or(follower);
-        self.history.mark(format!("{} (m{leader} leads, m{follower} is drawn)", class.name()));
+        self.history.mark(format!("{name} (m{leader} leads, m{follower} is drawn)"));
         match class {
             Class::KillLeader => self.kill(leader, stage),
             Class::KillFollower => self.kill(follower, stage),

@@ -27,7 +27,7 @@ pub(super) async fn serves_everywhere(cluster: &Cluster, since: Instant) -> Resu
             // A new key for each attempt, so that none is written twice.
             let (key, value) = (format!("healed/{at}/{attempt}").into(), "yes".into());
             let put = pb::PutRequest { key, value, ..pb::PutRequest::default() };
-            let get = pb::RangeRequest { key: format!("healed/{at}/{attempt}").into(), ..Default::default() };
+            let get = raw::range(format!("healed/{at}/{attempt}"), "");
             let both = async { Ok::<_, tonic::Status>((member.call(put).await?, member.call(get).await?)) };
             match tokio::time::timeout(ATTEMPT, both).await {
                 Ok(Ok((_, read))) if read.kvs.len() == 1 => break,
@@ -55,7 +55,7 @@ pub(super) async fn serves_everywhere(cluster: &Cluster, since: Instant) -> Resu
 pub(super) async fn no_lease_left(cluster: &Cluster) -> Result<(), Violation> {
     let begun = Instant::now();
     loop {
-        let member = raw::at(&cluster.endpoint(0));
+        let member = cluster.raw(0);
         let leases = member.call(pb::LeaseLeasesRequest {});
         let range_end = format!("{}0", leases::PREFIX.trim_end_matches('/')).into();
         let keys = pb::RangeRequest { key: leases::PREFIX.into(), range_end, ..pb::RangeRequest::default() };

@@ -1,12 +1,13 @@
 //! Users and tokens in a cluster of three.
 
-use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_harness::Cluster;
 use quorate_harness::raw::{self, Raw};
-use quorate_harness::{Cluster, Setup};
+
+use crate::common::setup;
 
 fn put() -> pb::PutRequest {
-    pb::PutRequest { key: Bytes::from_static(b"k"), ..Default::default() }
+    raw::put("k", "")
 }
 
 async fn token(raw: &Raw) -> String {
@@ -18,10 +19,9 @@ async fn token(raw: &Raw) -> String {
 /// of the state: they survive a restart and come with a snapshot.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_knows_the_users() {
-    let setup =
-        Setup::new(env!("CARGO_BIN_EXE_quorate"), 3).flag("--bcrypt-cost=4").flag("--snapshot-count=10");
-    let mut cluster = tokio::task::block_in_place(|| Cluster::start(setup));
-    let members: Vec<Raw> = (0..3).map(|at| raw::at(&cluster.endpoint(at))).collect();
+    let setup = setup(3).flag("--bcrypt-cost=4").flag("--snapshot-count=10");
+    let mut cluster = Cluster::start(setup);
+    let members: Vec<Raw> = (0..3).map(|at| cluster.raw(at)).collect();
     let auth = &members[0];
     let user =
         pb::AuthUserAddRequest { name: "root".into(), password: "secret".into(), ..Default::default() };
@@ -39,13 +39,13 @@ async fn every_member_knows_the_users() {
     }
 
     // One member misses the rest, which is no longer in the log when it comes back.
-    tokio::task::block_in_place(|| cluster.kill(2));
+    cluster.kill(2);
     let token = token(&members[0]).await;
     for _ in 0..200 {
         members[0].with_token(&token).call(put()).await.expect("a put");
     }
-    tokio::task::block_in_place(|| cluster.restart(2));
-    let back = raw::at(&cluster.endpoint(2));
+    cluster.restart(2);
+    let back = cluster.raw(2);
     let refused = back.call(put()).await.expect_err("nobody");
     assert_eq!(refused.message(), "etcdserver: user name is empty");
     let token = self::token(&back).await;

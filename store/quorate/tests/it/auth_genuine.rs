@@ -12,9 +12,10 @@ use std::path::Path;
 use quorate_api::proto::{authpb, etcdserverpb as pb};
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::raw::{self, Raw};
-use quorate_harness::{Cluster, Setup};
 use quorate_protocol::Random;
 use tonic::Status;
+
+use crate::common::start;
 
 const LENGTH: usize = 400;
 const SEEDS: u64 = 3;
@@ -40,7 +41,7 @@ const USED: [(&str, &str); 10] = [
 const CALLERS: [&str; 3] = ["root", "u", ""];
 
 #[derive(Clone, Debug)]
-enum Ask {
+enum Op {
     UserAdd(&'static str),
     UserDelete(&'static str),
     UserGet(&'static str),
@@ -72,30 +73,30 @@ fn pick<T: Copy>(random: &mut Random, from: &[T]) -> T {
     from[random.below(from.len() as u64) as usize]
 }
 
-fn next(random: &mut Random) -> Ask {
+fn next(random: &mut Random) -> Op {
     let users = ["u", "v", "w", "none"];
     let roles = ["r", "s", "none"];
     let (user, role) = (pick(random, &users), pick(random, &roles));
     let (granted, used) = (random.below(5) as usize, random.below(10) as usize);
     match random.below(36) {
-        0 => Ask::UserAdd(pick(random, &["v", "w", ""])),
-        1 => Ask::UserDelete(pick(random, &["v", "w", "none"])),
-        2 => Ask::UserGet(user),
-        3 => Ask::UserList,
-        4..=6 => Ask::GrantRole(user, role),
-        7 => Ask::RevokeRole(user, role),
-        8 => Ask::RoleAdd(pick(random, &["r", "s", ""])),
-        9 => Ask::RoleDelete(role),
-        10 => Ask::RoleGet(role),
-        11 => Ask::RoleList,
-        12..=15 => Ask::GrantPermission(role, random.below(3) as i32, granted),
-        16 | 17 => Ask::RevokePermission(role, granted),
-        18 | 19 => Ask::Enable,
-        20 => Ask::Disable,
-        21..=24 => Ask::Range(used),
-        25..=28 => Ask::Put(used),
-        29..=31 => Ask::DeleteRange(used),
-        _ => Ask::Txn(used, random.below(10) as usize),
+        0 => Op::UserAdd(pick(random, &["v", "w", ""])),
+        1 => Op::UserDelete(pick(random, &["v", "w", "none"])),
+        2 => Op::UserGet(user),
+        3 => Op::UserList,
+        4..=6 => Op::GrantRole(user, role),
+        7 => Op::RevokeRole(user, role),
+        8 => Op::RoleAdd(pick(random, &["r", "s", ""])),
+        9 => Op::RoleDelete(role),
+        10 => Op::RoleGet(role),
+        11 => Op::RoleList,
+        12..=15 => Op::GrantPermission(role, random.below(3) as i32, granted),
+        16 | 17 => Op::RevokePermission(role, granted),
+        18 | 19 => Op::Enable,
+        20 => Op::Disable,
+        21..=24 => Op::Range(used),
+        25..=28 => Op::Put(used),
+        29..=31 => Op::DeleteRange(used),
+        _ => Op::Txn(used, random.below(10) as usize),
     }
 }
 
@@ -109,7 +110,7 @@ fn range(at: usize) -> pb::RangeRequest {
 }
 
 fn put(at: usize) -> pb::PutRequest {
-    pb::PutRequest { key: kv(at).0, ..Default::default() }
+    raw::put(kv(at).0, "")
 }
 
 /// The revision in an answer's header, and the rest.
@@ -145,9 +146,9 @@ impl Side {
         side.raw.call(grant).await.expect("a role");
         // Something for `u` to begin with.
         side.raw.call(pb::AuthRoleAddRequest { name: "r".into() }).await.expect("a role");
-        let permit = Ask::GrantPermission("r", 2, 1);
+        let permit = Op::GrantPermission("r", 2, 1);
         assert!(side.carry_out(&permit, 0).await.starts_with("r="));
-        assert!(side.carry_out(&Ask::GrantRole("u", "r"), 0).await.starts_with("r="));
+        assert!(side.carry_out(&Op::GrantRole("u", "r"), 0).await.starts_with("r="));
         side
     }
 
@@ -158,80 +159,78 @@ impl Side {
         }
     }
 
-    async fn carry_out(&mut self, ask: &Ask, caller: usize) -> String {
+    async fn carry_out(&mut self, op: &Op, caller: usize) -> String {
         let raw = self.raw.with_token(&self.tokens[caller]);
-        match *ask {
-            Ask::Enable => self.enable(&raw).await,
-            Ask::Disable => self.disable(&raw).await,
-            Ask::Range(_) | Ask::Put(_) | Ask::DeleteRange(_) | Ask::Txn(..) => {
-                self.use_keys(ask, &raw).await
+        match *op {
+            Op::Enable => self.enable(&raw).await,
+            Op::Disable => self.disable(&raw).await,
+            Op::Range(_) | Op::Put(_) | Op::DeleteRange(_) | Op::Txn(..) => self.use_keys(op, &raw).await,
+            Op::RoleAdd(_) | Op::RoleDelete(_) | Op::RoleGet(_) | Op::RoleList => {
+                self.change_roles(op, &raw).await
             }
-            Ask::RoleAdd(_) | Ask::RoleDelete(_) | Ask::RoleGet(_) | Ask::RoleList => {
-                self.change_roles(ask, &raw).await
-            }
-            Ask::GrantPermission(..) | Ask::RevokePermission(..) => self.change_roles(ask, &raw).await,
-            _ => self.change_users(ask, &raw).await,
+            Op::GrantPermission(..) | Op::RevokePermission(..) => self.change_roles(op, &raw).await,
+            _ => self.change_users(op, &raw).await,
         }
     }
 
-    async fn change_users(&mut self, ask: &Ask, raw: &Raw) -> String {
-        match *ask {
-            Ask::UserAdd(name) => {
+    async fn change_users(&mut self, op: &Op, raw: &Raw) -> String {
+        match *op {
+            Op::UserAdd(name) => {
                 let options = Some(authpb::UserAddOptions { no_password: true });
                 let user = pb::AuthUserAddRequest { name: name.into(), options, ..Default::default() };
                 plain!(raw.call(user))
             }
-            Ask::UserDelete(name) => {
+            Op::UserDelete(name) => {
                 plain!(raw.call(pb::AuthUserDeleteRequest { name: name.into() }))
             }
-            Ask::UserGet(name) => {
+            Op::UserGet(name) => {
                 told(raw.call(pb::AuthUserGetRequest { name: name.into() }).await, |answer| {
                     (answer.header, answer.roles.join(" "))
                 })
             }
-            Ask::UserList => told(raw.call(pb::AuthUserListRequest {}).await, |answer| {
+            Op::UserList => told(raw.call(pb::AuthUserListRequest {}).await, |answer| {
                 (answer.header, answer.users.join(" "))
             }),
-            Ask::GrantRole(user, role) => {
+            Op::GrantRole(user, role) => {
                 let grant = pb::AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
                 plain!(raw.call(grant))
             }
-            Ask::RevokeRole(user, role) => {
+            Op::RevokeRole(user, role) => {
                 let revoke = pb::AuthUserRevokeRoleRequest { name: user.into(), role: role.into() };
                 plain!(raw.call(revoke))
             }
-            _ => unreachable!("{ask:?} is not about users"),
+            _ => unreachable!("{op:?} is not about users"),
         }
     }
 
-    async fn change_roles(&mut self, ask: &Ask, raw: &Raw) -> String {
-        match *ask {
-            Ask::RoleAdd(name) => {
+    async fn change_roles(&mut self, op: &Op, raw: &Raw) -> String {
+        match *op {
+            Op::RoleAdd(name) => {
                 plain!(raw.call(pb::AuthRoleAddRequest { name: name.into() }))
             }
-            Ask::RoleDelete(role) => {
+            Op::RoleDelete(role) => {
                 plain!(raw.call(pb::AuthRoleDeleteRequest { role: role.into() }))
             }
-            Ask::RoleGet(role) => {
+            Op::RoleGet(role) => {
                 told(raw.call(pb::AuthRoleGetRequest { role: role.into() }).await, |answer| {
                     (answer.header, format!("{:?}", answer.perm))
                 })
             }
-            Ask::RoleList => told(raw.call(pb::AuthRoleListRequest {}).await, |answer| {
+            Op::RoleList => told(raw.call(pb::AuthRoleListRequest {}).await, |answer| {
                 (answer.header, answer.roles.join(" "))
             }),
-            Ask::GrantPermission(role, perm_type, at) => {
+            Op::GrantPermission(role, perm_type, at) => {
                 let (key, range_end) = (GRANTED[at].0.into(), GRANTED[at].1.into());
                 let perm = Some(authpb::Permission { perm_type, key, range_end });
                 let grant = pb::AuthRoleGrantPermissionRequest { name: role.into(), perm };
                 plain!(raw.call(grant))
             }
-            Ask::RevokePermission(role, at) => {
+            Op::RevokePermission(role, at) => {
                 let (key, range_end) = (GRANTED[at].0.into(), GRANTED[at].1.into());
                 let revoke = pb::AuthRoleRevokePermissionRequest { role: role.into(), key, range_end };
                 plain!(raw.call(revoke))
             }
-            _ => unreachable!("{ask:?} is not about roles"),
+            _ => unreachable!("{op:?} is not about roles"),
         }
     }
 
@@ -251,42 +250,42 @@ impl Side {
         answer
     }
 
-    async fn use_keys(&mut self, ask: &Ask, raw: &Raw) -> String {
-        match *ask {
-            Ask::Range(at) => {
+    async fn use_keys(&mut self, op: &Op, raw: &Raw) -> String {
+        match *op {
+            Op::Range(at) => {
                 let answer = raw.call(range(at)).await;
                 told(answer, |answer| (answer.header, answer.count.to_string()))
             }
-            Ask::Put(at) => plain!(raw.call(put(at))),
-            Ask::DeleteRange(at) => {
+            Op::Put(at) => plain!(raw.call(put(at))),
+            Op::DeleteRange(at) => {
                 let (key, range_end) = self::kv(at);
                 let delete = pb::DeleteRangeRequest { key, range_end, prev_kv: at.is_multiple_of(2) };
                 let answer = raw.call(delete).await;
                 told(answer, |answer| (answer.header, answer.deleted.to_string()))
             }
-            Ask::Txn(read, written) => {
+            Op::Txn(read, written) => {
                 use pb::request_op::Request::{RequestPut, RequestRange};
                 let op = |request| vec![pb::RequestOp { request: Some(request) }];
                 let (success, failure) = (op(RequestRange(range(read))), op(RequestPut(put(written))));
                 let txn = pb::TxnRequest { success, failure, ..Default::default() };
                 plain!(raw.call(txn))
             }
-            _ => unreachable!("{ask:?} is not about keys"),
+            _ => unreachable!("{op:?} is not about keys"),
         }
     }
 }
 
 async fn compare(binary: &Path, seed: u64) {
     let etcd = Etcd::start(binary);
-    let ours = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let ours = start(1);
     println!("seed {seed} against etcd {}", etcd.version);
     let (mut left, mut right) = (Side::new(&etcd.endpoint()).await, Side::new(&ours.endpoint(0)).await);
     let mut random = Random::new(seed);
     let (mut trail, mut granted, mut denied) = (Vec::new(), 0, 0);
     for step in 0..LENGTH {
-        let (ask, caller) = (next(&mut random), pick(&mut random, &[0, 1, 1, 1, 2]));
-        let (due, got) = tokio::join!(left.carry_out(&ask, caller), right.carry_out(&ask, caller));
-        trail.push(format!("{:?} {ask:?}: {got}", CALLERS[caller]));
+        let (op, caller) = (next(&mut random), pick(&mut random, &[0, 1, 1, 1, 2]));
+        let (due, got) = tokio::join!(left.carry_out(&op, caller), right.carry_out(&op, caller));
+        trail.push(format!("{:?} {op:?}: {got}", CALLERS[caller]));
         let recent = trail[trail.len().saturating_sub(40)..].join("\n");
         assert_eq!(due, got, "seed {seed}, step {step}, etcd {}, after\n{recent}", etcd.version);
         granted += usize::from(caller == 1 && got.starts_with("r=") && !left.tokens[0].is_empty());
@@ -297,13 +296,8 @@ async fn compare(binary: &Path, seed: u64) {
 
 #[test]
 fn users_and_roles_are_those_of_genuine_etcd() {
-    let genuine = etcd::find();
-    if genuine.is_empty() {
-        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, nothing was compared");
-        return;
-    }
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    for binary in genuine {
+    for binary in etcd::find() {
         for seed in 1..=SEEDS {
             runtime.block_on(compare(&binary, seed));
         }

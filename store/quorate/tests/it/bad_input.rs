@@ -6,16 +6,7 @@ mod connections;
 mod directories;
 mod requests;
 
-use quorate_harness::{Cluster, Setup};
-
-fn setup(members: usize) -> Setup {
-    Setup::new(env!("CARGO_BIN_EXE_quorate"), members)
-}
-
-/// Runs what blocks without blocking the runtime.
-fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    tokio::task::block_in_place(work)
-}
+use quorate_harness::Cluster;
 
 /// Every member takes writes, every member reads them at once, and all hold the same.
 async fn unharmed(cluster: &Cluster, after: &str) {

@@ -5,14 +5,14 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use quorate_harness::cluster::{Cluster, Setup, bare};
+use quorate_harness::cluster::{Cluster, bare};
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::ports::free_pairs;
 use rustix::process::Signal;
 
-use crate::common::{Process, ok, quorate, refused, run};
+use crate::common::{PROGRAM, Process, ok, quorate, refused, run, start};
 use crate::tls::office::Office;
 
 /// A command, and its standard input. LEASE stands for the lease that was granted last.
@@ -106,8 +106,6 @@ const ACCESS: &[Step] = &[
     ("role delete r", ""),
 ];
 
-const OURS: &str = env!("CARGO_BIN_EXE_quorate");
-
 /// A client, and the server that it alone talks to.
 struct Side {
     program: PathBuf,
@@ -191,11 +189,7 @@ impl Side {
 }
 
 /// Runs the steps with two clients, each at a server of its own, and compares.
-fn compare(clients: [&Path; 2], servers: [String; 2], steps: &[Step], format: &str) {
-    compare_trusting(None, clients, servers, steps, format);
-}
-
-fn compare_trusting(
+fn compare(
     authority: Option<&Path>,
     clients: [&Path; 2],
     servers: [String; 2],
@@ -268,11 +262,11 @@ fn etcdctls() -> Vec<PathBuf> {
 fn every_command_prints_what_etcdctl_prints() {
     for etcdctl in etcdctls() {
         for format in ["simple", "json", "fields"] {
-            let one = || Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+            let one = || start(1);
             let pair = [one(), one()];
             let servers = || [pair[0].endpoint(0), pair[1].endpoint(0)];
-            compare([&etcdctl, OURS.as_ref()], servers(), DATA, format);
-            compare([&etcdctl, OURS.as_ref()], servers(), ACCESS, format);
+            compare(None, [&etcdctl, PROGRAM.as_ref()], servers(), DATA, format);
+            compare(None, [&etcdctl, PROGRAM.as_ref()], servers(), ACCESS, format);
         }
     }
 }
@@ -280,16 +274,13 @@ fn every_command_prints_what_etcdctl_prints() {
 #[test]
 fn every_command_prints_the_same_at_a_genuine_etcd() {
     let etcds = etcd::find();
-    if etcds.is_empty() {
-        println!("etcd is not installed: nothing was compared");
-    }
     for etcdctl in etcdctls() {
         for binary in &etcds {
             for format in ["simple", "json"] {
                 let pair = [Etcd::start(binary), Etcd::start(binary)];
                 let endpoints = || [pair[0].endpoint(), pair[1].endpoint()];
-                compare([&etcdctl, OURS.as_ref()], endpoints(), DATA, format);
-                compare([&etcdctl, OURS.as_ref()], endpoints(), ACCESS, format);
+                compare(None, [&etcdctl, PROGRAM.as_ref()], endpoints(), DATA, format);
+                compare(None, [&etcdctl, PROGRAM.as_ref()], endpoints(), ACCESS, format);
             }
         }
     }
@@ -301,13 +292,13 @@ fn etcdctl_sees_the_same_at_etcd_and_here() {
     for etcdctl in etcdctls() {
         for binary in etcd::find() {
             for format in ["simple", "json"] {
-                let (etcd, one) = (Etcd::start(&binary), One::start());
-                let servers = || [etcd.endpoint(), one.0.endpoint(0)];
+                let (etcd, one) = (Etcd::start(&binary), start(1));
+                let servers = || [etcd.endpoint(), one.endpoint(0)];
                 // 3.4 lists alarms without a header.
                 let is_newer = |step: &&Step| step.0 != "alarm list" || !etcd.version.starts_with("3.4.");
                 let data: Vec<Step> = DATA.iter().filter(is_newer).copied().collect();
-                compare([&etcdctl, &etcdctl], servers(), &data, format);
-                compare([&etcdctl, &etcdctl], servers(), ACCESS, format);
+                compare(None, [&etcdctl, &etcdctl], servers(), &data, format);
+                compare(None, [&etcdctl, &etcdctl], servers(), ACCESS, format);
             }
         }
     }
@@ -327,58 +318,41 @@ fn etcdctl_sees_the_same_over_tls() {
             let _ours = office.serve(ports[1], &urls[1], &flags);
             let authority = office.path("ca.pem");
             for steps in [DATA, ACCESS] {
-                compare_trusting(Some(&authority), [&etcdctl, &etcdctl], urls.clone(), steps, "simple");
+                compare(Some(&authority), [&etcdctl, &etcdctl], urls.clone(), steps, "simple");
             }
         }
     }
 }
 
-/// One member of ours, and a command line that names it.
-struct One(Cluster);
-
-impl One {
-    fn start() -> One {
-        One(Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1)))
-    }
-
-    fn command(&self, words: &[&str]) -> Command {
-        let mut command = quorate();
-        command.args(["--endpoints", &self.0.endpoint(0)]).args(words);
-        command
-    }
-
-    fn begin(&self, words: &[&str]) -> Process {
-        Process::start(&mut self.command(words))
-    }
+/// Starts a command at the first member.
+fn begin(cluster: &Cluster, words: &[&str]) -> Process {
+    Process::start(quorate().args(["--endpoints", &cluster.endpoint(0)]).args(words))
 }
 
 #[test]
 fn a_lock_passes_from_holder_to_holder_with_a_rising_revision() {
-    let one = One::start();
+    let one = start(1);
     let holder = |process: &Process| {
         let output = process.output();
         let mut lines = output.lines();
         let key = lines.next().expect("a key").to_owned();
         (key, lines.next().and_then(|line| line.parse::<i64>().ok()).expect("a revision"))
     };
-    let mut first = one.begin(&["lock", "backup"]);
+    let mut first = begin(&one, &["lock", "backup"]);
     first.prints("\n");
-    let mut second =
-        one.begin(&["lock", "backup", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; echo $ETCD_LOCK_REV; exit 7"]);
+    let mut second = begin(
+        &one,
+        &["lock", "backup", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; echo $ETCD_LOCK_REV; exit 7"],
+    );
     // The order of the queue is that of the keys.
     let begun = std::time::Instant::now();
-    while ok(&["get", "backup/", "--prefix", "--keys-only", "--endpoints", &one.0.endpoint(0)])
-        .matches("backup/")
-        .count()
-        < 2
-    {
+    while one.ok(0, &["get", "backup/", "--prefix", "--keys-only"]).matches("backup/").count() < 2 {
         assert!(begun.elapsed().as_secs() < 20, "the second does not queue up: {}", second.everything());
     }
-    let mut third = one.begin(&["lock", "backup"]);
+    let mut third = begin(&one, &["lock", "backup"]);
     std::thread::sleep(std::time::Duration::from_millis(500));
     assert_eq!((second.output(), third.output()), (String::new(), String::new()), "two hold the lock");
-    first.signal(Signal::INT);
-    assert_eq!(first.ends().code(), Some(0));
+    first.stop(Signal::INT);
     assert_eq!(second.ends().code(), Some(7), "the exit code is the command's: {}", second.everything());
     third.prints("\n");
     let (first, second, last) = (holder(&first), holder(&second), holder(&third));
@@ -387,23 +361,21 @@ fn a_lock_passes_from_holder_to_holder_with_a_rising_revision() {
 
     // A holder that does not say goodbye loses the lock with its lease.
     third.signal(Signal::KILL);
-    let output = one.command(&["lock", "backup", "--ttl", "2", "true"]).output().expect("the binary runs");
-    assert!(output.status.success(), "{output:?}");
-    assert_eq!(ok(&["get", "backup/", "--prefix", "--endpoints", &one.0.endpoint(0)]), "");
+    begin(&one, &["lock", "backup", "--ttl", "2", "true"]).ends_with(0, &[]);
+    assert_eq!(one.ok(0, &["get", "backup/", "--prefix"]), "");
 }
 
 #[test]
 fn an_election_is_observed() {
-    let one = One::start();
-    let mut observer = one.begin(&["elect", "-l", "boss"]);
-    let mut ann = one.begin(&["elect", "boss", "ann"]);
+    let one = start(1);
+    let mut observer = begin(&one, &["elect", "-l", "boss"]);
+    let mut ann = begin(&one, &["elect", "boss", "ann"]);
     ann.prints("\nann\n");
     observer.prints("\nann\n");
-    let mut bob = one.begin(&["elect", "boss", "bob"]);
+    let mut bob = begin(&one, &["elect", "boss", "bob"]);
     std::thread::sleep(std::time::Duration::from_millis(300));
     assert_eq!(bob.output(), "", "two lead");
-    ann.signal(Signal::TERM);
-    assert_eq!(ann.ends().code(), Some(0));
+    ann.stop(Signal::TERM);
     bob.prints("\nbob\n");
     observer.prints("\nbob\n");
     assert_eq!(observer.output(), format!("{}{}", ann.output(), bob.output()));
@@ -413,12 +385,12 @@ fn an_election_is_observed() {
 #[test]
 fn a_lock_is_shared_with_etcdctl() {
     let Some(etcdctl) = etcdctls().pop() else { return };
-    let one = One::start();
+    let one = start(1);
     let mut theirs = bare(&etcdctl);
-    theirs.env("ETCDCTL_API", "3").args(["--endpoints", &one.0.endpoint(0), "lock", "backup"]);
+    theirs.env("ETCDCTL_API", "3").args(["--endpoints", &one.endpoint(0), "lock", "backup"]);
     let mut theirs = Process::start(&mut theirs);
     theirs.prints("backup/");
-    let mut ours = one.begin(&["lock", "backup"]);
+    let mut ours = begin(&one, &["lock", "backup"]);
     std::thread::sleep(std::time::Duration::from_millis(300));
     assert_eq!(ours.output(), "", "both hold the lock");
     theirs.signal(Signal::INT);
@@ -428,35 +400,38 @@ fn a_lock_is_shared_with_etcdctl() {
 
 #[test]
 fn a_watch_runs_commands() {
-    let one = One::start();
-    let at = ["--endpoints", &one.0.endpoint(0)];
+    let one = start(1);
+    let at = ["--endpoints", &one.endpoint(0)];
     ok(&[&["put", "k", "a \"b\""][..], &at].concat());
     ok(&[&["del", "k"][..], &at].concat());
-    let mut watch = one.begin(&[
-        "watch",
-        "k",
-        "--rev",
-        "2",
-        "--",
-        "sh",
-        "-c",
-        "echo $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE",
-    ]);
+    let mut watch = begin(
+        &one,
+        &[
+            "watch",
+            "k",
+            "--rev",
+            "2",
+            "--",
+            "sh",
+            "-c",
+            "echo $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE",
+        ],
+    );
     watch.prints("\"PUT\" \"k\" \"a \\\"b\\\"\"\n\"DELETE\" \"k\" \"\"\n");
 }
 
 #[test]
 fn exit_codes_tell_scripts_what_to_do() {
-    let one = One::start();
-    let at = ["--endpoints", &one.0.endpoint(0), "--command-timeout", "300ms"];
+    let one = start(1);
+    let at = ["--endpoints", &one.endpoint(0), "--command-timeout", "300ms"];
     let with = |words: &[&str], code| refused(&[words, &at[..]].concat(), code);
     assert!(with(&["get", "a", "--rev", "1000"], 1).contains("future revision"));
     assert!(with(&["get"], 2).contains("Usage"));
     assert!(with(&["check", "perf"], 2).contains("quorate bench put"));
-    one.0.hang(0, true);
+    one.hang(0, true);
     assert!(with(&["put", "a", "b"], 4).contains("may have happened"));
     assert!(with(&["get", "a"], 1).contains("--command-timeout"));
-    one.0.hang(0, false);
+    one.hang(0, false);
     let free = quorate_harness::ports::free_pairs(1).to_string();
     let nobody = format!("127.0.0.1:{free}");
     assert!(refused(&["put", "a", "b", "--endpoints", &nobody], 3).contains(&nobody));
@@ -465,10 +440,7 @@ fn exit_codes_tell_scripts_what_to_do() {
 /// A user's requests carry a token; what a user may not do is refused.
 #[test]
 fn passwords_come_from_files_and_variables() {
-    let Some(binary) = etcd::find().pop() else {
-        println!("etcd is not installed: no login was tried");
-        return;
-    };
+    let Some(binary) = etcd::find().pop() else { return };
     let etcd = Etcd::start(&binary);
     let directory = tempfile::tempdir().expect("directory");
     let file = directory.path().join("password");

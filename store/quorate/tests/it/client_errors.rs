@@ -4,14 +4,8 @@ use std::io::Write;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use quorate_harness::{Cluster, Setup};
-
-use crate::common::{Process, ok, quorate, refused, run};
+use crate::common::{Process, ok, quorate, refused, run, start};
 use crate::tls::office::Office;
-
-fn cluster(members: usize) -> Cluster {
-    Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), members))
-}
 
 /// Commands that need an answer, several of them more than one.
 const SHORT: [&str; 14] = [
@@ -33,7 +27,7 @@ const SHORT: [&str; 14] = [
 
 #[test]
 fn no_command_waits_beyond_its_deadline() {
-    let cluster = cluster(3);
+    let cluster = start(3);
     let endpoints = cluster.endpoints().join(",");
     // Two members do not answer any more, and the third has no majority.
     cluster.hang(0, true);
@@ -52,8 +46,8 @@ fn no_command_waits_beyond_its_deadline() {
 /// The next endpoint is asked long before the time is over.
 #[test]
 fn a_member_that_hangs_does_not_keep_reads_from_the_others() {
-    let cluster = cluster(3);
-    ok(&["put", "a", "b", "--endpoints", &cluster.endpoint(0)]);
+    let cluster = start(3);
+    cluster.ok(0, &["put", "a", "b"]);
     let hung = cluster.endpoints()[0].clone();
     cluster.hang(0, true);
     let endpoints = format!("{hung},{},{}", cluster.endpoint(1), cluster.endpoint(2));
@@ -65,7 +59,7 @@ fn a_member_that_hangs_does_not_keep_reads_from_the_others() {
 /// A move cannot end while its target hangs.
 #[test]
 fn waiting_for_a_move_ends_in_time() {
-    let cluster = cluster(3);
+    let cluster = start(3);
     let endpoint = cluster.endpoint(0);
     let at = ["--endpoints", &endpoint];
     ok(&[&["keyspace", "create", "shop", "--replicas=1"][..], &at].concat());
@@ -98,7 +92,7 @@ fn tls_errors_name_the_flag_that_helps() {
     let _member = office.serve(port, &url, &flags);
     let authority = office.path("ca.pem").display().to_string();
     let elsewhere = other.path("ca.pem").display().to_string();
-    let (plain, in_the_clear) = (cluster(1), url.replace("https", "http"));
+    let (plain, in_the_clear) = (start(1), url.replace("https", "http"));
     let through_tls = plain.endpoint(0).replace("http://", "https://");
     for verb in [&["get", "a"][..], &["put", "a", "b"]].repeat(10) {
         for (endpoint, authority, due) in [
@@ -115,13 +109,13 @@ fn tls_errors_name_the_flag_that_helps() {
 
 #[test]
 fn a_lost_server_is_reported_once_and_once_when_it_is_back() {
-    let mut one = cluster(1);
+    let mut one = start(1);
     let mut command = quorate();
     command.args(["watch", "a", "--endpoints", &one.endpoint(0)]);
     let mut watch = Process::start(&mut command);
     // The watch is there once it has printed something.
     while !watch.output().contains("PUT") {
-        ok(&["put", "a", "b", "--endpoints", &one.endpoint(0)]);
+        one.ok(0, &["put", "a", "b"]);
     }
     one.kill(0);
     watch.says("trying until a server answers");
@@ -133,7 +127,7 @@ fn a_lost_server_is_reported_once_and_once_when_it_is_back() {
 
 #[test]
 fn common_mistakes_are_answered_with_what_to_write() {
-    let one = cluster(1);
+    let one = start(1);
     let endpoint = one.endpoint(0);
     // Standard input is empty, as in a script that cron starts.
     let run = |line: &str| {

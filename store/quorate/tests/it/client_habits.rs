@@ -3,18 +3,14 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::Cluster;
 
-use crate::common::{Process, ok, quorate, refused, run};
+use crate::common::{PROGRAM, Process, ok, quorate, refused, run, setup, start};
 use crate::tls::office::Office;
-
-fn one() -> Cluster {
-    Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1))
-}
 
 #[test]
 fn addresses_are_written_in_many_ways() {
-    let one = one();
+    let one = start(1);
     let port = one.client_port(0);
     for endpoints in [
         format!(":{port}"),
@@ -53,7 +49,7 @@ fn an_address_may_be_in_brackets() {
 /// Compose files and scripts set what they have no value for.
 #[test]
 fn empty_variables_and_flags_count_as_unset() {
-    let one = one();
+    let one = start(1);
     let endpoint = one.endpoint(0);
     // Its lines are wrapped anywhere.
     let help = ok(&["--help"]).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -77,7 +73,7 @@ fn empty_variables_and_flags_count_as_unset() {
 
 #[test]
 fn what_has_no_object_here_says_so() {
-    let one = one();
+    let one = start(1);
     let at = ["get", "a", "--endpoints", &one.endpoint(0)];
     let said = |flags: &[&str]| String::from_utf8(run(&[&at[..], flags].concat()).stderr).expect("text");
     assert_eq!(said(&["--keepalive-time=2s", "--keepalive-timeout=6s", "--insecure-transport"]), "");
@@ -104,7 +100,7 @@ fn the_version_is_what_scripts_look_for() {
 
 #[test]
 fn reads_are_limited_to_revisions() {
-    let one = one();
+    let one = start(1);
     let at = ["--endpoints", &one.endpoint(0)];
     for key in ["k1", "k2", "k3", "k1"] {
         ok(&[&["put", key, "x"][..], &at].concat());
@@ -122,7 +118,7 @@ fn reads_are_limited_to_revisions() {
 
 #[test]
 fn watches_are_asked_for_on_standard_input() {
-    let one = one();
+    let one = start(1);
     let at = ["--endpoints", &one.endpoint(0)];
     ok(&[&["put", "a", "1"][..], &at].concat());
     ok(&[&["put", "b", "2"][..], &at].concat());
@@ -154,7 +150,7 @@ fn watches_are_asked_for_on_standard_input() {
 
 #[test]
 fn a_watch_tells_its_progress() {
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 1).flag("--watch-progress-notify-interval=300ms");
+    let setup = setup(1).flag("--watch-progress-notify-interval=300ms");
     let one = Cluster::start(setup);
     let mut command = quorate();
     command.args(["watch", "a", "--progress-notify", "--endpoints", &one.endpoint(0)]);
@@ -168,7 +164,7 @@ fn completions_exist_for_every_shell() {
         assert!(script.contains("keep-alive") && script.contains("endpoints"), "{shell}");
     }
     // What bash says about a script with a mistake.
-    let binary = env!("CARGO_BIN_EXE_quorate");
+    let binary = PROGRAM;
     let bash = Command::new("bash").args(["-c", "\"$0\" completions bash | bash -n", binary]).output();
     assert!(
         bash.as_ref().is_ok_and(|output| output.status.success() && output.stderr.is_empty()),

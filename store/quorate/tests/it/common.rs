@@ -1,13 +1,26 @@
 //! What the tests of the command line share: the binary, free ports, and processes that never outlive a test.
 
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 pub use quorate_harness::Process;
 pub use quorate_harness::ports::free_pairs as free_ports;
+use quorate_harness::{Cluster, Setup};
+
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
+
+pub fn setup(members: usize) -> Setup {
+    Setup::new(PROGRAM, members)
+}
+
+/// A cluster that serves.
+pub fn start(members: usize) -> Cluster {
+    Cluster::start(setup(members))
+}
 
 /// The binary under test, without the environment's settings.
 pub fn quorate() -> Command {
-    let mut command = quorate_harness::cluster::bare(env!("CARGO_BIN_EXE_quorate").as_ref());
+    let mut command = quorate_harness::cluster::bare(PROGRAM.as_ref());
     command.stdin(Stdio::null());
     command
 }
@@ -29,4 +42,16 @@ pub fn refused(words: &[&str], code: i32) -> String {
     let output = run(words);
     assert_eq!(output.status.code(), Some(code), "{words:?}: {output:?}");
     String::from_utf8(output.stderr).expect("text")
+}
+
+/// Copies a directory with all that is below it.
+pub fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).expect("a directory");
+    for entry in std::fs::read_dir(from).expect("a directory").flatten() {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        match from.is_dir() {
+            true => copy(&from, &to),
+            false => drop(std::fs::copy(&from, &to).expect("copied")),
+        }
+    }
 }

@@ -5,16 +5,14 @@ use std::time::{Duration, Instant};
 use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::raw;
-use tokio::task::block_in_place as blocking;
 use tonic::{Code, Response, Status};
 
-use crate::common::{ok, refused};
-use crate::lab::Lab;
+use crate::common::{ok, refused, start};
 
 async fn read(endpoint: &str, consistency: &str) -> Result<Response<pb::RangeResponse>, Status> {
     let raw =
         raw::at(endpoint).with("quorate-consistency", consistency).with_timeout(Duration::from_millis(500));
-    let request = pb::RangeRequest { key: "k".into(), ..Default::default() };
+    let request = raw::range("k", "");
     let answer = raw.call_at("/etcdserverpb.KV/Range", request.encode_to_vec().into()).await?;
     Ok(answer.map(|message| Message::decode(message).expect("an answer")))
 }
@@ -32,9 +30,9 @@ async fn served(endpoint: &str, consistency: &str) -> (String, Option<u64>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_minority_answers_what_it_can() {
-    let mut lab = blocking(|| Lab::founded(3, 3, &[]));
-    let endpoint = lab.endpoint(0);
-    blocking(|| ok(&["put", "k", "v", "--endpoints", &endpoint]));
+    let mut cluster = start(3);
+    let endpoint = cluster.endpoint(0);
+    ok(&["put", "k", "v", "--endpoints", &endpoint]);
     for level in ["linearizable", "bounded=60000", "session=2", "any"] {
         let (said, lag) = served(&endpoint, level).await;
         assert_eq!(said, level.split('=').next().expect("a name"));
@@ -42,7 +40,7 @@ async fn a_minority_answers_what_it_can() {
     }
     assert_eq!(served(&endpoint, "lease").await.0, "linearizable", "no leases were configured");
 
-    blocking(|| [1, 2].into_iter().for_each(|at| lab.kill(at)));
+    [1, 2].into_iter().for_each(|at| cluster.kill(at));
     let begun = Instant::now();
     for level in ["linearizable", "lease", "bounded=0", "session=1000"] {
         let error = read(&endpoint, level).await.expect_err(level);
@@ -54,12 +52,10 @@ async fn a_minority_answers_what_it_can() {
     assert!(Duration::from_millis(lag.expect("it was current once")) >= begun.elapsed(), "{lag:?}");
     served(&endpoint, "session=2").await;
     served(&endpoint, "any").await;
-    blocking(|| {
-        let get = |level| ["get", "k", "--consistency", level, "--endpoints", &endpoint].map(str::to_owned);
-        let words = get("any");
-        assert_eq!(ok(&words.each_ref().map(String::as_str)), "k\nv\n");
-        let words = get("strong");
-        let error = refused(&words.each_ref().map(String::as_str), 1);
-        assert!(error.contains("quorate: the consistency is linearizable, lease,"), "{error}");
-    });
+    let get = |level| ["get", "k", "--consistency", level, "--endpoints", &endpoint].map(str::to_owned);
+    let words = get("any");
+    assert_eq!(ok(&words.each_ref().map(String::as_str)), "k\nv\n");
+    let words = get("strong");
+    let error = refused(&words.each_ref().map(String::as_str), 1);
+    assert!(error.contains("quorate: the consistency is linearizable, lease,"), "{error}");
 }

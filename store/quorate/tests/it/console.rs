@@ -1,13 +1,11 @@
 //! The console's files: types, caching, the policy for browsers, and how it is switched off. What the page does is tested in a
 //! browser, by `web/tests/console.test.mjs`.
 
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::Cluster;
 
-use crate::common::{free_ports, ok};
+use crate::common::{free_ports, ok, setup, start};
 use crate::http::{Answer, ask, get};
 use crate::tls::office::Office;
-
-const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 
 fn has_policy(answer: &Answer) -> bool {
     let policy = answer.header("content-security-policy");
@@ -17,7 +15,7 @@ fn has_policy(answer: &Answer) -> bool {
 
 #[test]
 fn files_have_their_types_and_are_sent_once() {
-    let cluster = Cluster::start(Setup::new(PROGRAM, 1));
+    let cluster = start(1);
     let endpoint = &cluster.endpoint(0);
     for (path, media_type) in [
         ("/console/", "text/html; charset=utf-8"),
@@ -45,7 +43,7 @@ fn files_have_their_types_and_are_sent_once() {
 
 #[test]
 fn nothing_else_is_served() {
-    let cluster = Cluster::start(Setup::new(PROGRAM, 1));
+    let cluster = start(1);
     let endpoint = &cluster.endpoint(0);
     for path in
         ["/console/index.html", "/console/../Cargo.toml", "/console/%2e%2e/main.js", "/console//", "/consol"]
@@ -60,7 +58,7 @@ fn nothing_else_is_served() {
 #[test]
 fn it_can_be_switched_off_and_needs_the_api() {
     for flag in ["--enable-console=false", "--enable-grpc-gateway=false"] {
-        let cluster = Cluster::start(Setup::new(PROGRAM, 1).flag(flag));
+        let cluster = Cluster::start(setup(1).flag(flag));
         let endpoint = &cluster.endpoint(0);
         let statuses =
             ["/console", "/console/", "/console/main.js", "/version"].map(|path| get(endpoint, path).status);
@@ -79,7 +77,7 @@ fn it_is_where_plain_http_is() {
 
 #[test]
 fn a_keyspace_has_it_on_its_own_port() {
-    let cluster = Cluster::start(Setup::new(PROGRAM, 1));
+    let cluster = start(1);
     let (endpoint, port) = (cluster.endpoint(0), free_ports(1));
     ok(&["keyspace", "create", "t", "--port", &port.to_string(), "--endpoints", &endpoint]);
     let answer = get(&format!("http://127.0.0.1:{port}"), "/console/");

@@ -39,8 +39,7 @@ fn a_cluster_answers_every_verb_and_leaves_nothing_behind() {
     assert_eq!(status.matches(" leader ").count(), 1, "{status}");
     bench(&all);
 
-    cluster.signal(Signal::TERM);
-    assert_eq!(cluster.ends().code(), Some(0), "{}", cluster.everything());
+    cluster.stop(Signal::TERM);
     assert_eq!(entries(temporary.path()), 0, "the temporary directory is still there");
     let text = refused(&["get", "a", "--endpoints", &all], 3);
     assert!(text.contains("no endpoint can be reached"), "{text}");
@@ -79,8 +78,7 @@ fn watch(all: &str) {
     watch.prints(history);
     ok(&["put", "a/new", "x", "--endpoints", all]);
     watch.prints("PUT\na/new\nx\n");
-    watch.signal(Signal::INT);
-    assert_eq!(watch.ends().code(), Some(0));
+    watch.stop(Signal::INT);
     assert_eq!(watch.output(), format!("{history}PUT\na/new\nx\n"));
 }
 
@@ -114,8 +112,7 @@ fn named_data_stays() {
             ok(&["put", "kept", "yes", "--endpoints", &endpoint]);
         }
         assert_eq!(ok(&["get", "kept", "--endpoints", &endpoint]), "kept\nyes\n");
-        cluster.signal(Signal::INT);
-        assert_eq!(cluster.ends().code(), Some(0));
+        cluster.stop(Signal::INT);
     }
 }
 
@@ -139,28 +136,23 @@ fn endpoints(port: u16, nodes: u16) -> String {
     (0..nodes).map(|at| format!("127.0.0.1:{}", port + at * 10)).collect::<Vec<_>>().join(",")
 }
 
-fn end(mut cluster: Process) {
-    cluster.signal(Signal::INT);
-    assert_eq!(cluster.ends().code(), Some(0), "{}", cluster.everything());
-}
-
 #[test]
 fn a_kept_cluster_moves_to_other_ports_and_to_tls() {
     let temporary = tempfile::tempdir().expect("directory");
     let data = temporary.path().join("data");
     let at = ["--data-dir", data.to_str().expect("text")];
     let port = free_ports(2);
-    let cluster = dev(port, temporary.path(), &[&at[..], &["--nodes", "2"]].concat());
+    let mut cluster = dev(port, temporary.path(), &[&at[..], &["--nodes", "2"]].concat());
     ok(&["put", "kept", "yes", "--endpoints", &endpoints(port, 2)]);
-    end(cluster);
+    cluster.stop(Signal::INT);
 
     let port = free_ports(2);
-    let cluster = dev(port, temporary.path(), &at);
+    let mut cluster = dev(port, temporary.path(), &at);
     assert_eq!(ok(&["get", "kept", "--endpoints", &endpoints(port, 2)]), "kept\nyes\n");
-    end(cluster);
+    cluster.stop(Signal::INT);
 
     let port = free_ports(2);
-    let cluster = dev(port, temporary.path(), &[&at[..], &["--tls"]].concat());
+    let mut cluster = dev(port, temporary.path(), &[&at[..], &["--tls"]].concat());
     let file = |name: &str| data.join("tls").join(name).display().to_string();
     let endpoint = format!("https://127.0.0.1:{port}");
     let mut get = vec!["get".to_owned(), "kept".into(), "--endpoints".into(), endpoint];
@@ -170,7 +162,7 @@ fn a_kept_cluster_moves_to_other_ports_and_to_tls() {
             .flat_map(|(flag, name)| [flag.to_owned(), file(name)]),
     );
     assert_eq!(ok(&get.iter().map(String::as_str).collect::<Vec<_>>()), "kept\nyes\n");
-    end(cluster);
+    cluster.stop(Signal::INT);
 
     let port = free_ports(3).to_string();
     let said = refused(&[&["dev", "--nodes", "3", "--client-port", &port], &at[..]].concat(), 1);
@@ -203,7 +195,7 @@ fn the_others_go_on_when_a_node_is_removed() {
         ok(&["put", "after", name, "--endpoints", &left]);
         ok(&["put", "after", name, "--keyspace", "a", "--endpoints", &left]);
     }
-    end(cluster);
+    cluster.stop(Signal::INT);
 
     let mut cluster = dev(port, temporary.path(), &at);
     let members = cluster.output().lines().filter(|line| line.starts_with("  n")).count();
@@ -213,7 +205,7 @@ fn the_others_go_on_when_a_node_is_removed() {
     let refused = refused(&["member", "remove", &id("n3", &last), "--endpoints", &last], 1);
     assert!(refused.contains("not enough started members"), "{refused}");
     assert!(cluster.ended().is_none(), "{}", cluster.everything());
-    end(cluster);
+    cluster.stop(Signal::INT);
 }
 
 /// The id of a member.

@@ -8,6 +8,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::common::PROGRAM;
+
 /// `quorate` on the reader's path. A server gets a terminal of its own, and the next command waits until it serves; so does a
 /// watch, for which nothing waits. Passwords are typed where they are asked for.
 const TERMINAL: &str = r#"#!/bin/bash
@@ -98,7 +100,7 @@ fn read_along(script: &str) -> Option<String> {
     fs::write(&terminal, TERMINAL).expect("a script");
     fs::set_permissions(&terminal, fs::Permissions::from_mode(0o755)).expect("a script");
     if quorate_harness::etcd::find().is_empty() {
-        symlink(env!("CARGO_BIN_EXE_quorate"), programs.join("etcdctl")).expect("a link");
+        symlink(PROGRAM, programs.join("etcdctl")).expect("a link");
     }
     let file = path.join("page.sh");
     fs::write(&file, format!("{BEGINNING}{script}")).expect("a script");
@@ -106,7 +108,7 @@ fn read_along(script: &str) -> Option<String> {
     let others = std::env::var("PATH").unwrap_or_default();
     command.arg("bash").arg(&file).current_dir(path).stdin(Stdio::null());
     command.env("PATH", format!("{}:{others}", programs.display())).env("HOME", path);
-    command.env("QUORATE", env!("CARGO_BIN_EXE_quorate")).env("ETCDCTL_API", "3");
+    command.env("QUORATE", PROGRAM).env("ETCDCTL_API", "3");
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output().expect("bash runs");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let said = String::from_utf8_lossy(&output.stderr);

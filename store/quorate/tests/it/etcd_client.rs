@@ -8,31 +8,10 @@ use ::etcd_client::{
     LeaseGrantOptions, LeaseTimeToLiveOptions, PutOptions, SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
     WatchFilterType, WatchOptions, WatchStream,
 };
-use quorate_harness::{Cluster, Setup, raw};
+use quorate_harness::{Cluster, raw};
 use tonic::Code;
 
-/// A cluster, with a client of each member: the leader first.
-struct Three {
-    cluster: Cluster,
-    clients: Vec<Client>,
-    leader: usize,
-}
-
-async fn three(protocol: &str) -> Three {
-    let cluster = tokio::task::block_in_place(|| {
-        Cluster::start(
-            Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)
-                .protocol(protocol)
-                .flag("--watch-progress-notify-interval=300ms"),
-        )
-    });
-    let leader = cluster.leader().await;
-    let mut clients = vec![cluster.client(leader).await];
-    for at in (0..3).filter(|&at| at != leader) {
-        clients.push(cluster.client(at).await);
-    }
-    Three { cluster, clients, leader }
-}
+use crate::common::setup;
 
 fn refused<T: std::fmt::Debug>(answer: Result<T, Error>, code: Code, text: &str) {
     match answer {
@@ -48,7 +27,13 @@ const NO_LEASE: &str = "etcdserver: requested lease not found";
 quorate_harness::under_each_protocol!(async every_call_at_every_member);
 
 async fn every_call_at_every_member(protocol: &str) {
-    let Three { cluster, mut clients, leader } = three(protocol).await;
+    let cluster = Cluster::start(setup(3).protocol(protocol).flag("--watch-progress-notify-interval=300ms"));
+    let leader = cluster.leader().await;
+    // The leader's comes first.
+    let mut clients = Vec::new();
+    for at in leader..leader + 3 {
+        clients.push(cluster.client(at % 3).await);
+    }
     for client in &mut clients {
         maintenance(&cluster, client).await;
     }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_harness::{Cluster, Setup, outage, rot, storm, wipe};
+use quorate_harness::{Cluster, outage, rot, storm, wipe};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
+use crate::common::{PROGRAM, setup};
 
 quorate_harness::under_each_protocol!(
     every_promise_is_kept_through_a_storm,
@@ -13,17 +13,13 @@ quorate_harness::under_each_protocol!(
     a_lost_disk_is_replaced_by_one_flag
 );
 
-fn members(protocol: &str) -> Setup {
-    Setup::new(BINARY, 3).protocol(protocol)
-}
-
 fn flags(protocol: &str) -> Vec<String> {
     vec![format!("--protocol={protocol}")]
 }
 
 fn every_promise_is_kept_through_a_storm(protocol: &str) {
     let options = storm::Options {
-        binary: BINARY.into(),
+        binary: PROGRAM.into(),
         duration: Duration::from_secs(20),
         seed: 1,
         clients: 8,
@@ -44,7 +40,7 @@ fn every_promise_is_kept_through_a_storm(protocol: &str) {
 fn writes_come_back_when_the_leader_goes(protocol: &str) {
     // The figure itself is measured on an idle machine, by the example.
     let bound = Duration::from_secs(10);
-    let mut cluster = Cluster::start(members(protocol));
+    let mut cluster = Cluster::start(setup(3).protocol(protocol));
     for how in [outage::How::Kill, outage::How::Stop] {
         let outages = outage::measure(&mut cluster, how, 2, 1);
         println!("{outages}");
@@ -54,14 +50,14 @@ fn writes_come_back_when_the_leader_goes(protocol: &str) {
 
 fn a_flipped_bit_is_repaired_or_named(protocol: &str) {
     let options =
-        rot::Options { binary: BINARY.into(), flips: 24, keys: 3_000, seed: 1, flags: flags(protocol) };
+        rot::Options { binary: PROGRAM.into(), flips: 24, keys: 3_000, seed: 1, flags: flags(protocol) };
     let rot = rot::run(&options, &|_, _| {});
     println!("{rot}");
     assert!(rot.bad.is_empty(), "{rot}");
 }
 
 fn a_lost_disk_is_replaced_by_one_flag(protocol: &str) {
-    let mut cluster = Cluster::start(members(protocol));
+    let mut cluster = Cluster::start(setup(3).protocol(protocol));
     let took = wipe::run(&mut cluster, 2, 400).unwrap_or_else(|why| panic!("{why}"));
     println!("whole again after {took:?}");
 }

@@ -1,23 +1,18 @@
 //! `--force-new-cluster`: what one member has left goes on without the others.
 
-use std::path::Path;
-
 use etcd_client::{GetOptions, PutOptions};
-use quorate_harness::{Cluster, Setup, raw};
+use quorate_harness::{Cluster, raw};
+
+use crate::common::{copy, setup, start};
 
 quorate_harness::under_each_protocol!(
     async the_last_member_goes_on_alone_with_all_its_data,
     a_crash_between_the_state_and_the_log_is_harmless
 );
 
-/// Runs what blocks without blocking the runtime.
-fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    tokio::task::block_in_place(work)
-}
-
 async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 3).protocol(protocol);
-    let mut cluster = blocking(|| Cluster::start(setup));
+    let setup = setup(3).protocol(protocol);
+    let mut cluster = Cluster::start(setup);
     let mut client = cluster.client(0).await;
     let lease = client.lease_grant(1000, None).await.expect("a lease").id();
     for n in 0..100 {
@@ -27,12 +22,10 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
     client.user_add("root", "secret", None).await.expect("a user");
     let before = cluster.agree().await;
     // All at once, so that the end of the data is in the log only.
-    blocking(|| (0..3).for_each(|at| cluster.kill(at)));
+    (0..3).for_each(|at| cluster.kill(at));
 
-    blocking(|| {
-        cluster.launch_with(2, &["--force-new-cluster"]);
-        cluster.await_ready(2);
-    });
+    cluster.launch_with(2, &["--force-new-cluster"]);
+    cluster.await_ready(2);
     for _ in 0..2 {
         let hash = raw::hash_kv(&cluster.endpoint(2), before.1).await.expect("a hash");
         assert_eq!(hash.0, before.0, "the data differs: {}", cluster.post_mortem());
@@ -44,87 +37,67 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
         let all = client.get("k", Some(GetOptions::new().with_prefix())).await.expect("get");
         assert_eq!(all.count(), 100);
         // The second time without the flag.
-        blocking(|| {
-            cluster.kill(2);
-            cluster.restart(2);
-        });
+        cluster.kill(2);
+        cluster.restart(2);
     }
 
     // A former member hears that it is none, and the new cluster does not hear from it.
-    blocking(|| {
-        cluster.launch(0);
-        assert_eq!(cluster.member_mut(0).ends().code(), Some(0), "{}", cluster.post_mortem());
-        assert!(cluster.log(0).contains("removed"), "{}", cluster.post_mortem());
-    });
+    cluster.launch(0);
+    assert_eq!(cluster.member_mut(0).ends().code(), Some(0), "{}", cluster.post_mortem());
+    assert!(cluster.log(0).contains("removed"), "{}", cluster.post_mortem());
     cluster.client(2).await.put("last", "1", None).await.expect("put");
 }
 
 /// The state is durable before the log is changed, so it may be found with the old log.
 async fn a_crash_between_the_state_and_the_log_is_harmless(protocol: &str) {
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 3).protocol(protocol);
-    let mut cluster = blocking(|| Cluster::start(setup));
+    let setup = setup(3).protocol(protocol);
+    let mut cluster = Cluster::start(setup);
     let mut client = cluster.client(0).await;
     for n in 0..20 {
         client.put(format!("k{n}"), "v", None).await.expect("put");
     }
     let before = cluster.agree().await;
-    blocking(|| (0..3).for_each(|at| cluster.kill(at)));
+    (0..3).for_each(|at| cluster.kill(at));
     let (log, old) = (cluster.data_dir(1).join("wal"), cluster.home().join("old"));
     copy(&log, &old);
     for flags in [&["--force-new-cluster"][..], &["--force-new-cluster"], &[]] {
-        blocking(|| {
-            cluster.launch_with(1, flags);
-            cluster.await_ready(1);
-        });
+        cluster.launch_with(1, flags);
+        cluster.await_ready(1);
         let hash = raw::hash_kv(&cluster.endpoint(1), before.1).await.expect("a hash");
         assert_eq!(hash.0, before.0, "{flags:?}: the data differs: {}", cluster.post_mortem());
         cluster.client(1).await.put("more", "1", None).await.expect("it needs nobody for a write");
-        blocking(|| cluster.stop(1));
+        cluster.stop(1);
         std::fs::remove_dir_all(&log).expect("removed");
         copy(&old, &log);
     }
 }
 
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir(to).expect("a new directory");
-    for file in std::fs::read_dir(from).expect("a directory") {
-        let file = file.expect("a file");
-        std::fs::copy(file.path(), to.join(file.file_name())).expect("copied");
-    }
-}
-
 #[test]
 fn keyspaces_that_the_member_has_go_on_with_it() {
-    let mut cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3));
-    let endpoint = cluster.endpoint(1);
-    let ok = |words: &[&str]| crate::common::ok(&[words, &["--endpoints", &endpoint]].concat());
-    let id = |at: usize| {
-        let (members, url) = (ok(&["member", "list", "-w", "simple"]), cluster.endpoint(at));
-        let row = members.lines().find(|row| row.contains(&url)).expect("it is listed");
-        row.split(',').next().expect("an id").to_owned()
-    };
-    ok(&["keyspace", "create", "everywhere"]);
-    ok(&["put", "k", "v", "--keyspace", "everywhere"]);
+    let mut cluster = start(3);
+
+    cluster.ok(1, &["keyspace", "create", "everywhere"]);
+    cluster.ok(1, &["put", "k", "v", "--keyspace", "everywhere"]);
     for (name, at) in [("here", 1), ("elsewhere", 2)] {
-        ok(&["keyspace", "create", name, "--replicas", "1"]);
-        ok(&["put", "k", name, "--keyspace", name]);
-        ok(&["keyspace", "move", name, &id(at)]);
+        cluster.ok(1, &["keyspace", "create", name, "--replicas", "1"]);
+        cluster.ok(1, &["put", "k", name, "--keyspace", name]);
+        cluster.ok(1, &["keyspace", "move", name, &cluster.id(at, 1)]);
     }
     (0..3).for_each(|at| cluster.kill(at));
     cluster.launch_with(1, &["--force-new-cluster"]);
     cluster.await_ready(1);
     assert!(cluster.log(1).contains("it is lost"), "{}", cluster.post_mortem());
     for (name, value) in [("everywhere", "v"), ("here", "here")] {
-        assert_eq!(ok(&["get", "k", "--print-value-only", "--keyspace", name]).trim(), value);
-        ok(&["put", "k", "more", "--keyspace", name]);
+        assert_eq!(cluster.ok(1, &["get", "k", "--print-value-only", "--keyspace", name]).trim(), value);
+        cluster.ok(1, &["put", "k", "more", "--keyspace", name]);
     }
-    assert!(!ok(&["keyspace", "list"]).contains("elsewhere"));
+    assert!(!cluster.ok(1, &["keyspace", "list"]).contains("elsewhere"));
 }
 
 /// As in etcd, a member that has not run yet starts as its other flags say.
 #[test]
 fn a_new_member_ignores_the_flag() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 2).flag("--force-new-cluster"));
-    let members = crate::common::ok(&["member", "list", "--endpoints", &cluster.endpoint(0)]);
+    let cluster = Cluster::start(setup(2).flag("--force-new-cluster"));
+    let members = cluster.ok(0, &["member", "list"]);
     assert_eq!(members.matches("started").count(), 2, "{members}");
 }

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_harness::{Cluster, Setup, TIMEOUT};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
+use crate::common::setup;
 use crate::http::{get, post};
 
 #[test]
 fn the_alarm_stays_while_writers_are_refused() {
-    let cluster =
-        Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1).flag("--quota-backend-bytes=5120"));
+    let cluster = Cluster::start(setup(1).flag("--quota-backend-bytes=5120"));
     let endpoint = cluster.endpoint(0);
     let put = |number: usize| {
         let json = format!(r#"{{"key":"a2V{number}","value":"{}"}}"#, "eHh4".repeat(341));
@@ -19,11 +19,7 @@ fn the_alarm_stays_while_writers_are_refused() {
     assert_eq!(stored, 4);
     let is_healthy = || get(&endpoint, "/health").status == 200;
     let wait_for = |healthy: bool| {
-        let begun = Instant::now();
-        while is_healthy() != healthy {
-            assert!(begun.elapsed() < TIMEOUT, "its health does not change");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        wait_until!(is_healthy() == healthy, TIMEOUT, "its health does not change");
     };
     wait_for(false);
     // Longer than the member takes to look for room.

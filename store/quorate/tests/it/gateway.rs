@@ -3,10 +3,10 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use sha2::{Digest, Sha256};
 
-use crate::common::free_ports;
+use crate::common::{free_ports, setup, start};
 use crate::http::{Answer, Exchange, ask, get, post};
 
 /// Recorded answers of etcd 3.5.1: a request, then the body, status and content type.
@@ -28,13 +28,9 @@ const DIFFERENCES: &[(&str, u16, &str)] = &[
     (r#"/v3/kv/range {"key":"Zm8"}"#, 200, r#""revision":"3""#),
 ];
 
-fn single() -> Cluster {
-    Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1))
-}
-
 #[test]
 fn recorded_answers_are_those_of_etcd() {
-    let cluster = single();
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     let mut differences = Vec::new();
     for recorded in RECORDED.split("\n> ") {
@@ -96,7 +92,7 @@ fn masked(body: &str) -> String {
 /// In lines, as recorded: the file, and then its hash. How many there are depends on its size.
 #[test]
 fn a_snapshot_comes_in_lines() {
-    let cluster = single();
+    let cluster = start(1);
     let answer = post(&cluster.endpoint(0), "/v3/maintenance/snapshot", "");
     let mut file = Vec::new();
     for line in answer.body.lines() {
@@ -114,14 +110,9 @@ fn a_snapshot_comes_in_lines() {
 /// What clients send that no document promises. Answers are compared with those of a genuine etcd, if there is one.
 #[test]
 fn sloppy_requests_are_taken_as_by_etcd() {
-    let cluster = single();
+    let cluster = start(1);
     let here = cluster.endpoint(0);
     let genuine: Vec<Etcd> = etcd::find().iter().map(|binary| Etcd::start(binary)).collect();
-    if genuine.is_empty() {
-        println!(
-            "SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, only the recorded status was compared"
-        );
-    }
     let range = "/v3/kv/range";
     let txn = "/v3/kv/txn";
     for (path, json, status) in [
@@ -175,7 +166,7 @@ fn sloppy_requests_are_taken_as_by_etcd() {
 
 #[test]
 fn hostile_requests_get_clear_errors_and_harm_nobody() {
-    let cluster = single();
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     let nested = |opening: &str, closing: &str, levels| {
         format!("{}{}", opening.repeat(levels), closing.repeat(levels))
@@ -217,7 +208,7 @@ fn hostile_requests_get_clear_errors_and_harm_nobody() {
 /// As Patroni does it: a watch whose request ends, leases renewed by single requests, errors told apart by code and text.
 #[test]
 fn patroni_keeps_its_leader_key() {
-    let cluster = single();
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     let ok = |path: &str, json: &str| {
         let answer = post(&endpoint, path, json);
@@ -251,7 +242,7 @@ fn patroni_keeps_its_leader_key() {
 
 #[test]
 fn probes_and_browsers_get_what_they_expect() {
-    let cluster = single();
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     let all =
         "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\nok\n";
@@ -290,15 +281,11 @@ fn probes_and_browsers_get_what_they_expect() {
 #[test]
 fn probes_say_what_is_wrong() {
     let endpoint = format!("http://127.0.0.1:{}", free_ports(1));
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 2);
+    let setup = setup(2);
     let mut cluster = Cluster::prepare(setup.flag(&format!("--listen-metrics-urls={endpoint}")));
     cluster.launch(0);
     let is_up = || std::net::TcpStream::connect(endpoint.trim_start_matches("http://")).is_ok();
-    let begun = std::time::Instant::now();
-    while !is_up() {
-        assert!(begun.elapsed() < quorate_harness::TIMEOUT, "{}", cluster.post_mortem());
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    wait_until!(is_up(), TIMEOUT, "{}", cluster.post_mortem());
     assert_eq!(get(&endpoint, "/livez").status, 200);
     assert_eq!(get(&endpoint, "/health?serializable=true").status, 200);
     let Answer { status, body, .. } = get(&endpoint, "/health");

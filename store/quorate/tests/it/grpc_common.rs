@@ -5,13 +5,14 @@ use quorate_api::proto::health::health_check_response::ServingStatus;
 use quorate_api::proto::reflection::server_reflection_request::MessageRequest;
 use quorate_api::proto::reflection::server_reflection_response::MessageResponse;
 use quorate_api::proto::reflection::{ServerReflectionRequest, ServerReflectionResponse};
-use quorate_harness::{Cluster, Setup, raw};
 use tonic::Code;
+
+use crate::common::start;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_is_that_of_the_member() {
-    let mut cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
-    let health = raw::at(&cluster.endpoint(0));
+    let mut cluster = start(1);
+    let health = cluster.raw(0);
     let request = |service: &str| HealthCheckRequest { service: service.to_owned() };
     let status = health.call(request("")).await.expect("a status").status();
     assert_eq!(status, ServingStatus::Serving);
@@ -23,12 +24,12 @@ async fn health_is_that_of_the_member() {
     let mut watched = health.receive(&request("")).await.expect("a stream");
     let status = watched.next().await.expect("a status").expect("a status").status();
     assert_eq!(status, ServingStatus::Serving);
-    tokio::task::block_in_place(|| cluster.stop(0));
+    cluster.stop(0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reflection_describes_the_services() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let cluster = start(1);
     let requests = [
         MessageRequest::ListServices(String::new()),
         MessageRequest::FileContainingSymbol("etcdserverpb.KV".to_owned()),
@@ -39,7 +40,7 @@ async fn reflection_describes_the_services() {
         .map(|request| ServerReflectionRequest { host: String::new(), message_request: Some(request) });
     let answers = async |version: &str| {
         let path = format!("/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo");
-        let raw = raw::at(&cluster.endpoint(0));
+        let raw = cluster.raw(0);
         let mut stream =
             raw.converse_at(path.parse().expect("a path"), &requests[0]).await.expect("a stream");
         for request in &requests[1..] {

@@ -14,7 +14,9 @@ use connection::{
 };
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::raw;
+
+use crate::common::start;
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -45,7 +47,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
 ];
 
 fn range(key: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: key.to_owned().into(), ..Default::default() }
+    raw::range(key, "")
 }
 
 fn cancelled_calls(connection: &mut Connection) -> io::Result<()> {
@@ -194,10 +196,10 @@ fn slowest_beside(endpoint: &str, mut act: impl FnMut() + Send) -> Duration {
 
 #[test]
 fn watches_survive_cancelled_calls_beside_them() {
-    let ours = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let ours = start(1);
     let mut connection = Connection::open(&ours.endpoint(0));
     let create = pb::WatchCreateRequest { key: "k".into(), ..Default::default() };
-    let request = message(&quorate_harness::raw::create(create));
+    let request = message(&raw::create(create));
     let watches: Vec<u32> = (0..100).map(|_| connection.new_stream()).collect();
     for &watch in &watches {
         connection.send(&headers(watch, WATCH, "h", &[])).expect("connected");
@@ -206,7 +208,7 @@ fn watches_survive_cancelled_calls_beside_them() {
     let received =
         |this: &Connection| watches.iter().map(|watch| this.received.get(watch).copied()).collect::<Vec<_>>();
     connection.read_until(TIMEOUT, |this| received(this).iter().all(Option::is_some));
-    let put = pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
+    let put = raw::put("k", "v");
     let seconds: Option<u64> = std::env::var(CANCEL_SECONDS).ok().and_then(|seconds| seconds.parse().ok());
     let begun = Instant::now();
     for round in 0..seconds.unwrap_or(20) {
@@ -225,12 +227,12 @@ fn watches_survive_cancelled_calls_beside_them() {
 
 #[test]
 fn floods_and_slow_readers_cost_only_themselves() {
-    let ours = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let ours = start(1);
     let endpoint = ours.endpoint(0);
     let value = vec![7; 1 << 20];
-    let put = pb::PutRequest { key: "large".into(), value: value.into(), ..Default::default() };
+    let put = raw::put("large", value);
     quorate_harness::run_async(async {
-        quorate_harness::raw::at(&endpoint).call(put).await.expect("a put");
+        raw::at(&endpoint).call(put).await.expect("a put");
     });
 
     let mut flood = Connection::open(&endpoint);
@@ -270,16 +272,12 @@ fn floods_and_slow_readers_cost_only_themselves() {
 
 #[test]
 fn misbehaviour_costs_no_more_than_on_genuine_etcd() {
-    let ours = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let ours = start(1);
     let endpoint = ours.endpoint(0);
     let damages =
         SCENARIOS.iter().filter_map(|(name, scenario)| Some((*name, damage(&endpoint, *scenario)?)));
     assert_eq!(damages.collect::<Vec<_>>(), [], "scenarios, and what was left of the connection");
-    let genuine = etcd::find();
-    if genuine.is_empty() {
-        println!("SKIPPED the comparison: no genuine etcd on PATH and none named in ETCD_BIN");
-    }
-    for binary in genuine {
+    for binary in etcd::find() {
         let etcd = Etcd::start(&binary);
         for (name, scenario) in SCENARIOS {
             // All of them survive here, so a difference can only be that etcd is stricter.

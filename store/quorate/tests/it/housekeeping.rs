@@ -1,55 +1,39 @@
 //! What a member does by itself: history compacted after its retention, growth refused at the quota and allowed again once
 //! there is room. And what operators declare: alarms and downgrades.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use etcd_client::{Client, DeleteOptions, GetOptions};
 use pb::AlarmType;
 use pb::alarm_request::AlarmAction;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::raw::{self, Raw};
-use quorate_harness::{Cluster, Setup, TIMEOUT};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+
+use crate::common::{setup, start};
 
 const QUOTA_BYTES: usize = 3_000_000;
 const VALUE_BYTES: usize = 900_000;
 
-/// Try until it works, or fail with the last error.
-async fn until<T, F>(what: &str, mut attempt: impl FnMut() -> F) -> T
-where
-    F: Future<Output = Result<T, String>>,
-{
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match attempt().await {
-            Ok(value) => return value,
-            Err(error) if Instant::now() > deadline => panic!("{what}: {error}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
-    }
-}
-
 /// Whether the history at `revision` is gone.
-async fn compacted(client: &Client, revision: i64) -> Result<(), String> {
-    let options = GetOptions::new().with_revision(revision);
-    match client.clone().get("key", Some(options)).await {
-        Err(error) if error.to_string().contains("required revision has been compacted") => Ok(()),
-        other => Err(format!("{other:?}")),
-    }
+async fn is_compacted(client: &mut Client, revision: i64) -> bool {
+    let answer = client.get("key", Some(GetOptions::new().with_revision(revision))).await;
+    answer.is_err_and(|error| error.to_string().contains("required revision has been compacted"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn history_is_compacted_and_growth_is_bounded_without_being_asked() {
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 1)
+    let setup = setup(1)
         .flag("--auto-compaction-mode=periodic")
         .flag("--auto-compaction-retention=1s")
         .flag(&format!("--quota-backend-bytes={QUOTA_BYTES}"));
-    let cluster = tokio::task::block_in_place(|| Cluster::start(setup));
+    let cluster = Cluster::start(setup);
     let mut client = cluster.client(0).await;
 
     client.put("key", "old", None).await.expect("put");
     let first = client.get("key", None).await.expect("get").header().map_or(0, |header| header.revision());
     client.put("key", "new", None).await.expect("put");
-    until("compaction", || compacted(&client, first)).await;
+    wait_until!(is_compacted(&mut client, first).await, TIMEOUT, "it is never compacted");
     let kept = client.get("key", None).await.expect("get");
     assert_eq!(kept.kvs()[0].value(), b"new", "the newest value is never compacted");
 
@@ -65,16 +49,12 @@ async fn history_is_compacted_and_growth_is_bounded_without_being_asked() {
     assert!(refusal.contains("etcdserver: mvcc: database space exceeded"), "{refusal}");
     assert!(grown * VALUE_BYTES >= QUOTA_BYTES - VALUE_BYTES, "refused long before the quota: {grown}");
 
-    let raw = raw::at(&cluster.endpoint(0));
+    let raw = cluster.raw(0);
     let alarms = alarms(&raw, AlarmAction::Get, AlarmType::None).await;
     assert_eq!(alarms, [AlarmType::Nospace], "the refusal raises the alarm");
 
     client.delete("large/", Some(DeleteOptions::new().with_prefix())).await.expect("deletes still work");
-    until("room again", || {
-        let mut client = client.clone();
-        async move { client.put("small", "x", None).await.map(drop).map_err(|error| error.to_string()) }
-    })
-    .await;
+    wait_until!(client.put("small", "x", None).await.is_ok(), TIMEOUT, "there is no room again");
     assert!(raw::status(&cluster.endpoint(0)).await.expect("a status").errors.is_empty());
 }
 
@@ -83,8 +63,8 @@ async fn history_is_compacted_and_growth_is_bounded_without_being_asked() {
 async fn the_quota_is_kept_within_a_tenth() {
     const QUOTA: usize = 16_000_000;
     const VALUE: usize = 50_000;
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 3).flag(&format!("--quota-backend-bytes={QUOTA}"));
-    let cluster = tokio::task::block_in_place(|| Cluster::start(setup));
+    let setup = setup(3).flag(&format!("--quota-backend-bytes={QUOTA}"));
+    let cluster = Cluster::start(setup);
     let mut writers = Vec::new();
     for writer in 0..12 {
         let mut client = cluster.client(writer % 3).await;
@@ -112,9 +92,8 @@ async fn alarms(raw: &Raw, action: AlarmAction, alarm: AlarmType) -> Vec<AlarmTy
 
 #[tokio::test(flavor = "multi_thread")]
 async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
-    let cluster =
-        tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
-    let raws = [0, 1, 2].map(|at| raw::at(&cluster.endpoint(at)));
+    let cluster = start(3);
+    let raws = [0, 1, 2].map(|at| cluster.raw(at));
     let (nospace, corrupt) = (AlarmType::Nospace, AlarmType::Corrupt);
     cluster.client(0).await.put("k", "x", None).await.expect("put");
     for (alarm, refusal) in
@@ -135,14 +114,7 @@ async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
         }
         assert_eq!(alarms(&raws[1], AlarmAction::Deactivate, alarm).await, [alarm]);
         assert_eq!(alarms(&raws[2], AlarmAction::Get, alarm).await, []);
-        until("a put", || {
-            let cluster = &cluster;
-            async move {
-                let put = cluster.client(2).await.put("k", "x", None).await;
-                put.map(drop).map_err(|error| error.to_string())
-            }
-        })
-        .await;
+        wait_until!(raws[2].call(raw::put("k", "x")).await.is_ok(), TIMEOUT, "puts are still refused");
     }
     for (action, alarm) in [(9, 0), (0, 9)] {
         let request = pb::AlarmRequest { action, member_id: 0, alarm };
@@ -153,9 +125,8 @@ async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_downgrade_is_checked_and_shown() {
-    let cluster =
-        tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1)));
-    let raw = raw::at(&cluster.endpoint(0));
+    let cluster = start(1);
+    let raw = cluster.raw(0);
     let ask = async |action: i32, version: &str| {
         let request = pb::DowngradeRequest { action, version: version.to_owned() };
         match raw.call(request).await {

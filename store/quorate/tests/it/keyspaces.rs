@@ -3,12 +3,10 @@
 use std::time::{Duration, Instant};
 
 use ::etcd_client::Client;
-use quorate_harness::{Cluster, Setup};
-use tokio::task::block_in_place as blocking;
+use quorate_harness::{Cluster, wait_until};
 
-use crate::common::{free_ports, ok, refused, run};
+use crate::common::{free_ports, ok, refused, run, setup, start};
 use crate::etcd_client::every_call_on_data;
-use crate::lab::Lab;
 
 quorate_harness::under_each_protocol!(
     async every_call_in_a_keyspace,
@@ -29,13 +27,11 @@ async fn client_of(endpoint: &str, host: &str) -> Client {
 /// By host name, at each member; the default keyspace sees nothing of it.
 async fn every_call_in_a_keyspace(protocol: &str) {
     let domain = format!("--keyspace-domain={DOMAIN}");
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 3).protocol(protocol).flag(&domain);
-    let cluster = blocking(|| Cluster::start(setup.flag("--watch-progress-notify-interval=300ms")));
-    blocking(|| ok(&["keyspace", "create", "tenant", "--endpoints", &cluster.endpoint(1)]));
+    let setup = setup(3).protocol(protocol).flag(&domain);
+    let cluster = Cluster::start(setup.flag("--watch-progress-notify-interval=300ms"));
+    cluster.ok(1, &["keyspace", "create", "tenant"]);
     // Two of the members have no replica of this one.
-    blocking(|| {
-        ok(&["keyspace", "create", "single", "--replicas", "1", "--endpoints", &cluster.endpoint(1)])
-    });
+    cluster.ok(1, &["keyspace", "create", "single", "--replicas", "1"]);
     let mut clients = Vec::new();
     for tenant in ["single", "tenant"] {
         clients.clear();
@@ -57,17 +53,8 @@ async fn every_call_in_a_keyspace(protocol: &str) {
 }
 
 /// Run a command in a keyspace until it succeeds.
-fn ok_in(keyspace: &str, endpoints: &str, words: &[&str]) -> String {
-    let deadline = Instant::now() + Duration::from_secs(40);
-    let words = [words, &["--keyspace", keyspace, "--endpoints", endpoints]].concat();
-    loop {
-        let output = run(&words);
-        if output.status.success() {
-            return String::from_utf8(output.stdout).expect("text");
-        }
-        assert!(Instant::now() < deadline, "{words:?}: {output:?}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+fn ok_in(cluster: &Cluster, keyspace: &str, members: &[usize], words: &[&str]) -> String {
+    cluster.retry(members, &[words, &["--keyspace", keyspace]].concat(), Duration::from_secs(40))
 }
 
 /// Wait until a keyspace has this many complete replicas.
@@ -86,14 +73,14 @@ fn has_replicas(count: usize, keyspace: &str, endpoint: &str) {
 }
 
 /// The place of the member that leads a keyspace.
-fn leader(lab: &Lab, keyspace: &str, of: &[usize]) -> usize {
-    let asked = lab.endpoints(of);
+fn leader(cluster: &Cluster, keyspace: &str, of: &[usize]) -> usize {
+    let asked = cluster.endpoints_of(of);
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
         let shown = ok(&["keyspace", "show", keyspace, "-w", "json", "--endpoints", &asked]);
         let shown: serde_json::Value = serde_json::from_str(&shown).expect("JSON");
         let id = shown["keyspaces"][0]["leader"].as_u64().expect("an id");
-        if let Some(at) = of.iter().find(|at| lab.id(**at, of[0]) == format!("{id:x}")) {
+        if let Some(at) = of.iter().find(|at| cluster.id(**at, of[0]) == format!("{id:x}")) {
             return *at;
         }
         assert!(Instant::now() < deadline, "{id:x} leads");
@@ -102,42 +89,41 @@ fn leader(lab: &Lab, keyspace: &str, of: &[usize]) -> usize {
 }
 
 async fn a_keyspace_survives_its_leader_and_follows_the_members(protocol: &str) {
-    blocking(|| {
-        let mut lab = Lab::under(protocol, 4, 1, &["--strict-reconfig-check=false"]);
-        ok(&["keyspace", "create", "t", "--endpoints", &lab.endpoint(0)]);
-        ok_in("t", &lab.endpoint(0), &["put", "first", "1"]);
-        lab.grow(1, 0, &[0, 1]);
-        lab.grow(2, 0, &[0, 1, 2]);
-        ok_in("t", &lab.endpoint(2), &["put", "second", "2"]);
-        has_replicas(3, "t", &lab.endpoint(0));
+    let mut cluster = Cluster::found(setup(4).protocol(protocol).flag("--strict-reconfig-check=false"), 1);
+    cluster.ok(0, &["keyspace", "create", "t"]);
+    ok_in(&cluster, "t", &[0], &["put", "first", "1"]);
+    cluster.grow(1, 0, &[0, 1]);
+    cluster.grow(2, 0, &[0, 1, 2]);
+    ok_in(&cluster, "t", &[2], &["put", "second", "2"]);
+    has_replicas(3, "t", &cluster.endpoint(0));
 
-        // Without its leader, and without the one founder.
-        let led = leader(&lab, "t", &[0, 1, 2]);
-        lab.kill(led);
-        let others: Vec<usize> = (0..3).filter(|at| *at != led).collect();
-        ok_in("t", &lab.endpoints(&others), &["put", "third", "3"]);
-        lab.start(led, &[0, 1, 2], &[]);
-        lab.ready(led);
-        let all = ok_in("t", &lab.endpoint(led), &["get", "", "--prefix", "--print-value-only"]);
-        assert_eq!(all, "1\n2\n3\n");
-        ok(&["member", "remove", &lab.id(0, 1), "--endpoints", &lab.endpoint(1)]);
-        lab.ends_as_removed(0);
-        ok_in("t", &lab.endpoint(1), &["put", "fourth", "4"]);
-        ok(&["member", "remove", &lab.id(1, 2), "--endpoints", &lab.endpoint(2)]);
-        lab.ends_as_removed(1);
-        // The last one has a majority of its own.
-        let all = ok_in("t", &lab.endpoint(2), &["get", "", "--prefix", "--print-value-only"]);
-        assert_eq!(all, "1\n4\n2\n3\n");
-    });
+    // Without its leader, and without the one founder.
+    let led = leader(&cluster, "t", &[0, 1, 2]);
+    cluster.kill(led);
+    let others: Vec<usize> = (0..3).filter(|at| *at != led).collect();
+    ok_in(&cluster, "t", &others, &["put", "third", "3"]);
+    cluster.launch_among(led, &[0, 1, 2], &[]);
+    cluster.await_ready(led);
+    let all = ok_in(&cluster, "t", &[led], &["get", "", "--prefix", "--print-value-only"]);
+    assert_eq!(all, "1\n2\n3\n");
+    cluster.ok(1, &["member", "remove", &cluster.id(0, 1)]);
+    cluster.ends_as_removed(0);
+    ok_in(&cluster, "t", &[1], &["put", "fourth", "4"]);
+    cluster.ok(2, &["member", "remove", &cluster.id(1, 2)]);
+    cluster.ends_as_removed(1);
+    // The last one has a majority of its own.
+    let all = ok_in(&cluster, "t", &[2], &["get", "", "--prefix", "--print-value-only"]);
+    assert_eq!(all, "1\n4\n2\n3\n");
 }
 
 #[test]
 fn a_port_of_its_own() {
-    let lab = Lab::founded(1, 1, &[]);
-    let (port, endpoint) = (free_ports(1), lab.endpoint(0));
+    let cluster = start(1);
+    let (port, endpoint) = (free_ports(1), cluster.endpoint(0));
     let own = format!("http://127.0.0.1:{port}");
     ok(&["keyspace", "create", "t", "--port", &port.to_string(), "--endpoints", &endpoint]);
-    ok_in("ignored", &own, &["put", "k", "v"]);
+    let put = ["put", "k", "v", "--keyspace", "ignored", "--endpoints", &own];
+    wait_until!(run(&put).status.success(), Duration::from_secs(40), "it is not served");
     assert_eq!(ok(&["get", "k", "--keyspace", "t", "--endpoints", &endpoint]), "k\nv\n");
     assert!(ok(&["member", "list", "-w", "simple", "--endpoints", &own]).contains(&own));
 
@@ -156,28 +142,22 @@ fn a_port_of_its_own() {
     ok(&["put", "k", &"x".repeat(200), "--endpoints", &endpoint]);
 
     ok(&["keyspace", "delete", "t", "--endpoints", &endpoint]);
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while run(&["get", "k", "--endpoints", &own]).status.success() {
-        assert!(Instant::now() < deadline, "it is still served");
-    }
+    wait_until!(
+        !run(&["get", "k", "--endpoints", &own]).status.success(),
+        Duration::from_secs(20),
+        "it is still served"
+    );
 }
 
 #[test]
 fn users_of_a_keyspace_are_nobody_elsewhere() {
-    let lab = Lab::founded(1, 1, &["--bcrypt-cost=4"]);
-    let endpoint = lab.endpoint(0);
-    for name in ["a", "b"] {
+    let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
+    let endpoint = cluster.endpoint(0);
+    for (name, root) in [("a", "root:secret"), ("b", "root:other")] {
         ok(&["keyspace", "create", name, "--endpoints", &endpoint]);
-        for words in [
-            &["user", "add", "root:secret"][..],
-            &["user", "grant-role", "root", "root"],
-            &["auth", "enable"],
-        ] {
-            let password = if name == "a" { "root:secret" } else { "root:other" };
-            let words: Vec<&str> =
-                words.iter().map(|word| if *word == "root:secret" { password } else { word }).collect();
-            ok_in(name, &endpoint, &words);
-        }
+        ok_in(&cluster, name, &[0], &["user", "add", root]);
+        ok_in(&cluster, name, &[0], &["user", "grant-role", "root", "root"]);
+        ok_in(&cluster, name, &[0], &["auth", "enable"]);
     }
     let put = |keyspace, user| {
         run(&["put", "k", "v", "--keyspace", keyspace, "--user", user, "--endpoints", &endpoint])

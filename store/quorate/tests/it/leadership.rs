@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use crate::lab::Lab;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::raw;
+use quorate_harness::{Cluster, TIMEOUT, raw};
 use rustix::process::Signal;
-use tokio::task::block_in_place as blocking;
+
+use crate::common::{setup, start};
 
 quorate_harness::under_each_protocol!(
     async a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended,
@@ -17,11 +17,11 @@ quorate_harness::under_each_protocol!(
 const ALL: [usize; 3] = [0, 1, 2];
 
 fn put(value: &str) -> pb::PutRequest {
-    pb::PutRequest { key: "k".into(), value: value.to_owned().into(), ..Default::default() }
+    raw::put("k", value)
 }
 
 fn range() -> pb::RangeRequest {
-    pb::RangeRequest { key: "k".into(), ..Default::default() }
+    raw::range("k", "")
 }
 
 /// Waits until every thread of a process is stopped.
@@ -33,29 +33,29 @@ pub fn stopped(process: u32) {
     };
     let threads = || std::fs::read_dir(format!("/proc/{process}/task")).expect("a process").flatten();
     while !threads().all(|thread| state(thread.path())) {
-        assert!(begun.elapsed() < quorate_harness::TIMEOUT, "it does not stop");
+        assert!(begun.elapsed() < TIMEOUT, "it does not stop");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
 /// A leader that slept through the end of its lease must notice before it answers what came meanwhile.
 async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(protocol: &str) {
-    let mut lab = blocking(|| Lab::under(protocol, 3, 3, &["--read-lease-drift-percent=5"]));
+    let cluster = Cluster::start(setup(3).protocol(protocol).flag("--read-lease-drift-percent=5"));
     for round in 0..3 {
-        let old = lab.leader(&ALL).await;
+        let old = cluster.leader().await;
         let others: Vec<usize> = ALL.into_iter().filter(|&at| at != old).collect();
-        let clients: Vec<raw::Raw> = (0..8).map(|_| raw::at(&lab.endpoint(old))).collect();
+        let clients: Vec<raw::Raw> = (0..8).map(|_| cluster.raw(old)).collect();
         clients[0].call(put("before")).await.expect("put");
         for client in &clients {
             client.call(range()).await.expect("a read, and a connection");
         }
-        lab.member(old).signal(Signal::STOP);
+        cluster.member(old).signal(Signal::STOP);
         // One of its threads takes note for all; until then the others may still answer.
-        blocking(|| stopped(lab.member(old).id()));
+        stopped(cluster.member(old).id());
         let reads: Vec<_> = clients.into_iter().map(|client| tokio::spawn(client.call(range()))).collect();
-        let new = lab.leader(&others).await;
-        raw::at(&lab.endpoint(new)).call(put("after")).await.expect("put");
-        lab.member(old).signal(Signal::CONT);
+        let new = cluster.leader_among(&others).await;
+        cluster.raw(new).call(put("after")).await.expect("put");
+        cluster.member(old).signal(Signal::CONT);
         for read in reads {
             if let Ok(answer) = read.await.expect("no panic") {
                 let kvs = answer.kvs;
@@ -66,23 +66,21 @@ async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(pro
 }
 
 async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
-    let mut lab = blocking(|| Lab::under(protocol, 3, 3, &[]));
-    let first = lab.leader(&ALL).await;
-    blocking(|| {
-        lab.stop(first);
-        let said = lab.member(first).said();
-        let handed = said.find("transferring the leadership").expect("it says so");
-        assert!(said[handed..].contains("role=Follower"), "it waits until another leads: {said}");
-    });
+    let mut cluster = Cluster::start(setup(3).protocol(protocol));
+    let first = cluster.leader().await;
+    cluster.stop(first);
+    let said = cluster.log(first);
+    let handed = said.find("transferring the leadership").expect("it says so");
+    assert!(said[handed..].contains("role=Follower"), "it waits until another leads: {said}");
     let others: Vec<usize> = ALL.into_iter().filter(|&at| at != first).collect();
-    let second = lab.leader(&others).await;
+    let second = cluster.leader_among(&others).await;
     let follower = if others[0] == second { others[1] } else { others[0] };
-    blocking(|| lab.kill(follower));
+    cluster.kill(follower);
     // Without a majority this waits until the end.
-    let client = raw::at(&lab.endpoint(second));
+    let client = cluster.raw(second);
     let waiting = tokio::spawn(client.call(put("never")));
     tokio::time::sleep(Duration::from_millis(500)).await;
-    blocking(|| lab.stop(second));
+    cluster.stop(second);
     let error = waiting.await.expect("no panic").expect_err("there is no majority");
     assert_eq!(error.message(), "etcdserver: server stopped", "{error:?}");
 }
@@ -90,17 +88,17 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
 /// What was passed to a leader that is gone is answered once another leads, not when its time is up.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
-    let mut lab = blocking(|| Lab::founded(3, 3, &[]));
-    let leader = lab.leader(&ALL).await;
-    let client = raw::at(&lab.endpoint((leader + 1) % 3));
+    let cluster = start(3);
+    let leader = cluster.leader().await;
+    let client = cluster.raw((leader + 1) % 3);
     client.call(put("before")).await.expect("put");
-    lab.member(leader).signal(Signal::STOP);
-    blocking(|| stopped(lab.member(leader).id()));
+    cluster.member(leader).signal(Signal::STOP);
+    stopped(cluster.member(leader).id());
     let begun = std::time::Instant::now();
     let error = client.call(put("lost")).await.expect_err("nobody hears it");
     let took = begun.elapsed();
     assert_eq!(error.message(), "etcdserver: request timed out, possibly due to previous leader failure");
     assert!(took < Duration::from_millis(6_500), "that was the time a request may take: {took:?}");
     client.call(put("after")).await.expect("put");
-    lab.member(leader).signal(Signal::CONT);
+    cluster.member(leader).signal(Signal::CONT);
 }

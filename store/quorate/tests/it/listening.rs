@@ -2,7 +2,7 @@
 
 use std::net::{Ipv6Addr, TcpListener};
 
-use crate::common::{Process, free_ports, ok, quorate, refused};
+use crate::common::{Process, free_ports, ok, quorate, refused, start};
 
 fn serve(port: u16, directory: &std::path::Path, words: &[String]) -> Process {
     let mut command = quorate();
@@ -54,25 +54,9 @@ fn all_addresses_are_those_of_ipv6_too() {
 /// A founding member that is started twice has not lost its disk.
 #[test]
 fn a_port_that_is_taken_is_noticed_before_peers_are_asked() {
-    let (directory, port) = (tempfile::tempdir().expect("a directory"), free_ports(2));
-    let peer = |at: u16| format!("http://127.0.0.1:{}", port + 10 * at + 1);
-    let words = |at: u16, data: &str| {
-        vec![
-            format!("--name=m{at}"),
-            format!("--data-dir={}", directory.path().join(data).display()),
-            format!("--listen-client-urls=http://127.0.0.1:{}", port + 10 * at),
-            format!("--advertise-client-urls=http://127.0.0.1:{}", port + 10 * at),
-            format!("--listen-peer-urls={}", peer(at)),
-            format!("--initial-advertise-peer-urls={}", peer(at)),
-            format!("--initial-cluster=m0={},m1={}", peer(0), peer(1)),
-            "--wal-segment-bytes=4194304".into(),
-        ]
-    };
-    let mut members =
-        [0, 1].map(|at| Process::start(quorate().arg("serve").args(words(at, &format!("m{at}")))));
-    members.iter_mut().for_each(|member| member.says("ready to serve client requests"));
-    let again = words(0, "empty");
-    let again: Vec<&str> = ["serve"].into_iter().chain(again.iter().map(String::as_str)).collect();
-    let said = refused(&again, 1);
+    let cluster = start(2);
+    let mut again = cluster.words(0);
+    again.push(format!("--data-dir={}", cluster.home().join("empty").display()));
+    let said = refused(&again.iter().map(String::as_str).collect::<Vec<_>>(), 1);
     assert!(said.contains("--listen-client-urls") && !said.contains("bootstrapped"), "{said}");
 }

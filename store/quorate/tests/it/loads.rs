@@ -4,14 +4,9 @@ use std::path::Path;
 
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::{Cluster, Setup, raw};
-use tokio::task::block_in_place as blocking;
+use quorate_harness::raw;
 
-use crate::common::{free_ports, ok, refused};
-
-fn setup(members: usize) -> Setup {
-    Setup::new(env!("CARGO_BIN_EXE_quorate"), members)
-}
+use crate::common::{PROGRAM, free_ports, ok, refused, start};
 
 /// History, deletions, a compaction, a lease, and a user; several megabytes, so that it takes several commands.
 async fn fill(client: &mut Client) -> i64 {
@@ -40,20 +35,20 @@ async fn a_snapshot_becomes_a_keyspace() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("saved.db");
     let saved = file.to_str().expect("text");
-    let source = blocking(|| Cluster::start(setup(1)));
+    let source = start(1);
     let revision = fill(&mut source.client(0).await).await;
     raw::save_snapshot(&source.endpoint(0), "", &file).await.expect("a snapshot");
     let due = raw::hash_kv(&source.endpoint(0), 0).await;
 
-    let mut cluster = blocking(|| Cluster::start(setup(3)));
+    let mut cluster = start(3);
     let (endpoint, port) = (cluster.endpoint(1), free_ports(1));
-    blocking(|| load(&["keyspace", "create", "t", "--port", &port.to_string()], &endpoint));
+    load(&["keyspace", "create", "t", "--port", &port.to_string()], &endpoint);
     let keyspace = format!("http://127.0.0.1:{port}");
     let everything =
         pb::WatchCreateRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let mut watching = raw::Watching::open(&raw::at(&keyspace), everything).await.expect("a watch");
     assert!(watching.next().await.expect("an answer").created);
-    let loaded = blocking(|| load(&["keyspace", "load", "t", saved], &endpoint));
+    let loaded = load(&["keyspace", "load", "t", saved], &endpoint);
     assert_eq!(loaded, format!("Keyspace t loaded, at revision {revision}\n"));
     let mut client = Client::connect([&keyspace], None).await.expect("a client");
     assert_eq!(raw::hash_kv(&keyspace, 0).await, due, "every record and revision");
@@ -71,23 +66,19 @@ async fn a_snapshot_becomes_a_keyspace() {
     assert_eq!(client.user_list().await.expect("users").users(), ["reader"]);
     let next = client.put("next", "", None).await.expect("it goes on");
     assert_eq!(next.header().expect("a header").revision(), revision + 1);
-    blocking(|| {
-        let again = refused(&["keyspace", "load", "t", saved, "--endpoints", &endpoint], 1);
-        assert!(again.contains("has never been written"), "{again}");
-    });
+    let again = refused(&["keyspace", "load", "t", saved, "--endpoints", &endpoint], 1);
+    assert!(again.contains("has never been written"), "{again}");
 
     // Into the default keyspace, on all members, and through a restart.
-    blocking(|| load(&["keyspace", "load", "default", saved], &endpoint));
+    load(&["keyspace", "load", "default", saved], &endpoint);
     for at in 0..3 {
-        blocking(|| cluster.stop(at));
-        blocking(|| cluster.restart(at));
+        cluster.stop(at);
+        cluster.restart(at);
         cluster.client(at).await.get("leased", None).await.expect("it serves");
         assert_eq!(raw::hash_kv(&cluster.endpoint(at), 0).await, due, "member {at}");
     }
-    blocking(|| {
-        load(&["keyspace", "create", "u", "--snapshot", saved, "--replicas", "1"], &cluster.endpoint(0))
-    });
-    let shown = blocking(|| load(&["keyspace", "show", "u", "-w", "json"], &cluster.endpoint(2)));
+    load(&["keyspace", "create", "u", "--snapshot", saved, "--replicas", "1"], &cluster.endpoint(0));
+    let shown = load(&["keyspace", "show", "u", "-w", "json"], &cluster.endpoint(2));
     assert!(shown.contains(&format!("\"revision\":{revision}")), "{shown}");
 }
 
@@ -96,7 +87,7 @@ async fn a_snapshot_becomes_a_keyspace() {
 async fn what_cannot_be_loaded_leaves_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let (file, bad) = (directory.path().join("saved.db"), directory.path().join("bad.db"));
-    let cluster = blocking(|| Cluster::start(setup(1)));
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     fill(&mut cluster.client(0).await).await;
     raw::save_snapshot(&endpoint, "", &file).await.expect("a snapshot");
@@ -106,19 +97,19 @@ async fn what_cannot_be_loaded_leaves_nothing() {
     std::fs::write(&bad, damaged).expect("written");
     let try_load = |name: &str, path: &Path, due: &str| {
         let words = ["keyspace", "load", name, path.to_str().expect("text"), "--endpoints", &endpoint];
-        let said = blocking(|| refused(&words, 1));
+        let said = refused(&words, 1);
         assert!(said.contains(due), "{said}");
     };
-    blocking(|| load(&["keyspace", "create", "t", "--quota", "1000000"], &endpoint));
+    load(&["keyspace", "create", "t", "--quota", "1000000"], &endpoint);
     try_load("t", &bad, "does not have the SHA-256 at its end");
     try_load("t", &directory.path().join("none.db"), "No such file");
-    try_load("t", Path::new(env!("CARGO_BIN_EXE_quorate")), "quorate: ");
+    try_load("t", Path::new(PROGRAM), "quorate: ");
     try_load("t", &file, "database space exceeded");
     try_load("nobody", &file, "keyspace not found");
-    let in_t = |words: &[&str]| blocking(|| load(&[words, &["--keyspace", "t"]].concat(), &endpoint));
+    let in_t = |words: &[&str]| load(&[words, &["--keyspace", "t"]].concat(), &endpoint);
     assert_eq!(in_t(&["get", "", "--prefix", "--keys-only"]), "", "nothing is left of it");
-    blocking(|| load(&["keyspace", "set", "t", "--quota", "100000000"], &endpoint));
-    blocking(|| load(&["keyspace", "load", "t", file.to_str().expect("text")], &endpoint));
+    load(&["keyspace", "set", "t", "--quota", "100000000"], &endpoint);
+    load(&["keyspace", "load", "t", file.to_str().expect("text")], &endpoint);
     let first = TxnOp::get("k/0001", None);
     let txn = Txn::new().when([Compare::version("k/0001", CompareOp::Greater, 0)]).and_then([first]);
     assert!(cluster.client(0).await.txn(txn).await.expect("a read").succeeded());

@@ -11,10 +11,12 @@ use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::v3electionpb as election;
 use quorate_api::proto::v3lockpb as lock;
+use quorate_harness::TIMEOUT;
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::raw::{self, Raw};
-use quorate_harness::{Cluster, Setup};
 use tonic::Status;
+
+use crate::common::start;
 
 /// Long enough for a call that need not wait.
 const MOMENT: Duration = Duration::from_millis(700);
@@ -30,6 +32,11 @@ fn at(header: Option<pb::ResponseHeader>, what: &str) -> String {
 
 fn refusal(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
+}
+
+/// The description of an answer, or the refusal.
+fn told<T>(answer: Result<T, Status>, describe: impl FnOnce(T) -> String) -> String {
+    answer.map_or_else(|status| refusal(&status), describe)
 }
 
 async fn grant(raw: &Raw, id: i64) {
@@ -56,10 +63,7 @@ async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
 }
 
 async fn release(raw: &Raw, key: &'static str) -> String {
-    match raw.call(lock::UnlockRequest { key: key.into() }).await {
-        Ok(answer) => at(answer.header, "released"),
-        Err(status) => refusal(&status),
-    }
+    told(raw.call(lock::UnlockRequest { key: key.into() }).await, |answer| at(answer.header, "released"))
 }
 
 async fn campaign(raw: &Raw, lease: i64, value: &'static str) -> String {
@@ -76,14 +80,11 @@ async fn campaign(raw: &Raw, lease: i64, value: &'static str) -> String {
 }
 
 async fn leader(raw: &Raw) -> String {
-    match raw.call(election::LeaderRequest { name: "e".into() }).await {
-        Ok(answer) => {
-            let kv = answer.kv.expect("a record");
-            let record = format!("{}={} since {}", text(&kv.key), text(&kv.value), kv.create_revision);
-            at(answer.header, &record)
-        }
-        Err(status) => refusal(&status),
-    }
+    told(raw.call(election::LeaderRequest { name: "e".into() }).await, |answer| {
+        let kv = answer.kv.expect("a record");
+        let record = format!("{}={} since {}", text(&kv.key), text(&kv.value), kv.create_revision);
+        at(answer.header, &record)
+    })
 }
 
 fn leader_key(lease: i64, rev: i64) -> Option<election::LeaderKey> {
@@ -91,17 +92,13 @@ fn leader_key(lease: i64, rev: i64) -> Option<election::LeaderKey> {
 }
 
 async fn proclaim(raw: &Raw, leader: Option<election::LeaderKey>, value: &'static str) -> String {
-    match raw.call(election::ProclaimRequest { leader, value: value.into() }).await {
-        Ok(answer) => at(answer.header, "proclaimed"),
-        Err(status) => refusal(&status),
-    }
+    told(raw.call(election::ProclaimRequest { leader, value: value.into() }).await, |answer| {
+        at(answer.header, "proclaimed")
+    })
 }
 
 async fn resign(raw: &Raw, leader: Option<election::LeaderKey>) -> String {
-    match raw.call(election::ResignRequest { leader }).await {
-        Ok(answer) => at(answer.header, "resigned"),
-        Err(status) => refusal(&status),
-    }
+    told(raw.call(election::ResignRequest { leader }).await, |answer| at(answer.header, "resigned"))
 }
 
 /// The number of keys, once those who gave up have left the queue.
@@ -109,7 +106,7 @@ async fn settled(raw: &Raw, prefix: &'static str, end: &'static str) -> String {
     let begun = std::time::Instant::now();
     loop {
         let waiting = count(raw, prefix, end).await;
-        if waiting.starts_with("1 ") || begun.elapsed() > quorate_harness::TIMEOUT {
+        if waiting.starts_with("1 ") || begun.elapsed() > TIMEOUT {
             return waiting;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -117,8 +114,7 @@ async fn settled(raw: &Raw, prefix: &'static str, end: &'static str) -> String {
 }
 
 async fn count(raw: &Raw, prefix: &'static str, end: &'static str) -> String {
-    let request = pb::RangeRequest { key: prefix.into(), range_end: end.into(), ..Default::default() };
-    let answer = raw.call(request).await.expect("a range");
+    let answer = raw.call(raw::range(prefix, end)).await.expect("a range");
     at(answer.header, &answer.count.to_string())
 }
 
@@ -215,16 +211,12 @@ const ELECTIONS: [&str; 15] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_and_elections_answer_as_those_of_genuine_etcd() {
-    let ours = tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1)));
+    let ours = start(1);
     let raw = raw::at(&ours.endpoint(0));
     assert_eq!(locks(&raw).await, LOCKS);
     assert_eq!(elections(&raw).await, ELECTIONS);
-    let genuine = etcd::find();
-    if genuine.is_empty() {
-        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, nothing was compared");
-    }
-    for binary in genuine {
-        let etcd = tokio::task::block_in_place(|| Etcd::start(&binary));
+    for binary in etcd::find() {
+        let etcd = Etcd::start(&binary);
         let raw = raw::at(&etcd.endpoint());
         assert_eq!(locks(&raw).await, LOCKS, "etcd {}", etcd.version);
         assert_eq!(elections(&raw).await, ELECTIONS, "etcd {}", etcd.version);
@@ -234,11 +226,10 @@ async fn locks_and_elections_answer_as_those_of_genuine_etcd() {
 /// Ten callers at three members, and one lock: it is held by one at a time, and by all in the end.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_has_one_holder() {
-    let cluster =
-        tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
+    let cluster = start(3);
     let holders = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let callers = (0..10).map(|caller| {
-        let (raw, holders) = (raw::at(&cluster.endpoint(caller % 3)), std::sync::Arc::clone(&holders));
+        let (raw, holders) = (cluster.raw(caller % 3), std::sync::Arc::clone(&holders));
         tokio::spawn(async move {
             let request = lock::LockRequest { name: "one".into(), lease: 0 };
             let key = raw.call(request).await.expect("the lock").key;
@@ -249,16 +240,15 @@ async fn a_lock_has_one_holder() {
         })
     });
     for caller in callers.collect::<Vec<_>>() {
-        tokio::time::timeout(quorate_harness::TIMEOUT, caller).await.expect("in time").expect("a holder");
+        tokio::time::timeout(TIMEOUT, caller).await.expect("in time").expect("a holder");
     }
 }
 
 /// Those who wait at a member that ends are told at once to go elsewhere, and find their turn there.
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_callers_do_not_delay_the_end_of_a_member() {
-    let mut cluster =
-        tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
-    let (ending, other) = (raw::at(&cluster.endpoint(0)), raw::at(&cluster.endpoint(1)));
+    let mut cluster = start(3);
+    let (ending, other) = (cluster.raw(0), cluster.raw(1));
     grant(&other, 1).await;
     grant(&other, 2).await;
     assert!(take(&other, "l", 1).await.starts_with("l/1 "));
@@ -277,11 +267,11 @@ async fn waiting_callers_do_not_delay_the_end_of_a_member() {
     while !count(&other, "e/", "e0").await.starts_with("2 ")
         || !count(&other, "l/", "l0").await.starts_with("2 ")
     {
-        assert!(begun.elapsed() < quorate_harness::TIMEOUT, "both wait");
+        assert!(begun.elapsed() < TIMEOUT, "both wait");
     }
 
     let begun = std::time::Instant::now();
-    tokio::task::block_in_place(|| cluster.stop(0));
+    cluster.stop(0);
     // A member gives calls that do not end three seconds.
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     for caller in waiting {

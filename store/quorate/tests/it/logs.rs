@@ -2,12 +2,11 @@
 
 use std::io::{PipeReader, Read, Write};
 use std::process::{Child, ExitStatus};
-use std::time::{Duration, Instant};
 
-use quorate_harness::TIMEOUT;
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::{Process, free_ports, quorate, run};
+use crate::common::{quorate, setup};
 
 /// What a pipe holds.
 const PIPE_BYTES: usize = 1 << 16;
@@ -19,30 +18,19 @@ struct Unread {
 }
 
 impl Unread {
-    fn start(port: u16, data: &std::path::Path) -> Unread {
+    fn start(cluster: &Cluster) -> Unread {
         let (log, mut pipe) = std::io::pipe().expect("a pipe");
         pipe.write_all(&[b'\n'; PIPE_BYTES]).expect("there is room");
         let mut command = quorate();
-        command.args(["serve", "--log-level=debug", "--wal-segment-bytes=4194304"]).args([
-            format!("--data-dir={}", data.display()),
-            format!("--listen-client-urls=http://127.0.0.1:{port}"),
-            format!("--advertise-client-urls=http://127.0.0.1:{port}"),
-            format!("--listen-peer-urls=http://127.0.0.1:{}", port + 1),
-        ]);
+        command.args(cluster.words(0)).args(["--log-level=debug", "--log-format=json"]);
         Unread { child: command.stderr(pipe).spawn().expect("the binary starts"), log }
     }
 
     fn ends(&mut self) -> ExitStatus {
         let id = Pid::from_raw(self.child.id() as i32).expect("a process");
         kill_process(id, Signal::TERM).expect("it runs");
-        let begun = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait().expect("a child") {
-                return status;
-            }
-            assert!(begun.elapsed() < TIMEOUT, "it does not end");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_until!(self.child.try_wait().expect("a child").is_some(), TIMEOUT, "it does not end");
+        self.child.wait().expect("a child")
     }
 }
 
@@ -53,26 +41,16 @@ impl Drop for Unread {
     }
 }
 
-/// Runs a command again and again until the member serves it.
-fn served(words: &[&str]) {
-    let begun = Instant::now();
-    while !run(words).status.success() {
-        assert!(begun.elapsed() < TIMEOUT, "{words:?} is not served");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 #[test]
 fn a_member_serves_and_ends_while_nobody_reads_its_log() {
-    let (directory, port) = (tempfile::tempdir().expect("a directory"), free_ports(1));
-    let endpoint = format!("127.0.0.1:{port}");
-    let mut member = Unread::start(port, directory.path());
-    served(&["put", "a", "1", "--endpoints", &endpoint]);
+    let cluster = Cluster::prepare(setup(1));
+    let mut member = Unread::start(&cluster);
+    cluster.retry(&[0], &["put", "a", "1"], TIMEOUT);
     assert_eq!(member.ends().code(), Some(0));
 
     // Now somebody reads, if late: nothing is missing, not even the last line.
-    let mut member = Unread::start(port, directory.path());
-    served(&["get", "a", "--endpoints", &endpoint]);
+    let mut member = Unread::start(&cluster);
+    cluster.retry(&[0], &["get", "a"], TIMEOUT);
     let mut log = member.log.try_clone().expect("a pipe");
     let reader = std::thread::spawn(move || {
         let mut text = String::new();
@@ -88,15 +66,8 @@ fn a_member_serves_and_ends_while_nobody_reads_its_log() {
 
 #[test]
 fn json_has_etcds_fields() {
-    let (directory, port) = (tempfile::tempdir().expect("a directory"), free_ports(1));
-    let mut member = Process::start(quorate().args(["serve", "--wal-segment-bytes=4194304"]).args([
-        format!("--data-dir={}", directory.path().display()),
-        format!("--listen-client-urls=http://127.0.0.1:{port}"),
-        format!("--advertise-client-urls=http://127.0.0.1:{port}"),
-        format!("--listen-peer-urls=http://127.0.0.1:{}", port + 1),
-    ]));
-    member.says("ready to serve client requests");
-    let said = member.said();
+    // Without the flags of the harness, which choose another format.
+    let said = Cluster::start(Setup { flags: vec!["--wal-segment-bytes=4194304".into()], ..setup(1) }).log(0);
     let ready =
         said.lines().find(|line| line.contains("ready to serve client requests")).expect("it is ready");
     let line: serde_json::Map<String, serde_json::Value> = serde_json::from_str(ready).expect("JSON");

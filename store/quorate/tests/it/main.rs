@@ -1,5 +1,7 @@
 //! Tests of the `quorate` binary with real processes, real ports and real files. One test binary, so that it is compiled
 //! and linked once.
+//!
+//! The body of an asynchronous test may block: it has a thread of its own, and its tasks run on others.
 
 mod auth;
 mod auth_genuine;
@@ -26,7 +28,6 @@ mod hostile;
 mod housekeeping;
 mod http;
 mod keyspaces;
-mod lab;
 mod leadership;
 mod listening;
 mod loads;

@@ -9,15 +9,16 @@
 
 use std::time::Duration;
 
-use crate::lab::Lab;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::raw::{self, Raw};
 use tonic::Status;
 
+use crate::common::start;
+
 /// What is asked, with members by number: 0 is the one there is, others in the order they were added.
 #[derive(Clone, Debug)]
-enum Ask {
+enum Op {
     List { linearizable: bool },
     Learner(&'static [&'static str]),
     Voter(&'static [&'static str]),
@@ -57,7 +58,7 @@ impl Side {
     }
 
     /// The answer, with names instead of ids, and nothing that depends on where it runs.
-    async fn ask(&mut self, ask: &Ask) -> Result<String, String> {
+    async fn ask(&mut self, ask: &Op) -> Result<String, String> {
         // etcd drops a change that comes while it is not done with the one before, and never answers it.
         tokio::time::sleep(Duration::from_millis(150)).await;
         let answer = tokio::time::timeout(Duration::from_secs(10), self.carry_out(ask)).await;
@@ -65,37 +66,37 @@ impl Side {
         answer.map_err(|status| format!("{:?}: {}", status.code(), status.message()))
     }
 
-    async fn carry_out(&mut self, ask: &Ask) -> Result<String, Status> {
+    async fn carry_out(&mut self, ask: &Op) -> Result<String, Status> {
         let texts = |urls: &[&str]| urls.iter().map(|url| (*url).to_owned()).collect::<Vec<_>>();
         let (header, members) = match ask {
-            Ask::List { linearizable } => {
+            Op::List { linearizable } => {
                 let request = pb::MemberListRequest { linearizable: *linearizable };
                 let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
-            Ask::Learner(urls) | Ask::Voter(urls) => {
-                let is_learner = matches!(ask, Ask::Learner(_));
+            Op::Learner(urls) | Op::Voter(urls) => {
+                let is_learner = matches!(ask, Op::Learner(_));
                 let request = pb::MemberAddRequest { peer_ur_ls: texts(urls), is_learner };
                 let answer = self.raw.call(request).await?;
                 self.added.push(answer.member.as_ref().expect("a member").id);
                 (answer.header, answer.members)
             }
-            Ask::Remove(who) => {
+            Op::Remove(who) => {
                 let request = pb::MemberRemoveRequest { id: self.id(*who) };
                 let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
-            Ask::Update(who, urls) => {
+            Op::Update(who, urls) => {
                 let request = pb::MemberUpdateRequest { id: self.id(*who), peer_ur_ls: texts(urls) };
                 let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
-            Ask::Promote(who) => {
+            Op::Promote(who) => {
                 let request = pb::MemberPromoteRequest { id: self.id(*who) };
                 let answer = self.raw.call(request).await?;
                 (answer.header, answer.members)
             }
-            Ask::Lead(who) => {
+            Op::Lead(who) => {
                 let request = pb::MoveLeaderRequest { target_id: self.id(*who) };
                 let answer = self.raw.call(request).await?;
                 return Ok(format!("moved, with a header: {}", answer.header.is_some()));
@@ -125,43 +126,38 @@ impl Side {
 }
 
 /// In an order that leaves the one member there is with its quorum until the end.
-const ASKED: &[Ask] = &[
-    Ask::List { linearizable: true },
-    Ask::List { linearizable: false },
-    Ask::Remove(Who::Nobody),
-    Ask::Promote(Who::Nobody),
-    Ask::Update(Who::Nobody, &["http://127.0.0.1:1"]),
-    Ask::Remove(Who::Own),
-    Ask::Promote(Who::Own),
-    Ask::Lead(Who::Nobody),
-    Ask::Lead(Who::Own),
-    Ask::Learner(&[]),
-    Ask::Learner(&["bad"]),
-    Ask::Voter(&["127.0.0.1:1"]),
-    Ask::Learner(&["http://127.0.0.1:1", "http://127.0.0.1:2"]),
-    Ask::Learner(&["http://127.0.0.1:3"]),
-    Ask::Learner(&["http://127.0.0.1:2"]),
-    Ask::Voter(&["http://127.0.0.1:2"]),
-    Ask::Promote(Who::Added(0)),
-    Ask::Lead(Who::Added(0)),
-    Ask::Remove(Who::Added(0)),
-    Ask::Remove(Who::Added(0)),
-    Ask::Promote(Who::Added(0)),
-    Ask::Update(Who::Added(0), &["http://127.0.0.1:4"]),
-    Ask::Voter(&["http://127.0.0.1:4"]),
-    Ask::List { linearizable: false },
+const ASKED: &[Op] = &[
+    Op::List { linearizable: true },
+    Op::List { linearizable: false },
+    Op::Remove(Who::Nobody),
+    Op::Promote(Who::Nobody),
+    Op::Update(Who::Nobody, &["http://127.0.0.1:1"]),
+    Op::Remove(Who::Own),
+    Op::Promote(Who::Own),
+    Op::Lead(Who::Nobody),
+    Op::Lead(Who::Own),
+    Op::Learner(&[]),
+    Op::Learner(&["bad"]),
+    Op::Voter(&["127.0.0.1:1"]),
+    Op::Learner(&["http://127.0.0.1:1", "http://127.0.0.1:2"]),
+    Op::Learner(&["http://127.0.0.1:3"]),
+    Op::Learner(&["http://127.0.0.1:2"]),
+    Op::Voter(&["http://127.0.0.1:2"]),
+    Op::Promote(Who::Added(0)),
+    Op::Lead(Who::Added(0)),
+    Op::Remove(Who::Added(0)),
+    Op::Remove(Who::Added(0)),
+    Op::Promote(Who::Added(0)),
+    Op::Update(Who::Added(0), &["http://127.0.0.1:4"]),
+    Op::Voter(&["http://127.0.0.1:4"]),
+    Op::List { linearizable: false },
 ];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_changed_and_refused_as_by_genuine_etcd() {
-    let genuine = etcd::find();
-    if genuine.is_empty() {
-        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, nothing was compared");
-        return;
-    }
-    for binary in genuine {
-        let etcd = tokio::task::block_in_place(|| Etcd::start(&binary));
-        let ours = tokio::task::block_in_place(|| Lab::founded(1, 1, &[]));
+    for binary in etcd::find() {
+        let etcd = Etcd::start(&binary);
+        let ours = start(1);
         let (mut left, mut right) = (Side::new(&etcd.endpoint()).await, Side::new(&ours.endpoint(0)).await);
         for ask in ASKED {
             let (due, got) = (left.ask(ask).await, right.ask(ask).await);

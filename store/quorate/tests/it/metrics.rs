@@ -1,10 +1,11 @@
 //! `/metrics`, as Prometheus reads it.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use quorate_harness::{Cluster, Setup, TIMEOUT};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
+use crate::common::{setup, start};
 use crate::http::{ask, get, post};
 
 /// Metrics that etcd's published alerts and dashboards name, with their types.
@@ -51,7 +52,7 @@ fn types(metrics: &str) -> BTreeMap<&str, &str> {
 
 #[test]
 fn every_sample_has_a_type_in_both_formats() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     assert_eq!(post(&endpoint, "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
     let text = get(&endpoint, "/metrics");
@@ -88,14 +89,10 @@ fn value(metrics: &str, sample: &str) -> f64 {
 
 #[test]
 fn the_traffic_with_each_peer_is_measured() {
-    let mut cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 2));
+    let mut cluster = start(2);
     let endpoint = cluster.endpoint(0);
     let wait_for = |sample: &str| {
-        let begun = Instant::now();
-        while value(&get(&endpoint, "/metrics").body, sample) == 0.0 {
-            assert!(begun.elapsed() < TIMEOUT, "{sample} stays 0");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        wait_until!(value(&get(&endpoint, "/metrics").body, sample) != 0.0, TIMEOUT, "{sample} stays 0");
     };
     for sample in [
         "etcd_network_active_peers{Local=",
@@ -120,7 +117,7 @@ fn the_traffic_with_each_peer_is_measured() {
 
 #[test]
 fn calls_are_counted_by_outcome() {
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 1).flag("--metrics=extensive");
+    let setup = setup(1).flag("--metrics=extensive");
     let cluster = Cluster::start(setup);
     let endpoint = cluster.endpoint(0);
     for _ in 0..3 {
@@ -155,7 +152,7 @@ fn calls_are_counted_by_outcome() {
 /// Scripts look for whole samples, as Go's library writes them.
 #[test]
 fn labels_are_sorted() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 2).flag("--metrics=extensive"));
+    let cluster = Cluster::start(setup(2).flag("--metrics=extensive"));
     assert_eq!(post(&cluster.endpoint(0), "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
     let mut labelled = 0;
     for line in get(&cluster.endpoint(0), "/metrics").body.lines().filter(|line| !line.starts_with('#')) {
@@ -177,7 +174,7 @@ fn labels_are_sorted() {
 /// they take a commit for something that requests wait for.
 #[test]
 fn sizes_and_commits_mean_what_alerts_take_them_for() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     let put = format!(r#"{{"key":"eA==","value":"{}"}}"#, "eHh4".repeat(50_000));
     let metrics = || get(&endpoint, "/metrics").body;

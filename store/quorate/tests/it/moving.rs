@@ -2,20 +2,19 @@
 //! genuine etcd on one side, which is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use etcd_client::{Client, LeaseGrantOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{LeaseGrantOptions, PutOptions, Txn, TxnOp};
 use quorate_api::proto::etcdserverpb::StatusResponse;
+use quorate_harness::cluster::connect;
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::follow::{self, Seen};
-use quorate_harness::{Cluster, Process, Setup, raw};
+use quorate_harness::follow::{self, Watcher};
+use quorate_harness::{Cluster, Process, raw, wait_until};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, block_in_place as blocking};
+use tokio::task::JoinHandle;
 
-use crate::common::{free_ports, ok, quorate, refused, run};
+use crate::common::{free_ports, ok, quorate, refused, run, setup, start};
 
 /// Keys before the first move. 50000 take a minute.
 const KEYS: &str = "QUORATE_TEST_MOVED_KEYS";
@@ -28,22 +27,6 @@ const WRITERS: usize = 4;
 /// The lease that a client keeps alive through all moves.
 const KEPT: i64 = 7;
 
-fn setup(members: usize) -> Setup {
-    Setup::new(env!("CARGO_BIN_EXE_quorate"), members)
-}
-
-fn genuine() -> Option<PathBuf> {
-    let found = etcd::find().into_iter().next();
-    if found.is_none() {
-        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, none was moved");
-    }
-    found
-}
-
-async fn client(endpoint: &str) -> Client {
-    Client::connect([endpoint], None).await.expect("a client")
-}
-
 /// What a writer knows: the revisions that were acknowledged, with their keys, and the longest time without one.
 type Written = (BTreeMap<i64, String>, Duration);
 
@@ -55,7 +38,7 @@ async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
         if at.is_empty() {
             break;
         }
-        let mut client = client(&at).await;
+        let mut client = connect(&at).await;
         for step in 0.. {
             if place.has_changed().expect("the test goes on") {
                 break;
@@ -98,7 +81,7 @@ async fn keep_alive(mut place: watch::Receiver<String>) {
         if at.is_empty() {
             return;
         }
-        let mut client = client(&at).await;
+        let mut client = connect(&at).await;
         while !place.has_changed().expect("the test goes on") {
             let (mut keeper, mut answers) = client.lease_keep_alive(KEPT).await.expect("a stream");
             keeper.keep_alive().await.expect("sent");
@@ -140,7 +123,7 @@ impl Clients {
     async fn go(&self, from: &str, to: &str) {
         let due = self.place.borrow().clone();
         assert_eq!(due, from);
-        blocking(|| ok(&["follow", "--from", from, "--to", to, "--switch"]));
+        ok(&["follow", "--from", from, "--to", to, "--switch"]);
         self.place.send_replace(to.to_owned());
         let (_, revision, compacted) = raw::hash_kv(from, 0).await.expect("a hash");
         let [theirs, ours] = [raw::hash_kv(from, revision).await, raw::hash_kv(to, revision).await];
@@ -152,7 +135,7 @@ impl Clients {
 
 /// Keys in several revisions, users, and leases: one that is kept alive, and one without keys.
 async fn fill(endpoint: &str, keys: usize) {
-    let mut client = client(endpoint).await;
+    let mut client = connect(endpoint).await;
     for (id, ttl) in [(KEPT, 5), (8, 600)] {
         client.lease_grant(ttl, Some(LeaseGrantOptions::new().with_id(id))).await.expect("a lease");
     }
@@ -169,43 +152,41 @@ async fn fill(endpoint: &str, keys: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
-    let Some(binary) = genuine() else { return };
+    let Some(binary) = etcd::find().into_iter().next() else { return };
     let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
-    let old = blocking(|| Etcd::start(&binary));
+    let old = Etcd::start(&binary);
     fill(&old.endpoint(), keys).await;
-    let cluster = blocking(|| Cluster::start(setup(3)));
+    let cluster = start(3);
     let keyspace = free_ports(1);
     let clients = Clients::start(&old.endpoint());
-    let seen = Arc::new(Seen::default());
     let port = keyspace.to_string();
-    blocking(|| ok(&["keyspace", "create", "t", "--port", &port, "--endpoints", &cluster.endpoint(0)]));
+    cluster.ok(0, &["keyspace", "create", "t", "--port", &port]);
     let keyspace = format!("http://127.0.0.1:{keyspace}");
 
     // The watcher goes on at the next place when it is told to.
     let (first, second) = (old.endpoint(), cluster.endpoint(1));
     let places = vec![first.clone(), second.clone(), keyspace.clone()];
-    let watching = tokio::spawn(follow::everything(places, 0, Arc::clone(&seen)));
+    let mut watcher = Watcher::start(&Handle::current(), places, 0, 1);
     clients.go(&first, &second).await;
-    seen.cut.store(true, Ordering::SeqCst);
+    watcher.cut();
     clients.go(&second, &keyspace).await;
-    seen.cut.store(true, Ordering::SeqCst);
+    watcher.cut();
     tokio::time::sleep(Duration::from_millis(500)).await;
 
     let saved = tempfile::NamedTempFile::new().expect("a file");
     raw::save_snapshot(&keyspace, "", saved.path()).await.expect("a snapshot");
-    let back = blocking(|| Etcd::start_restored(&binary, Some(saved.path())));
+    let back = Etcd::start_restored(&binary, Some(saved.path()));
     clients.go(&keyspace, &back.endpoint()).await;
     let (written, pause) = clients.end().await;
-    let last = client(&back.endpoint()).await.get("w", None).await.expect("get");
+    let last = connect(&back.endpoint()).await.get("w", None).await.expect("get");
     let last = last.header().expect("a header").revision();
 
     // What the watcher has seen at all places is one history.
-    seen.over.store(true, Ordering::SeqCst);
-    let stream = watching.await.expect("a watcher");
+    let stream = watcher.finish(1).await.expect("a watcher");
     let seen_until = follow::events(&stream).last().expect("some").revision as i64;
     let mut changes: Vec<(i64, Vec<u8>)> =
         follow::events(&stream).iter().map(|event| (event.revision as i64, event.key.to_vec())).collect();
-    let mut client = client(&back.endpoint()).await;
+    let mut client = connect(&back.endpoint()).await;
     let options = etcd_client::WatchOptions::new().with_all_keys().with_start_revision(seen_until + 1);
     let mut rest = client.watch("", Some(options)).await.expect("a watch");
     while changes.last().expect("some").0 < last {
@@ -266,7 +247,7 @@ async fn level(from: &str, to: &str) {
 
 /// Returns the ids of the leases.
 async fn leases(endpoint: &str) -> Vec<i64> {
-    let leases = client(endpoint).await.leases().await.expect("leases");
+    let leases = connect(endpoint).await.leases().await.expect("leases");
     let mut ids: Vec<i64> = leases.leases().iter().map(|lease| lease.id()).collect();
     ids.sort_unstable();
     ids
@@ -274,7 +255,7 @@ async fn leases(endpoint: &str) -> Vec<i64> {
 
 /// Revisions that need more than one operation, or none; and leases that come and go.
 async fn unusual_changes(endpoint: &str) {
-    let mut client = client(endpoint).await;
+    let mut client = connect(endpoint).await;
     // Longer keys than a request can have, if each of them is in it.
     let key = |number: usize| format!("many/{number:05}{}", "x".repeat(600));
     let put = |number: usize| TxnOp::put(key(number), "x", None);
@@ -308,112 +289,104 @@ async fn unusual_changes(endpoint: &str) {
 /// The target's leader is lost meanwhile, and the command is begun again. Afterwards the clients go back.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_comes_along_and_back() {
-    let mut old = blocking(|| Cluster::start(setup(1)));
-    let mut new = blocking(|| Cluster::start(setup(3)));
+    let mut old = start(1);
+    let mut new = start(3);
     let (from, to) = (old.endpoint(0), new.endpoint(0));
     fill(&from, 500).await;
-    client(&from).await.lease_revoke(KEPT).await.expect("revoked");
-    let follower = blocking(|| Follower::start(&from, &to));
+    connect(&from).await.lease_revoke(KEPT).await.expect("revoked");
+    let follower = Follower::start(&from, &to);
     unusual_changes(&from).await;
     level(&from, &to).await;
     assert_eq!(leases(&from).await, [8, 11]);
-    blocking(|| follower.stop());
+    follower.stop();
 
-    let follower = blocking(|| Follower::start(&from, &new.endpoints().join(",")));
-    client(&from).await.put("before", "", None).await.expect("put");
-    blocking(|| new.kill(0));
-    client(&from).await.put("meanwhile", "", None).await.expect("put");
+    let follower = Follower::start(&from, &new.endpoints().join(","));
+    connect(&from).await.put("before", "", None).await.expect("put");
+    new.kill(0);
+    connect(&from).await.put("meanwhile", "", None).await.expect("put");
     level(&from, &new.endpoint(1)).await;
-    blocking(|| {
-        new.restart(0);
-        follower.stop()
-    });
+    new.restart(0);
+    follower.stop();
 
-    let said = blocking(|| run(&["follow", "--from", &from, "--to", &to, "--switch"]));
+    let said = run(&["follow", "--from", &from, "--to", &to, "--switch"]);
     assert!(said.status.success(), "{said:?}");
     assert_eq!(leases(&to).await, [8, 11]);
-    let closed = client(&from).await.delete("many/", None).await.expect_err("it is closed").to_string();
+    let closed = connect(&from).await.delete("many/", None).await.expect_err("it is closed").to_string();
     assert!(closed.contains("corrupt cluster"), "{closed}");
-    client(&to).await.put("new", "", None).await.expect("put");
-    blocking(|| {
-        old.stop(0);
-        old.restart(0);
-        ok(&["follow", "--from", &to, "--to", &from, "--switch"])
-    });
+    connect(&to).await.put("new", "", None).await.expect("put");
+    old.stop(0);
+    old.restart(0);
+    ok(&["follow", "--from", &to, "--to", &from, "--switch"]);
     level(&to, &from).await;
-    client(&from).await.put("it goes on", "", None).await.expect("put");
+    connect(&from).await.put("it goes on", "", None).await.expect("put");
 }
 
 /// Longer than its time to live, by a client that renews it at the source.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
-    let [old, new] = [0, 1].map(|_| blocking(|| Cluster::start(setup(1))));
+    let [old, new] = [0, 1].map(|_| start(1));
     let (from, to) = (old.endpoint(0), new.endpoint(0));
     fill(&from, 100).await;
-    client(&from).await.put("kept", "", Some(PutOptions::new().with_lease(KEPT))).await.expect("put");
+    connect(&from).await.put("kept", "", Some(PutOptions::new().with_lease(KEPT))).await.expect("put");
     let place = watch::Sender::new(from.clone());
     let keeper = tokio::spawn(keep_alive(place.subscribe()));
-    let follower = blocking(|| Follower::start(&from, &to));
+    let follower = Follower::start(&from, &to);
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert_eq!(leases(&to).await, [KEPT, 8]);
     // Without its client it ends at both, with its key.
     place.send_replace(String::new());
     keeper.await.expect("it was there");
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while leases(&to).await != [8] {
-        assert!(Instant::now() < deadline, "the lease is still at the target");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_until!(leases(&to).await == [8], Duration::from_secs(20), "the lease is still at the target");
     level(&from, &to).await;
-    assert_eq!(client(&to).await.get("kept", None).await.expect("get").count(), 0);
-    blocking(|| follower.stop());
+    assert_eq!(connect(&to).await.get("kept", None).await.expect("get").count(), 0);
+    follower.stop();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_come_along_is_said() {
-    let cluster = blocking(|| Cluster::start(setup(1).flag("--bcrypt-cost=4")));
+    let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
     let from = cluster.endpoint(0);
     fill(&from, 100).await;
     let ports = free_ports(3);
     let target = |number: u16| {
         let port = ports + number;
         let (name, port) = (format!("t{number}"), port.to_string());
-        blocking(|| ok(&["keyspace", "create", &name, "--port", &port, "--endpoints", &from]));
+        ok(&["keyspace", "create", &name, "--port", &port, "--endpoints", &from]);
         format!("http://127.0.0.1:{port}")
     };
-    let switch = |to: &str| blocking(|| refused(&["follow", "--from", &from, "--to", to, "--switch"], 1));
+    let switch = |to: &str| refused(&["follow", "--from", &from, "--to", to, "--switch"], 1);
 
     // To itself: the source is open again.
     let said = switch(&from);
     assert!(said.contains("the same cluster"), "{said}");
-    client(&from).await.put("k", "", None).await.expect("put");
+    connect(&from).await.put("k", "", None).await.expect("put");
 
     // Another history.
     let other = target(0);
-    client(&other).await.put("k/000001", "", None).await.expect("put");
+    connect(&other).await.put("k/000001", "", None).await.expect("put");
     let said = switch(&other);
     assert!(said.contains("another history") && said.contains("k/0000"), "{said}");
 
     // Somebody else writes to the target.
     let shared = target(1);
-    let follower = blocking(|| Follower::start(&from, &shared));
-    client(&shared).await.put("mine", "", None).await.expect("put");
-    client(&from).await.put("k", "", None).await.expect("put");
-    blocking(|| follower.fails("somebody else writes to the target"));
+    let follower = Follower::start(&from, &shared);
+    connect(&shared).await.put("mine", "", None).await.expect("put");
+    connect(&from).await.put("k", "", None).await.expect("put");
+    follower.fails("somebody else writes to the target");
 
     // Users have changed; then they are changed alike.
     let to = target(2);
-    blocking(|| Follower::start(&from, &to).stop());
-    client(&from).await.user_add("late", "secret", None).await.expect("a user");
+    Follower::start(&from, &to).stop();
+    connect(&from).await.user_add("late", "secret", None).await.expect("a user");
     let said = switch(&to);
     assert!(said.contains("users or roles have changed"), "{said}");
-    client(&from).await.put("it is open", "", None).await.expect("put");
-    client(&to).await.user_add("late", "secret", None).await.expect("a user");
+    connect(&from).await.put("it is open", "", None).await.expect("put");
+    connect(&to).await.user_add("late", "secret", None).await.expect("a user");
 
     // The source has compacted what the target lacks.
-    let last = client(&from).await.put("compacted", "", None).await.expect("put");
+    let last = connect(&from).await.put("compacted", "", None).await.expect("put");
     let last = last.header().expect("a header").revision();
-    client(&from).await.compact(last, None).await.expect("compacted");
+    connect(&from).await.compact(last, None).await.expect("compacted");
     let said = switch(&to);
     assert!(said.contains("must be filled again"), "{said}");
 }
@@ -421,63 +394,51 @@ async fn what_cannot_come_along_is_said() {
 /// Both with authentication, and an etcd that is empty.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_come_along_and_an_empty_etcd_is_explained() {
-    let cluster = blocking(|| Cluster::start(setup(1).flag("--bcrypt-cost=4")));
+    let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
     let (from, port) = (cluster.endpoint(0), free_ports(1));
-    blocking(|| {
-        let user = ["--user", "root:secret"];
-        let source = ["--endpoints", &from];
-        ok(&["keyspace", "create", "t", "--port", &port.to_string(), "--endpoints", &from]);
-        ok(&[&["put", "k", "v"], &source[..]].concat());
-        ok(&[&["user", "add", "root:secret"], &source[..]].concat());
-        ok(&[&["auth", "enable"], &source[..]].concat());
-        let to = format!("http://127.0.0.1:{port}");
-        let nobody = refused(&["follow", "--from", &from, "--to", &to, "--switch"], 1);
-        assert!(nobody.contains("user name is empty"), "{nobody}");
-        ok(&[
-            "follow",
-            "--from",
-            &from,
-            "--from-user",
-            "root:secret",
-            "--to",
-            &to,
-            "--to-user",
-            "root:secret",
-            "--switch",
-        ]);
-        assert_eq!(ok(&[&["get", "k", "--endpoints", &to], &user[..]].concat()), "k\nv\n");
-        refused(&["get", "k", "--endpoints", &to], 1);
-    });
-    let Some(binary) = genuine() else { return };
-    let etcd = blocking(|| Etcd::start(&binary));
+    let user = ["--user", "root:secret"];
+    let source = ["--endpoints", &from];
+    ok(&["keyspace", "create", "t", "--port", &port.to_string(), "--endpoints", &from]);
+    ok(&[&["put", "k", "v"], &source[..]].concat());
+    ok(&[&["user", "add", "root:secret"], &source[..]].concat());
+    ok(&[&["auth", "enable"], &source[..]].concat());
+    let to = format!("http://127.0.0.1:{port}");
+    let nobody = refused(&["follow", "--from", &from, "--to", &to, "--switch"], 1);
+    assert!(nobody.contains("user name is empty"), "{nobody}");
+    let users = ["--from-user", "root:secret", "--to-user", "root:secret"];
+    ok(&[&["follow", "--from", &from, "--to", &to, "--switch"], &users[..]].concat());
+    assert_eq!(ok(&[&["get", "k", "--endpoints", &to], &user[..]].concat()), "k\nv\n");
+    refused(&["get", "k", "--endpoints", &to], 1);
+    let Some(binary) = etcd::find().into_iter().next() else { return };
+    let etcd = Etcd::start(&binary);
     let words = ["follow", "--user", "root:secret", "--from", &from, "--to", &etcd.endpoint()];
-    let said = blocking(|| refused(&words, 1));
+    let said = refused(&words, 1);
     assert!(said.contains("etcdutl snapshot restore"), "{said}");
 }
 
 /// Ctrl-C in the middle of a move leaves the clients where they are, and they can go on writing.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_move_opens_the_source_again() {
-    let (source, target) = blocking(|| (Cluster::start(setup(1)), Cluster::start(setup(1))));
+    let (source, target) = (start(1), start(1));
     let (from, to) = (source.endpoint(0), target.endpoint(0));
-    blocking(|| ok(&["put", "key", "value", "--endpoints", &from]));
+    ok(&["put", "key", "value", "--endpoints", &from]);
     for _ in 0..20 {
         let words = ["follow", "--from", &from, "--to", &to, "--switch"];
-        let mut moving = blocking(|| Process::start(quorate().args(words)));
+        let mut moving = Process::start(quorate().args(words));
         let is_closed = |status: StatusResponse| status.errors.iter().any(|error| error.contains("CORRUPT"));
         while moving.ended().is_none() && !raw::status(&from).await.is_some_and(is_closed) {}
         if moving.ended().is_none() {
             moving.signal(rustix::process::Signal::INT);
         }
-        blocking(|| moving.ends());
+        moving.ends();
         tokio::time::sleep(Duration::from_millis(50)).await;
         if !moving.said().contains("moved at revision") {
-            blocking(|| ok(&["put", "key", "again", "--endpoints", &from]));
+            ok(&["put", "key", "again", "--endpoints", &from]);
             return;
         }
         // It was over before.
-        blocking(|| refused(&["put", "key", "again", "--endpoints", &from], 1));
-        blocking(|| ok(&["alarm", "disarm", "--endpoints", &from]));
+        refused(&["put", "key", "again", "--endpoints", &from], 1);
+        ok(&["alarm", "disarm", "--endpoints", &from]);
     }
     panic!("no move was interrupted");
 }

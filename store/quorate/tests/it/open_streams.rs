@@ -1,13 +1,12 @@
 //! Calls with one request whose client leaves its stream open until it has the answer.
 
 use quorate_api::schema::Schema;
+use quorate_harness::TIMEOUT;
 use quorate_harness::raw::{self, Raw};
-use quorate_harness::{Cluster, Setup, TIMEOUT};
-use tokio::task::block_in_place as blocking;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::common::ok;
+use crate::common::{ok, start};
 
 /// Sends an empty message, and waits for the first answer. `()` is a message of which no field matters.
 async fn call(raw: &Raw, path: &str, keyspace: &str) -> Result<Option<()>, Status> {
@@ -16,9 +15,9 @@ async fn call(raw: &Raw, path: &str, keyspace: &str) -> Result<Option<()>, Statu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answer_does_not_wait_for_the_end_of_the_requests() {
-    let cluster = blocking(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 2)));
+    let cluster = start(2);
     let endpoint = cluster.endpoint(0);
-    blocking(|| ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &endpoint]));
+    ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &endpoint]);
     let methods = Schema::get().methods().iter().filter(|method| !method.client_streaming);
     // The lock and the leadership with an empty name are taken once, and observers wait for a leader.
     let methods = methods.filter(|method| !["Lock", "Campaign", "Observe"].contains(&&*method.name));

@@ -5,11 +5,11 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use quorate_harness::{Cluster, Process, Setup, TIMEOUT, cluster::bare, ports::free_pairs, process::output};
+use quorate_harness::{Process, TIMEOUT, ports::free_pairs, process::output, wait_until};
 use yaml_rust2::{Yaml, YamlLoader};
 
+use crate::common::{PROGRAM, quorate, start};
 use crate::http::{get, post};
 
 fn folder() -> PathBuf {
@@ -32,18 +32,13 @@ fn metrics_in(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn alerts_and_the_dashboard_name_metrics_that_exist() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 2));
+    let cluster = start(2);
     assert_eq!(post(&cluster.endpoint(0), "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
     // There are round trips once the members have met.
-    let begun = Instant::now();
-    let metrics = loop {
-        let metrics = get(&cluster.endpoint(0), "/metrics").body;
-        if metrics.contains("\netcd_network_peer_round_trip_time_seconds_bucket{") {
-            break metrics;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{metrics}");
-        std::thread::sleep(Duration::from_millis(50));
-    };
+    let metrics = || get(&cluster.endpoint(0), "/metrics").body;
+    let round_trips = "\netcd_network_peer_round_trip_time_seconds_bucket{";
+    wait_until!(metrics().contains(round_trips), TIMEOUT, "{}", metrics());
+    let metrics = metrics();
     let samples = metrics.lines().filter(|line| !line.starts_with('#'));
     let known: BTreeSet<&str> = samples.filter_map(|line| line.split(['{', ' ']).next()).collect();
     for file in ["monitoring/alerts.yaml", "monitoring/dashboard.json"] {
@@ -89,16 +84,17 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
                 }
             }
         }
-        let mut command = bare(Path::new(env!("CARGO_BIN_EXE_quorate")));
+        let mut command = quorate();
         members.push((Process::start(command.args(args)), format!("http://127.0.0.1:{}", port(at, 2))));
     }
     for (member, metrics) in &mut members {
         member.says("ready to serve client requests");
-        let begun = Instant::now();
-        while get(metrics, "/readyz").status != 200 {
-            assert!(begun.elapsed() < TIMEOUT, "{}", get(metrics, "/readyz?verbose").body);
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        wait_until!(
+            get(metrics, "/readyz").status == 200,
+            TIMEOUT,
+            "{}",
+            get(metrics, "/readyz?verbose").body
+        );
         assert_eq!(get(metrics, "/livez").status, 200);
         assert!(!member.said().contains("no effect"), "{}", member.said());
     }
@@ -114,12 +110,12 @@ fn back_up(endpoint: &str, home: &Path) -> bool {
 
 #[test]
 fn the_backup_has_all_keyspaces_and_deletes_old_files_only_after_success() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let cluster = start(1);
     let created = post(&cluster.endpoint(0), "/v3/keyspace/create", r#"{"name":"tenant-7"}"#);
     assert_eq!(created.status, 200, "{}", created.body);
     let home = tempfile::tempdir().expect("a directory");
     let (home, backups) = (home.path(), home.path().join("backups"));
-    symlink(env!("CARGO_BIN_EXE_quorate"), home.join("quorate")).expect("a link");
+    symlink(PROGRAM, home.join("quorate")).expect("a link");
     fs::create_dir(&backups).expect("a directory");
     let (old, other) = (backups.join("default-20200101T000000Z.db"), backups.join("mine.db"));
     for file in [&old, &other] {

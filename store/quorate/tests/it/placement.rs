@@ -7,14 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::raw;
+use quorate_harness::{Cluster, raw, wait_until};
 use serde_json::Value;
-use tokio::task::block_in_place as blocking;
 use tonic::Status;
 
-use crate::common::{Process, ok, quorate, refused};
-use crate::lab::Lab;
+use crate::common::{Process, ok, quorate, refused, setup, start};
 
 quorate_harness::under_each_protocol!(async a_replica_that_comes_back_knows_what_it_promised);
 
@@ -33,62 +30,51 @@ fn replicas(endpoint: &str, keyspace: &str) -> Vec<u64> {
 }
 
 async fn a_replica_that_comes_back_knows_what_it_promised(protocol: &str) {
-    blocking(|| {
-        let mut lab = Lab::under(protocol, 4, 4, &[]);
-        let endpoint = lab.endpoint(0);
-        ok(&["keyspace", "create", "t", "--endpoints", &endpoint]);
-        let of: BTreeMap<u64, usize> =
-            (0..4).map(|at| (u64::from_str_radix(&lab.id(at, 0), 16).expect("an id"), at)).collect();
-        let first = replicas(&endpoint, "t");
-        assert_eq!(first.len(), 3);
-        let outside = *of.keys().find(|id| !first.contains(id)).expect("one of four");
-        let at_each = |lab: &Lab, words: &[&str]| {
-            for at in 0..4 {
-                ok(&[words, &["--keyspace", "t", "--endpoints", &lab.endpoint(at)]].concat());
-            }
-        };
-        at_each(&lab, &["put", "k", "1"]);
+    let mut cluster = Cluster::start(setup(4).protocol(protocol));
+    let endpoint = cluster.endpoint(0);
+    ok(&["keyspace", "create", "t", "--endpoints", &endpoint]);
+    let of: BTreeMap<u64, usize> =
+        (0..4).map(|at| (u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id"), at)).collect();
+    let first = replicas(&endpoint, "t");
+    assert_eq!(first.len(), 3);
+    let outside = *of.keys().find(|id| !first.contains(id)).expect("one of four");
+    let at_each = |cluster: &Cluster, words: &[&str]| {
+        for at in 0..4 {
+            ok(&[words, &["--keyspace", "t", "--endpoints", &cluster.endpoint(at)]].concat());
+        }
+    };
+    at_each(&cluster, &["put", "k", "1"]);
 
-        // Every replica moves away once, and back.
-        let move_to = |lab: &Lab, members: &[u64]| {
-            let members: Vec<String> = members.iter().map(|id| format!("{id:x}")).collect();
-            let members: Vec<&str> = members.iter().map(String::as_str).collect();
-            ok(&[&["keyspace", "move", "t"][..], &members, &["--endpoints", &lab.endpoint(1)]].concat());
-        };
-        for leaves in &first {
-            let others: Vec<u64> = first.iter().copied().filter(|id| id != leaves).chain([outside]).collect();
-            move_to(&lab, &others);
-            at_each(&lab, &["put", "k", "2"]);
-            let gone = lab.data_dir(of[leaves]).join("state-2");
-            let begun = Instant::now();
-            while gone.exists() {
-                assert!(begun.elapsed() < Duration::from_secs(20), "{} is still there", gone.display());
-                std::thread::sleep(Duration::from_millis(20));
-            }
-            move_to(&lab, &first);
-            at_each(&lab, &["put", "k", "3"]);
-        }
+    // Every replica moves away once, and back.
+    let move_to = |cluster: &Cluster, members: &[u64]| {
+        let members: Vec<String> = members.iter().map(|id| format!("{id:x}")).collect();
+        let members: Vec<&str> = members.iter().map(String::as_str).collect();
+        ok(&[&["keyspace", "move", "t"][..], &members, &["--endpoints", &cluster.endpoint(1)]].concat());
+    };
+    for leaves in &first {
+        let others: Vec<u64> = first.iter().copied().filter(|id| id != leaves).chain([outside]).collect();
+        move_to(&cluster, &others);
+        at_each(&cluster, &["put", "k", "2"]);
+        let gone = cluster.data_dir(of[leaves]).join("state-2");
+        wait_until!(!gone.exists(), Duration::from_secs(20), "{} is still there", gone.display());
+        move_to(&cluster, &first);
+        at_each(&cluster, &["put", "k", "3"]);
+    }
 
-        // Also after a restart, and its vote counts: with another one gone, the keyspace needs it.
-        let others: Vec<u64> = first[1..].iter().copied().chain([outside]).collect();
-        move_to(&lab, &others);
-        lab.stop(of[&first[0]]);
-        lab.start(of[&first[0]], &[0, 1, 2, 3], &[]);
-        lab.ready(of[&first[0]]);
-        move_to(&lab, &first);
-        lab.kill(of[&first[1]]);
-        let left: Vec<usize> = (0..4).filter(|at| *at != of[&first[1]]).collect();
-        let begun = Instant::now();
-        let words = ["put", "k", "4", "--keyspace", "t", "--endpoints"];
-        while !crate::common::run(&[&words[..], &[&lab.endpoints(&left)]].concat()).status.success() {
-            assert!(begun.elapsed() < Duration::from_secs(40), "the keyspace has no leader");
-        }
-        for at in left {
-            let read =
-                ok(&["get", "k", "--keyspace", "t", "--print-value-only", "--endpoints", &lab.endpoint(at)]);
-            assert_eq!(read, "4\n");
-        }
-    });
+    // Also after a restart, and its vote counts: with another one gone, the keyspace needs it.
+    let others: Vec<u64> = first[1..].iter().copied().chain([outside]).collect();
+    move_to(&cluster, &others);
+    cluster.stop(of[&first[0]]);
+    cluster.launch_among(of[&first[0]], &[0, 1, 2, 3], &[]);
+    cluster.await_ready(of[&first[0]]);
+    move_to(&cluster, &first);
+    cluster.kill(of[&first[1]]);
+    let left: Vec<usize> = (0..4).filter(|at| *at != of[&first[1]]).collect();
+    cluster.retry(&left, &["put", "k", "4", "--keyspace", "t"], Duration::from_secs(40));
+    for at in left {
+        let read = cluster.ok(at, &["get", "k", "--keyspace", "t", "--print-value-only"]);
+        assert_eq!(read, "4\n");
+    }
 }
 
 fn keyspace(number: usize) -> String {
@@ -114,7 +100,7 @@ impl Writers {
     }
 
     async fn put(&self, keyspace: usize, number: u64, turn: u64) -> Result<(), Status> {
-        let put = pb::PutRequest { key: format!("k{number}").into(), ..Default::default() };
+        let put = raw::put(format!("k{number}"), "");
         self.member(turn).with_keyspace(&self::keyspace(keyspace)).call(put).await.map(|_| ())
     }
 
@@ -147,7 +133,7 @@ async fn wait_until_even(endpoint: &str, nodes: usize, keyspaces: usize) -> Dura
     let begun = Instant::now();
     let bound = (keyspaces * 3 * 110).div_ceil(100 * nodes) as u64;
     loop {
-        let listed = blocking(|| json(endpoint, &["node", "list"]));
+        let listed = json(endpoint, &["node", "list"]);
         let number = |node: &Value, what: &str| node[what].as_u64().expect("a number");
         let in_use: Vec<&Value> = listed["nodes"]
             .as_array()
@@ -169,12 +155,10 @@ async fn wait_until_even(endpoint: &str, nodes: usize, keyspaces: usize) -> Dura
 async fn members_come_and_go_below_many_keyspaces() {
     let keyspaces: usize =
         std::env::var("QUORATE_TEST_KEYSPACES").map_or(12, |count| count.parse().expect("a number"));
-    let mut lab = blocking(|| Lab::founded(4, 3, &["--strict-reconfig-check=false"]));
-    let endpoint = lab.endpoint(1);
-    blocking(|| {
-        (0..keyspaces).for_each(|at| _ = ok(&["keyspace", "create", &keyspace(at), "--endpoints", &endpoint]))
-    });
-    let connect = |at: usize| raw::at(&lab.endpoint(at));
+    let mut cluster = Cluster::found(setup(4).flag("--strict-reconfig-check=false"), 3);
+    let endpoint = cluster.endpoint(1);
+    (0..keyspaces).for_each(|at| _ = ok(&["keyspace", "create", &keyspace(at), "--endpoints", &endpoint]));
+    let connect = |at: usize| cluster.raw(at);
     let writers = Writers {
         members: Arc::new(Mutex::new((0..3).map(connect).collect())),
         keyspaces,
@@ -185,19 +169,17 @@ async fn members_come_and_go_below_many_keyspaces() {
     let tasks: Vec<_> = (0..WRITERS).map(|seed| tokio::spawn(writers.clone().write(seed))).collect();
 
     let newcomer = connect(3);
-    blocking(|| lab.grow(3, 1, &[0, 1, 2, 3]));
+    cluster.grow(3, 1, &[0, 1, 2, 3]);
     writers.members.lock().expect("a list").push(newcomer);
     let joined = wait_until_even(&endpoint, 4, keyspaces).await;
 
-    let first = blocking(|| lab.id(0, 1));
+    let first = cluster.id(0, 1);
     let begun = Instant::now();
-    blocking(|| ok(&["node", "drain", &first, "--endpoints", &endpoint]));
+    ok(&["node", "drain", &first, "--endpoints", &endpoint]);
     let drained = begun.elapsed();
     wait_until_even(&endpoint, 3, keyspaces).await;
-    blocking(|| {
-        ok(&["member", "remove", &first, "--endpoints", &endpoint]);
-        lab.ends_as_removed(0);
-    });
+    ok(&["member", "remove", &first, "--endpoints", &endpoint]);
+    cluster.ends_as_removed(0);
     tokio::time::sleep(Duration::from_millis(500)).await;
     writers.over.store(true, Ordering::SeqCst);
     for task in tasks {
@@ -208,9 +190,8 @@ async fn members_come_and_go_below_many_keyspaces() {
 
     let acknowledged = writers.acknowledged.lock().expect("a set").clone();
     for at in 0..keyspaces {
-        let request = pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
-        let found =
-            raw::at(&lab.endpoint(3)).with_keyspace(&keyspace(at)).call(request).await.expect("a range");
+        let request = raw::range("k", "l");
+        let found = cluster.raw(3).with_keyspace(&keyspace(at)).call(request).await.expect("a range");
         let found: BTreeSet<&[u8]> = found.kvs.iter().map(|kv| &kv.key[..]).collect();
         for (_, number) in acknowledged.range((at, 0)..(at + 1, 0)) {
             assert!(found.contains(format!("k{number}").as_bytes()), "k{number} of {at} was acknowledged");
@@ -225,18 +206,18 @@ async fn members_come_and_go_below_many_keyspaces() {
 /// Through a member that has a replica, then has none, and has one again.
 #[test]
 fn a_watch_misses_nothing_while_replicas_move() {
-    let lab = Lab::founded(4, 4, &[]);
-    let (endpoint, all) = (lab.endpoint(0), lab.endpoints(&[0, 1, 2, 3]));
+    let cluster = start(4);
+    let (endpoint, all) = (cluster.endpoint(0), cluster.endpoints_of(&[0, 1, 2, 3]));
     ok(&["keyspace", "create", "t", "--endpoints", &endpoint]);
     let first = replicas(&endpoint, "t");
-    let ids: Vec<String> = (0..4).map(|at| lab.id(at, 0)).collect();
+    let ids: Vec<String> = (0..4).map(|at| cluster.id(at, 0)).collect();
     let at = ids
         .iter()
         .position(|id| u64::from_str_radix(id, 16).is_ok_and(|id| id == first[0]))
         .expect("a place");
     let mut watch = quorate();
     // From the first change on: the watch may begin after it.
-    watch.args(["watch", "k", "--rev", "2", "--keyspace", "t", "--endpoints", &lab.endpoint(at)]);
+    watch.args(["watch", "k", "--rev", "2", "--keyspace", "t", "--endpoints", &cluster.endpoint(at)]);
     let mut watch = Process::start(&mut watch);
     let mut number = 0;
     let mut put = |count| {
@@ -265,23 +246,23 @@ fn a_watch_misses_nothing_while_replicas_move() {
 /// A member without a replica waits for the one that has it.
 #[test]
 fn a_call_waits_for_a_member_that_restarts() {
-    let mut lab = Lab::founded(3, 3, &[]);
-    let endpoint = lab.endpoint(0);
+    let mut cluster = start(3);
+    let endpoint = cluster.endpoint(0);
     ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &endpoint]);
     ok(&["put", "k", "v", "--keyspace", "t", "--endpoints", &endpoint]);
     let [holder] = replicas(&endpoint, "t")[..] else { panic!("more than one replica") };
-    let is_holder = |at: &usize| lab.id(*at, 0) == format!("{holder:x}");
+    let is_holder = |at: &usize| cluster.id(*at, 0) == format!("{holder:x}");
     let at = (0..3).find(is_holder).expect("one of the members");
-    lab.stop(at);
-    lab.start(at, &[0, 1, 2], &[]);
-    let read = ok(&["get", "k", "--keyspace", "t", "--endpoints", &lab.endpoint((at + 1) % 3)]);
+    cluster.stop(at);
+    cluster.launch_among(at, &[0, 1, 2], &[]);
+    let read = cluster.ok((at + 1) % 3, &["get", "k", "--keyspace", "t"]);
     assert_eq!(read, "k\nv\n");
 }
 
 #[test]
 fn what_cannot_be_moved_is_refused() {
-    let lab = Lab::founded(1, 1, &[]);
-    let (endpoint, own) = (lab.endpoint(0), lab.id(0, 0));
+    let cluster = start(1);
+    let (endpoint, own) = (cluster.endpoint(0), cluster.id(0, 0));
     ok(&["keyspace", "create", "t", "--endpoints", &endpoint]);
     for (words, why) in [
         (&["keyspace", "move", "x", &own][..], "quorate: keyspace not found"),

@@ -7,13 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::TIMEOUT;
 use quorate_harness::raw::{self, Raw};
-use tokio::task::{JoinHandle, block_in_place as blocking};
+use quorate_harness::{Cluster, TIMEOUT};
+use tokio::task::JoinHandle;
 use tonic::Status;
 
-use crate::common::ok;
-use crate::lab::Lab;
+use crate::common::setup;
 
 const KILLS: usize = 50;
 
@@ -84,8 +83,7 @@ impl Shown {
 
     async fn put(&self, client: &Raw) -> Result<(), Status> {
         let before = self.revision.load(Ordering::SeqCst);
-        let put = pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
-        let answer = client.call(put).await?;
+        let answer = client.call(raw::put("k", "v")).await?;
         self.show(before, answer.header.expect("a header").revision, "a put");
         Ok(())
     }
@@ -138,18 +136,15 @@ async fn end(shown: &[Arc<Shown>], observers: Vec<JoinHandle<()>>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_killed_and_started_again_shows_nothing_older_than_before() {
-    let flags = ["--election-timeout=100", "--heartbeat-interval=10"];
-    let mut lab = blocking(|| Lab::founded(1, 1, &flags));
-    blocking(|| ok(&["keyspace", "create", "tenant", "--endpoints", &lab.endpoint(0)]));
-    let shown = ["", "tenant"].map(|keyspace| Shown::after(1, lab.endpoint(0), keyspace));
+    let mut cluster = Cluster::start(setup(1).flag("--election-timeout=100").flag("--heartbeat-interval=10"));
+    cluster.ok(0, &["keyspace", "create", "tenant"]);
+    let shown = ["", "tenant"].map(|keyspace| Shown::after(1, cluster.endpoint(0), keyspace));
     let observers: Vec<_> = shown.iter().flat_map(Shown::observe).collect();
     for _ in 0..KILLS {
         shown[0].goes_on(3).await;
         shown[1].goes_on(3).await;
-        blocking(|| {
-            lab.kill(0);
-            lab.start(0, &[0], &[]);
-        });
+        cluster.kill(0);
+        cluster.launch_among(0, &[0], &[]);
     }
     shown[0].goes_on(3).await;
     end(&shown, observers).await;
@@ -157,8 +152,8 @@ async fn a_member_that_is_killed_and_started_again_shows_nothing_older_than_befo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joins_serves_nobody_before_it_has_the_state() {
-    let mut lab = blocking(|| Lab::founded(2, 1, &[]));
-    let client = raw::at(&lab.endpoint(0));
+    let mut cluster = Cluster::found(setup(2), 1);
+    let client = cluster.raw(0);
     let mut revision = 0;
     for number in 0..100 {
         let value = vec![b'v'; 1 << 20].into();
@@ -166,9 +161,9 @@ async fn a_member_that_joins_serves_nobody_before_it_has_the_state() {
         let answer = client.call(put).await.expect("a put");
         revision = answer.header.expect("a header").revision;
     }
-    let shown = [Shown::after(revision, lab.endpoint(1), "")];
+    let shown = [Shown::after(revision, cluster.endpoint(1), "")];
     let observers = shown[0].observe();
-    blocking(|| lab.grow(1, 0, &[0, 1]));
+    cluster.grow(1, 0, &[0, 1]);
     shown[0].goes_on(3).await;
     end(&shown, observers).await;
 }

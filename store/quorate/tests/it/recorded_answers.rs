@@ -7,23 +7,16 @@ use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::etcdserverpb::response_op::Response;
-use quorate_harness::raw::{self, Raw, Watching};
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::raw::{Raw, Watching, put, range};
 use tonic::{Code, Status};
+
+use crate::common::start;
 
 /// How long silence has to last to count.
 const SILENCE: Duration = Duration::from_millis(300);
 
 fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
-}
-
-fn put(key: &str, value: &str) -> pb::PutRequest {
-    pb::PutRequest { key: bytes(key), value: bytes(value), ..Default::default() }
-}
-
-fn range(key: &str, end: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: bytes(key), range_end: bytes(end), ..Default::default() }
 }
 
 fn delete(key: &str, prev_kv: bool) -> pb::DeleteRangeRequest {
@@ -49,10 +42,9 @@ fn refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, text: &str
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_at_a_follower() {
-    let cluster =
-        tokio::task::block_in_place(|| Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 3)));
+    let cluster = start(3);
     let follower = (cluster.leader().await + 1) % 3;
-    let raw = raw::at(&cluster.endpoint(follower));
+    let raw = cluster.raw(follower);
     headers(&raw).await;
     transactions(&raw).await;
     leases(&raw).await;

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use quorate_harness::{Cluster, Setup, records, upgrade};
 
-use crate::common::{Process, free_ports, ok, quorate, refused};
+use crate::common::{PROGRAM, Process, free_ports, ok, quorate, refused};
 
 quorate_harness::under_each_protocol!(
     members_are_upgraded_one_by_one_and_back,
@@ -41,7 +41,7 @@ fn program_of(release: &Path, directory: &Path) -> PathBuf {
 fn members_are_upgraded_one_by_one_and_back(protocol: &str) {
     for release in releases() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (old, new) = (program_of(&release, directory.path()), env!("CARGO_BIN_EXE_quorate"));
+        let (old, new) = (program_of(&release, directory.path()), PROGRAM);
         let mut cluster = Cluster::start(Setup::new(&old, 3).protocol(protocol));
         let records = records::below(Path::new("/usr"), 20_000);
         match upgrade::run(&mut cluster, &old, new.as_ref(), records) {
@@ -92,8 +92,7 @@ fn the_data_of_a_release_open_whole(protocol: &str) {
             let ann = ["--endpoints", &endpoints, "--user", "ann:pw"];
             assert!(ok(&[&["get", "/app/k1"], &ann[..]].concat()).contains("value 1"));
             refused(&[&["get", "other"], &ann[..]].concat(), 1);
-            dev.signal(rustix::process::Signal::INT);
-            assert_eq!(dev.ends().code(), Some(0), "{}", dev.everything());
+            dev.stop(rustix::process::Signal::INT);
         }
     }
 }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::lab::Lab;
-use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::raw;
-use tokio::task::block_in_place as blocking;
+use quorate_harness::{Cluster, raw};
+
+use crate::common::setup;
 
 quorate_harness::under_each_protocol!(async rolling_restarts_fail_no_request);
 
@@ -40,7 +39,7 @@ async fn create_keys(
     let (mut created, mut at) = (0, client);
     while !is_over.load(Ordering::Relaxed) {
         let key = format!("{client}/{created}");
-        let put = pb::PutRequest { key: key.clone().into(), value: "v".into(), ..Default::default() };
+        let put = raw::put(key.clone(), "v");
         let count = members.len();
         match members[at % count].call(put).await {
             Ok(_) => created += 1,
@@ -54,9 +53,9 @@ async fn create_keys(
 }
 
 async fn rolling_restarts_fail_no_request(protocol: &str) {
-    let mut lab = blocking(|| Lab::under(protocol, 3, 3, &[]));
-    lab.leader(&ALL).await;
-    let endpoints: Vec<String> = ALL.iter().map(|&at| lab.endpoint(at)).collect();
+    let mut cluster = Cluster::start(setup(3).protocol(protocol));
+    cluster.leader().await;
+    let endpoints: Vec<String> = ALL.iter().map(|&at| cluster.endpoint(at)).collect();
     let (is_over, refused) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| {
@@ -65,13 +64,10 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
         .collect();
     for round in 0..6 {
         // The leader every other time.
-        let leader = lab.leader(&ALL).await;
+        let leader = cluster.leader().await;
         let at = if round % 2 == 0 { leader } else { (leader + 1) % 3 };
-        blocking(|| {
-            lab.stop(at);
-            lab.start(at, &ALL, &[]);
-            lab.ready(at);
-        });
+        cluster.stop(at);
+        cluster.restart(at);
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
     is_over.store(true, Ordering::Relaxed);
@@ -79,8 +75,7 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
     for client in clients {
         created += client.await.expect("no call failed");
     }
-    let range = pb::RangeRequest { key: "0".into(), range_end: "9".into(), ..Default::default() };
-    let answer = raw::at(&endpoints[0]).call(range).await.expect("a read");
+    let answer = raw::at(&endpoints[0]).call(raw::range("0", "9")).await.expect("a read");
     assert_eq!(answer.count, created as i64);
     assert!(answer.kvs.iter().all(|kv| kv.version == 1), "each was applied once");
     assert!(created > 100, "{created} keys, {refused:?} calls refused");

@@ -2,19 +2,16 @@
 //!
 //! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and restores here only.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use quorate_harness::Cluster;
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::{Cluster, Setup};
 
-use crate::common::{Process, ok, quorate};
+use crate::common::{Process, ok, quorate, start};
+use crate::snapshots::restored;
 
 /// The keyspaces whose snapshots are taken; the first is the default one.
 const KEYSPACES: [&str; 2] = ["", "shop"];
-
-fn setup(members: usize) -> Setup {
-    Setup::new(env!("CARGO_BIN_EXE_quorate"), members)
-}
 
 /// Writes to a keyspace through all members until it is dropped.
 fn write(cluster: &Cluster, keyspace: &str) -> Process {
@@ -28,26 +25,11 @@ fn flags(keyspace: &str) -> Vec<&str> {
     if keyspace.is_empty() { Vec::new() } else { vec!["--keyspace", keyspace] }
 }
 
-/// Restores a snapshot here, and demands what was put before it.
-fn restored_here(snapshot: &Path, value: &str) {
-    let mut cluster = Cluster::prepare(setup(1));
-    let words = cluster.words(0);
-    let founding = ["--name=", "--data-dir=", "--initial-cluster=", "--initial-advertise-peer-urls="];
-    let is_founding = |word: &&String| founding.iter().any(|flag| word.starts_with(flag));
-    let flags: Vec<&str> = words.iter().filter(is_founding).map(String::as_str).collect();
-    ok(&[&["snapshot", "restore", snapshot.to_str().expect("text")], &flags[..]].concat());
-    cluster.start_all();
-    assert_eq!(ok(&["get", "first", "--endpoints", &cluster.endpoint(0)]), format!("first\n{value}\n"));
-}
-
 #[test]
 fn each_member_and_each_keyspace_is_saved_under_load() {
-    let (cluster, directory) = (Cluster::start(setup(3)), tempfile::tempdir().expect("a directory"));
-    ok(&["keyspace", "create", "shop", "--endpoints", &cluster.endpoint(0)]);
+    let (cluster, directory) = (start(3), tempfile::tempdir().expect("a directory"));
+    cluster.ok(0, &["keyspace", "create", "shop"]);
     let genuine = etcd::find();
-    if genuine.is_empty() {
-        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, none read a snapshot");
-    }
     for keyspace in KEYSPACES {
         let value = format!("of {keyspace}");
         ok(&[&["put", "first", &value, "--endpoints", &cluster.endpoint(0)], &flags(keyspace)[..]].concat());
@@ -59,7 +41,7 @@ fn each_member_and_each_keyspace_is_saved_under_load() {
             let mut save = Process::start(&mut command);
             assert!(save.ends().success(), "member {at}, {keyspace}: {}", save.everything());
             assert!(load.ended().is_none(), "the load has ended: {}", load.everything());
-            restored_here(&file, &value);
+            assert_eq!(restored(1, &file).ok(0, &["get", "first"]), format!("first\n{value}\n"));
             for binary in &genuine {
                 let theirs = Etcd::start_restored(binary, Some(&file));
                 let got = ok(&["get", "first", "--endpoints", &theirs.endpoint()]);

@@ -7,12 +7,12 @@ use std::path::Path;
 
 use etcd_client::{Client, PutOptions, Txn, TxnOp};
 use quorate_api::proto::{authpb, etcdserverpb as pb};
+use quorate_harness::Cluster;
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::raw::{self, Raw};
-use quorate_harness::{Cluster, Setup};
 use tonic::Status;
 
-use crate::common::{ok, refused};
+use crate::common::{setup, start};
 
 const KEYS: usize = 10_000;
 
@@ -47,61 +47,43 @@ async fn content(endpoint: &str) -> (Option<(u32, i64, i64)>, Vec<i64>) {
     (raw::hash_kv(endpoint, 0).await, leases)
 }
 
-/// Restores a snapshot into the directories of a cluster that is not started yet.
-fn restore(cluster: &Cluster, snapshot: &Path) {
-    for at in 0..cluster.len() {
-        let founding =
-            ["--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls", "--protocol"];
-        let words = cluster.words(at);
-        let is_founding = |word: &&String| founding.iter().any(|flag| word.starts_with(&format!("{flag}=")));
-        let flags = words.iter().filter(is_founding).map(String::as_str);
-        let line: Vec<&str> =
-            ["snapshot", "restore", snapshot.to_str().expect("text")].into_iter().chain(flags).collect();
-        ok(&line);
-        let again = refused(&line, 1);
-        assert!(again.contains("is not empty"), "{again}");
+/// Starts a cluster from a snapshot.
+pub fn restored(members: usize, snapshot: &Path) -> Cluster {
+    let mut cluster = Cluster::prepare(setup(members));
+    for at in 0..members {
+        let (first, again) = (cluster.restore(at, snapshot), cluster.restore(at, snapshot));
+        assert!(first.status.success() && again.status.code() == Some(1), "{first:?} {again:?}");
+        assert!(String::from_utf8_lossy(&again.stderr).contains("is not empty"), "{again:?}");
     }
-}
-
-fn setup(members: usize) -> Setup {
-    Setup::new(env!("CARGO_BIN_EXE_quorate"), members)
+    cluster.start_all();
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_restored_from_its_snapshot_and_moves_to_etcd_and_back() {
     let directory = tempfile::tempdir().expect("a directory");
     let (saved, back) = (directory.path().join("saved.db"), directory.path().join("back.db"));
-    let old = tokio::task::block_in_place(|| Cluster::start(setup(1)));
+    let old = start(1);
     let mut client = old.client(0).await;
     fill(&mut client).await;
     // Writes go on meanwhile, and are not part of it.
     let due = content(&old.endpoint(0)).await;
     raw::save_snapshot(&old.endpoint(0), "", &saved).await.expect("a snapshot");
 
-    let mut new = Cluster::prepare(setup(3));
-    restore(&new, &saved);
-    tokio::task::block_in_place(|| new.start_all());
+    let new = restored(3, &saved);
     for at in 0..3 {
         assert_eq!(content(&new.endpoint(at)).await, due, "member {at}");
     }
     new.client(1).await.put("more", "x", None).await.expect("it goes on");
     assert_eq!(new.agree().await.1, due.0.expect("a hash").1 + 1, "at the next revision");
 
-    let genuine = etcd::find();
-    if genuine.is_empty() {
-        println!(
-            "SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, none read or wrote a snapshot"
-        );
-    }
-    for binary in genuine {
+    for binary in etcd::find() {
         let status = etcd::snapshot_tool(&binary).arg("status").arg(&saved).output().expect("it runs");
         assert!(status.status.success(), "{}: {status:?}", binary.display());
-        let theirs = tokio::task::block_in_place(|| Etcd::start_restored(&binary, Some(&saved)));
+        let theirs = Etcd::start_restored(&binary, Some(&saved));
         assert_eq!(content(&theirs.endpoint()).await, due, "etcd {}", theirs.version);
         raw::save_snapshot(&theirs.endpoint(), "", &back).await.expect("a snapshot of etcd");
-        let mut again = Cluster::prepare(setup(1));
-        restore(&again, &back);
-        tokio::task::block_in_place(|| again.start_all());
+        let again = restored(1, &back);
         assert_eq!(content(&again.endpoint(0)).await, due, "back from etcd {}", theirs.version);
     }
 }
@@ -117,7 +99,7 @@ async fn log_in(raw: &Raw, name: &str, password: &str) -> Result<String, Status>
 async fn declare(endpoint: &str) {
     let raw = raw::at(endpoint);
     for key in ["k/1", "z"] {
-        raw.call(pb::PutRequest { key: key.into(), ..Default::default() }).await.expect("a key");
+        raw.call(raw::put(key, "")).await.expect("a key");
     }
     for (name, password) in PASSWORDS {
         let no_password = name == "keyed";
@@ -170,10 +152,9 @@ async fn access(endpoint: &str) -> (String, Option<u64>) {
         seen.push(format!("{name} is refused: {}", wrong.message()));
         let Ok(token) = log_in(&raw, name, password).await else { continue };
         for key in ["k/1", "ro", "z"] {
-            let range = pb::RangeRequest { key: key.into(), ..Default::default() };
+            let range = raw::range(key, "");
             let read = told(raw.with_token(&token).call(range).await, |answer| answer.count.to_string());
-            let put = pb::PutRequest { key: key.into(), ..Default::default() };
-            let written = told(raw.with_token(&token).call(put).await, |_| "done".into());
+            let written = told(raw.with_token(&token).call(raw::put(key, "")).await, |_| "done".into());
             seen.push(format!("{name} {key}: {read}, {written}"));
         }
     }
@@ -197,33 +178,28 @@ fn compare(got: &(String, Option<u64>), due: &(String, Option<u64>), what: &str)
 async fn users_and_alarms_come_with_a_snapshot_to_etcd_and_back() {
     let directory = tempfile::tempdir().expect("a directory");
     let saved = directory.path().join("saved.db");
-    let restored = |snapshot: &Path| {
-        let mut cluster = Cluster::prepare(setup(1));
-        restore(&cluster, snapshot);
-        tokio::task::block_in_place(|| cluster.start_all());
-        cluster
-    };
-    let old = tokio::task::block_in_place(|| Cluster::start(setup(1).flag("--bcrypt-cost=4")));
+
+    let old = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
     declare(&old.endpoint(0)).await;
     save(&old.endpoint(0), &saved).await;
     let due = access(&old.endpoint(0)).await;
     for told in ["empty keyed root u", "member_id: 7", "u z: PermissionDenied", "u k/1: 1, done"] {
         assert!(due.0.contains(told), "{told}: {}", due.0);
     }
-    compare(&access(&restored(&saved).endpoint(0)).await, &due, "restored here");
+    compare(&access(&restored(1, &saved).endpoint(0)).await, &due, "restored here");
 
-    let genuine = etcd::find();
-    if genuine.is_empty() {
-        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, none read or wrote users");
-    }
-    for binary in genuine {
-        let theirs = tokio::task::block_in_place(|| Etcd::start_restored(&binary, Some(&saved)));
+    for binary in etcd::find() {
+        let theirs = Etcd::start_restored(&binary, Some(&saved));
         compare(&access(&theirs.endpoint()).await, &due, &format!("restored by etcd {}", theirs.version));
-        let theirs = tokio::task::block_in_place(|| Etcd::start(&binary));
+        let theirs = Etcd::start(&binary);
         declare(&theirs.endpoint()).await;
         let back = directory.path().join("back.db");
         save(&theirs.endpoint(), &back).await;
         let due = access(&theirs.endpoint()).await;
-        compare(&access(&restored(&back).endpoint(0)).await, &due, &format!("from etcd {}", theirs.version));
+        compare(
+            &access(&restored(1, &back).endpoint(0)).await,
+            &due,
+            &format!("from etcd {}", theirs.version),
+        );
     }
 }

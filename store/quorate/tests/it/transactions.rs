@@ -10,17 +10,16 @@ use std::time::{Duration, Instant};
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_api::proto::etcdserverpb::request_op::Request as Op;
-use quorate_api::proto::etcdserverpb::response_op::Response as Answer;
+use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::quorate::{
     TransactionCommitRequest, TransactionCommitResponse, TransactionListRequest, TransactionPart,
 };
-use quorate_checker::isolation::{self, Level, Op as Recorded, Status as Known, Transaction};
-use quorate_harness::{Cluster, Setup, raw};
+use quorate_checker::isolation::{self, Level, Op as Recorded, Status as Fate, Transaction};
+use quorate_harness::{Cluster, raw};
 use quorate_protocol::Random;
-use tokio::task::block_in_place as blocking;
 use tonic::Status;
 
-use crate::common::ok;
+use crate::common::{ok, setup};
 
 quorate_harness::under_each_protocol!(async no_money_appears_or_vanishes_while_members_are_killed);
 
@@ -36,7 +35,7 @@ fn name(at: usize) -> String {
 }
 
 fn get() -> pb::RequestOp {
-    let range = pb::RangeRequest { key: "account".into(), ..Default::default() };
+    let range = raw::range("account", "");
     pb::RequestOp { request: Some(Op::RequestRange(range)) }
 }
 
@@ -59,7 +58,7 @@ impl Account {
     }
 
     fn put(self) -> pb::RequestOp {
-        let put = pb::PutRequest { key: "account".into(), value: self.text().into(), ..Default::default() };
+        let put = raw::put("account", self.text());
         pb::RequestOp { request: Some(Op::RequestPut(put)) }
     }
 
@@ -88,7 +87,7 @@ impl Bank {
     fn record(&self, process: u64, invoked: u64, outcome: Option<Vec<Recorded>>, writes: Vec<Recorded>) {
         let (completed, mut history) = (self.now(), self.history.lock().expect("a list"));
         let (id, status) =
-            (history.len() as u64, outcome.as_ref().map_or(Known::Unknown, |_| Known::Committed));
+            (history.len() as u64, outcome.as_ref().map_or(Fate::Unknown, |_| Fate::Committed));
         let ops = outcome.unwrap_or(writes);
         history.push(Transaction { id, process, invoked, completed, status, ops });
     }
@@ -99,9 +98,7 @@ impl Bank {
 
     async fn account(&self, member: usize, keyspace: usize) -> Result<Account, Status> {
         let raw = self.members[member].with_keyspace(&name(keyspace)).with_timeout(CALL_TIMEOUT);
-        Ok(Account::of(
-            &raw.call(pb::RangeRequest { key: "account".into(), ..Default::default() }).await?.kvs,
-        ))
+        Ok(Account::of(&raw.call(raw::range("account", "")).await?.kvs))
     }
 
     /// Wait until all members have the same history of a keyspace.
@@ -145,7 +142,7 @@ impl Bank {
             process: u64::MAX - 1,
             invoked: 0,
             completed: 0,
-            status: Known::Committed,
+            status: Fate::Committed,
             ops: (0..KEYSPACES).map(founding).collect(),
         });
         isolation::check(&history, Level::Strict).unwrap_or_else(|violation| panic!("{violation}"));
@@ -209,7 +206,7 @@ impl Bank {
         for (at, result) in answer.results.iter().enumerate() {
             let lost = || Status::unknown("a leader has changed before it had the results");
             let response = result.response.as_ref().ok_or_else(lost)?;
-            let Some(Answer::ResponseRange(range)) = &response.responses[0].response else {
+            let Some(Response::ResponseRange(range)) = &response.responses[0].response else {
                 panic!("{response:?}")
             };
             let account = Account::of(&range.kvs);
@@ -243,20 +240,20 @@ async fn kill_members(cluster: &mut Cluster, duration: Duration) {
     while begun.elapsed() < duration {
         tokio::time::sleep(Duration::from_millis(500 + random.below(1500))).await;
         let at = random.below(MEMBERS) as usize;
-        blocking(|| cluster.kill(at));
+        cluster.kill(at);
         tokio::time::sleep(Duration::from_millis(random.below(1500))).await;
-        blocking(|| cluster.restart(at));
+        cluster.restart(at);
     }
 }
 
 async fn no_money_appears_or_vanishes_while_members_are_killed(protocol: &str) {
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), MEMBERS as usize).protocol(protocol);
-    let mut cluster = blocking(|| Cluster::start(setup));
+    let setup = setup(MEMBERS as usize).protocol(protocol);
+    let mut cluster = Cluster::start(setup);
     let endpoint = cluster.endpoint(0);
     for at in 0..KEYSPACES {
-        blocking(|| ok(&["keyspace", "create", &name(at), "--endpoints", &endpoint]));
+        ok(&["keyspace", "create", &name(at), "--endpoints", &endpoint]);
         let founding = Account { balance: BALANCE, number: 0 }.text();
-        blocking(|| ok(&["put", "account", &founding, "--keyspace", &name(at), "--endpoints", &endpoint]));
+        ok(&["put", "account", &founding, "--keyspace", &name(at), "--endpoints", &endpoint]);
     }
     let bank = Bank {
         members: cluster.endpoints().iter().map(|endpoint| raw::at(endpoint)).collect(),

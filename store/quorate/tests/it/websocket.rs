@@ -6,10 +6,10 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::{Cluster, Setup, TIMEOUT};
+use quorate_harness::{Cluster, TIMEOUT};
 use serde_json::Value;
 
-use crate::common::ok;
+use crate::common::{ok, setup, start};
 use crate::http::post;
 
 /// The handshake of RFC 6455, section 1.3.
@@ -105,7 +105,7 @@ fn streams(endpoint: &str) -> Vec<Value> {
 
 #[test]
 fn streams_are_those_of_etcd() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let cluster = start(1);
     let endpoint = cluster.endpoint(0);
     let answers = streams(&endpoint);
     assert_eq!(answers[0]["result"]["created"], true);
@@ -130,7 +130,7 @@ fn streams_are_those_of_etcd() {
 
 #[test]
 fn a_socket_ends_with_its_client_or_its_member() {
-    let mut cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 1));
+    let mut cluster = start(1);
     let endpoint = cluster.endpoint(0);
     let watch = || {
         let mut watch = Socket::connect(&endpoint, "/v3/watch");
@@ -153,8 +153,8 @@ fn a_socket_ends_with_its_client_or_its_member() {
 /// Its member passes the calls on.
 #[test]
 fn a_keyspace_elsewhere_is_reached() {
-    let cluster = Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 2));
-    ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &cluster.endpoint(0)]);
+    let cluster = start(2);
+    cluster.ok(0, &["keyspace", "create", "t", "--replicas", "1"]);
     for endpoint in cluster.endpoints() {
         let (head, socket) = Socket::open(&endpoint, "/v3/watch", "quorate-keyspace: t\r\n");
         let mut watch = socket.expect(&head);
@@ -167,7 +167,7 @@ fn a_keyspace_elsewhere_is_reached() {
 
 #[test]
 fn users_and_origins_are_checked() {
-    let setup = Setup::new(env!("CARGO_BIN_EXE_quorate"), 1).flag("--cors=http://good.example.org");
+    let setup = setup(1).flag("--cors=http://good.example.org");
     let cluster = Cluster::start(setup.flag("--bcrypt-cost=4"));
     let endpoint = cluster.endpoint(0);
     let opens =
@@ -200,9 +200,8 @@ fn users_and_origins_are_checked() {
 
 #[test]
 fn the_gateway_can_be_turned_off() {
-    let cluster =
-        Cluster::start(Setup::new(env!("CARGO_BIN_EXE_quorate"), 2).flag("--enable-grpc-gateway=false"));
-    ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &cluster.endpoint(0)]);
+    let cluster = Cluster::start(setup(2).flag("--enable-grpc-gateway=false"));
+    cluster.ok(0, &["keyspace", "create", "t", "--replicas", "1"]);
     for endpoint in cluster.endpoints() {
         for keyspace in ["default", "t"] {
             let header = format!("quorate-keyspace: {keyspace}\r\n");

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use quorate_harness::{Cluster, TIMEOUT, ports};
 use quorate_protocol::Random;
 
-use super::{blocking, setup, unharmed};
+use super::unharmed;
+use crate::common::{quorate, setup, start};
 
 /// Begins an HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -60,45 +61,38 @@ fn noises() -> Vec<Vec<u8>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_on_both_ports() {
-    let cluster = blocking(|| Cluster::start(setup(3)));
-    blocking(|| {
-        for noise in noises() {
-            for port in [cluster.client_port(0), cluster.peer_port(0), cluster.peer_port(1)] {
-                let mut socket = connect(port);
-                // It may be cut off in the middle of it.
-                let _ = socket.write_all(&noise);
-                let _ = socket.read(&mut [0; 4096]);
-            }
+    let cluster = start(3);
+    for noise in noises() {
+        for port in [cluster.client_port(0), cluster.peer_port(0), cluster.peer_port(1)] {
+            let mut socket = connect(port);
+            // It may be cut off in the middle of it.
+            let _ = socket.write_all(&noise);
+            let _ = socket.read(&mut [0; 4096]);
         }
-    });
+    }
     unharmed(&cluster, "garbage").await;
     let log = cluster.log(0);
     assert!(log.contains("a connection on the peer port ends"), "nobody was told: {log}");
     assert!(!log.contains("panicked"), "{log}");
     // A stray browser is told apart from a peer.
-    let page = blocking(|| {
-        let mut socket = connect(cluster.client_port(0));
-        socket.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("written");
-        let mut page = String::new();
-        let _ = socket.read_to_string(&mut page);
-        page
-    });
+    let mut socket = connect(cluster.client_port(0));
+    socket.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("written");
+    let mut page = String::new();
+    let _ = socket.read_to_string(&mut page);
     assert!(page.starts_with("HTTP/1.1 200 OK") && page.contains(r#""health":"true""#), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_dawdle() {
-    let mut cluster = blocking(|| Cluster::start(setup(3)));
+    let mut cluster = start(3);
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     // More than a peer listener keeps, each with the beginning of a frame or of HTTP/2.
     let mut idle: Vec<(TcpStream, &[u8])> = Vec::new();
-    blocking(|| {
-        for _ in 0..300 {
-            idle.push((connect(cluster.peer_port(leader)), FRAME));
-            idle.push((connect(cluster.client_port(leader)), PREFACE));
-        }
-    });
+    for _ in 0..300 {
+        idle.push((connect(cluster.peer_port(leader)), FRAME));
+        idle.push((connect(cluster.client_port(leader)), PREFACE));
+    }
     let mut sent = 0;
     let mut dawdle = |idle: &mut Vec<(TcpStream, &[u8])>| {
         for (socket, words) in idle {
@@ -109,8 +103,8 @@ async fn connections_that_dawdle() {
     dawdle(&mut idle);
     unharmed(&cluster, "connections that say nothing").await;
     // They go on dawdling, a byte now and then, while a member comes back that has to be let in.
-    blocking(|| cluster.kill(follower));
-    blocking(|| cluster.launch(follower));
+    cluster.kill(follower);
+    cluster.launch(follower);
     let begun = Instant::now();
     while cluster.log(follower).matches(AGAIN).count() < 2 {
         dawdle(&mut idle);
@@ -118,7 +112,7 @@ async fn connections_that_dawdle() {
         assert!(!late, "the member is kept out: {}", cluster.post_mortem());
         tokio::time::sleep(Duration::from_millis(1500)).await;
     }
-    blocking(|| cluster.await_ready(follower));
+    cluster.await_ready(follower);
     unharmed(&cluster, "connections that dawdle").await;
 }
 
@@ -130,10 +124,8 @@ async fn neighbours_of_another_cluster() {
     let third = format!(",m2=http://127.0.0.1:{}", ports::free_pairs(1) + 1);
     let list = words.iter_mut().find(|word| word.starts_with("--initial-cluster=")).expect("a flag");
     list.push_str(&third);
-    let mut other = quorate_harness::Process::start(
-        quorate_harness::cluster::bare(env!("CARGO_BIN_EXE_quorate").as_ref()).args(&words),
-    );
-    blocking(|| cluster.launch(0));
+    let mut other = quorate_harness::Process::start(quorate().args(&words));
+    cluster.launch(0);
     // Who starts later finds the other's cluster there and ends; if neither is the later one, both say it again and again.
     let begun = Instant::now();
     loop {

@@ -1,38 +1,13 @@
 //! Directories that are full, unreadable, taken, or somebody else's.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
+use quorate_harness::tmpfs::Tmpfs;
 use quorate_harness::{Cluster, Process, cluster, ports};
 
-use super::{blocking, setup, unharmed};
-
-/// A small file system in memory; unmounted with the value.
-struct Small(PathBuf);
-
-impl Small {
-    /// None where mounting is not allowed.
-    fn mount(at: &Path, mib: u32) -> Option<Small> {
-        let mut command = Command::new("mount");
-        command.args(["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"]).arg(at);
-        let mounted = command.output().is_ok_and(|output| output.status.success());
-        mounted.then(|| Small(at.to_path_buf()))
-    }
-
-    fn grow(&self, mib: u32) {
-        let mut command = Command::new("mount");
-        command.args(["-o", &format!("remount,size={mib}m")]).arg(&self.0);
-        assert!(command.status().is_ok_and(|status| status.success()), "the file system grows");
-    }
-}
-
-impl Drop for Small {
-    fn drop(&mut self) {
-        // Lazily: what still runs there is ended by others.
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
-}
+use super::unharmed;
+use crate::common::{copy, quorate, setup, start};
 
 /// Puts until something is refused or the member is gone; how many were acknowledged.
 async fn fill(cluster: &Cluster, endpoint: &str) -> usize {
@@ -52,23 +27,22 @@ async fn fill(cluster: &Cluster, endpoint: &str) -> usize {
 async fn a_full_disk() {
     let mut cluster = Cluster::prepare(setup(1).flag("--wal-segment-bytes=4194304"));
     let directory = cluster.data_dir(0);
-    std::fs::create_dir(&directory).expect("a directory");
-    let Some(small) = Small::mount(&directory, 32) else {
+    let Some(small) = Tmpfs::mount(&directory, 32 << 20) else {
         println!("SKIPPED: only root can mount a small file system; no disk was filled");
         return;
     };
-    blocking(|| cluster.restart(0));
+    cluster.restart(0);
     let acknowledged = fill(&cluster, &cluster.endpoint(0)).await;
     assert!(acknowledged > 20, "{acknowledged} fitted");
-    let status = blocking(|| cluster.member_mut(0).ends());
+    let status = cluster.member_mut(0).ends();
     assert_eq!(status.code(), Some(1), "{}", cluster.log(0));
     let said = cluster.log(0);
     let place = directory.to_str().expect("text");
     let clear = said.lines().any(|line| line.contains(place) && line.contains("cannot go on"));
     assert!(clear, "what is wrong where? {said}");
 
-    small.grow(128);
-    blocking(|| cluster.restart(0));
+    small.resize(128 << 20);
+    cluster.restart(0);
     let mut client = cluster.client(0).await;
     for n in 0..acknowledged {
         let found = client.get(format!("full/{n:04}"), None).await.expect("get");
@@ -85,16 +59,8 @@ async fn a_full_disk() {
 }
 
 /// Ends with code 1 and this text.
-fn does_not_start(words: &[String], texts: &[&str]) -> String {
-    let mut process = Process::start(cluster::bare(env!("CARGO_BIN_EXE_quorate").as_ref()).args(words));
-    assert_eq!(process.ends().code(), Some(1), "{}", process.everything());
-    // Its last words may still be on their way.
-    let begun = Instant::now();
-    while !texts.iter().all(|text| process.said().contains(text)) {
-        assert!(begun.elapsed() < Duration::from_secs(5), "{texts:?} were due: {}", process.everything());
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    process.said()
+fn does_not_start(words: &[String], texts: &[&str]) {
+    Process::start(quorate().args(words)).ends_with(1, texts);
 }
 
 fn instead(words: &[String], flag: &str, value: &str) -> Vec<String> {
@@ -108,52 +74,39 @@ fn instead(words: &[String], flag: &str, value: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directories_that_cannot_be_used() {
-    let mut cluster = blocking(|| Cluster::start(setup(1)));
+    let mut cluster = start(1);
     cluster.client(0).await.put("a", "1", None).await.expect("put");
     let words = cluster.words(0);
     let directory = cluster.data_dir(0);
     let place = directory.to_str().expect("text").to_owned();
-    blocking(|| {
-        // Taken: the same member once more, on other ports.
-        let port = ports::free_pairs(1);
-        let twin = instead(&words, "listen-client-urls", &format!("http://127.0.0.1:{port}"));
-        let twin = instead(&twin, "listen-peer-urls", &format!("http://127.0.0.1:{}", port + 1));
-        does_not_start(&twin, &[&place, "in use by another node"]);
-        cluster.kill(0);
+    // Taken: the same member once more, on other ports.
+    let port = ports::free_pairs(1);
+    let twin = instead(&words, "listen-client-urls", &format!("http://127.0.0.1:{port}"));
+    let twin = instead(&twin, "listen-peer-urls", &format!("http://127.0.0.1:{}", port + 1));
+    does_not_start(&twin, &[&place, "in use by another node"]);
+    cluster.kill(0);
 
-        // A file where the directory should be, and a directory below a file.
-        let file = cluster.home().join("file");
-        std::fs::write(&file, "not a directory").expect("a file");
-        let at = file.to_str().expect("text");
-        does_not_start(&instead(&words, "data-dir", at), &[at]);
-        does_not_start(&instead(&words, "data-dir", &format!("{at}/below")), &[at]);
+    // A file where the directory should be, and a directory below a file.
+    let file = cluster.home().join("file");
+    std::fs::write(&file, "not a directory").expect("a file");
+    let at = file.to_str().expect("text");
+    does_not_start(&instead(&words, "data-dir", at), &[at]);
+    does_not_start(&instead(&words, "data-dir", &format!("{at}/below")), &[at]);
 
-        // The directory of an etcd, which would seem to be empty.
-        let of_etcd = cluster.home().join("default.etcd");
-        std::fs::create_dir_all(of_etcd.join("member/snap")).expect("a directory");
-        let at = of_etcd.to_str().expect("text");
-        does_not_start(
-            &instead(&words, "data-dir", at),
-            &[at, "etcdctl snapshot save", "quorate snapshot restore"],
-        );
-        assert_eq!(std::fs::read_dir(&of_etcd).expect("a directory").count(), 1, "it was touched");
-    });
+    // The directory of an etcd, which would seem to be empty.
+    let of_etcd = cluster.home().join("default.etcd");
+    std::fs::create_dir_all(of_etcd.join("member/snap")).expect("a directory");
+    let at = of_etcd.to_str().expect("text");
+    does_not_start(
+        &instead(&words, "data-dir", at),
+        &[at, "etcdctl snapshot save", "quorate snapshot restore"],
+    );
+    assert_eq!(std::fs::read_dir(&of_etcd).expect("a directory").count(), 1, "it was touched");
     damage(&directory, &words);
-    blocking(|| cluster.restart(0));
+    cluster.restart(0);
     let got = cluster.client(0).await.get("a", None).await.expect("get");
     assert_eq!(got.kvs()[0].value(), b"1");
     unharmed(&cluster, "starts that were refused").await;
-}
-
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("a directory");
-    for entry in std::fs::read_dir(from).expect("a directory").flatten() {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        match from.is_dir() {
-            true => copy(&from, &to),
-            false => drop(std::fs::copy(&from, &to).expect("copied")),
-        }
-    }
 }
 
 /// Each file of the member in turn is replaced by nonsense, in a copy: it must say where the trouble is, and
@@ -176,7 +129,7 @@ fn damage(directory: &Path, words: &[String]) {
         let head = broken.len().min(4096);
         broken[..head].iter_mut().enumerate().for_each(|(at, byte)| *byte = at as u8 ^ 0x5a);
         std::fs::write(&hit, &broken).expect("written");
-        let said = blocking(|| starts_or_refuses(&instead(words, "data-dir", &place)));
+        let said = starts_or_refuses(&instead(words, "data-dir", &place));
         match said {
             Some(said) => {
                 refusals += 1;
@@ -192,7 +145,7 @@ fn damage(directory: &Path, words: &[String]) {
 
 /// What it says when it refuses to start; none if it serves.
 fn starts_or_refuses(words: &[String]) -> Option<String> {
-    let mut process = Process::start(cluster::bare(env!("CARGO_BIN_EXE_quorate").as_ref()).args(words));
+    let mut process = Process::start(quorate().args(words));
     let begun = Instant::now();
     loop {
         if let Some(status) = process.ended() {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_harness::{Cluster, raw};
 use tonic::{Code, Status};
 
-use super::{blocking, setup, unharmed};
+use super::unharmed;
+use crate::common::start;
 
 fn refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, text: &str) {
     let status = answer.expect_err("a refusal");
@@ -16,22 +16,18 @@ fn refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, text: &str
 }
 
 fn put(key: &str, bytes: usize) -> pb::PutRequest {
-    pb::PutRequest {
-        key: Bytes::copy_from_slice(key.as_bytes()),
-        value: vec![7; bytes].into(),
-        ..Default::default()
-    }
+    raw::put(key, vec![7; bytes])
 }
 
 fn range(key: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: Bytes::copy_from_slice(key.as_bytes()), ..Default::default() }
+    raw::range(key, "")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_and_senseless_requests() {
-    let cluster = blocking(|| Cluster::start(setup(3)));
+    let cluster = start(3);
     for at in 0..3 {
-        let raw = raw::at(&cluster.endpoint(at));
+        let raw = cluster.raw(at);
         sizes(&raw, at).await;
         senseless(&raw).await;
     }
@@ -104,7 +100,7 @@ async fn senseless(raw: &raw::Raw) {
 /// Clients that go away before their answer: nothing piles up, whatever was under way is done or not.
 async fn given_up(cluster: &Cluster) {
     for round in 0..200u64 {
-        let raw = raw::at(&cluster.endpoint((round % 3) as usize));
+        let raw = cluster.raw((round % 3) as usize);
         let request = put(&format!("given-up/{round}"), 10_000);
         let patience = Duration::from_micros(round * 50);
         let _ = tokio::time::timeout(patience, raw.call(request)).await;

@@ -118,8 +118,7 @@ fn each_port_speaks_what_its_urls_say() {
         let answer = exchange(plain(secured).await, PREFACE).await;
         assert!(answer.contains("this port speaks TLS"), "{answer}");
     });
-    member.signal(rustix::process::Signal::TERM);
-    assert_eq!(member.ends().code(), Some(0), "{}", member.everything());
+    member.stop(rustix::process::Signal::TERM);
     assert!(!socket.exists(), "the socket's file is left");
 }
 

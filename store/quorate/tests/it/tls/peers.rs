@@ -2,65 +2,29 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::{TIMEOUT, raw, run_async};
+use quorate_harness::{Cluster, Setup, TIMEOUT, raw, run_async};
 use quorate_tls::issue::Subject;
 use quorate_tls::rustls::pki_types::ServerName;
 use quorate_tls::rustls::{ClientConnection, StreamOwned};
 use quorate_tls::{Client, ClientSettings};
 
 use super::office::{Office, channel};
-use crate::common::{Process, free_ports, ok, quorate, run};
+use crate::common::setup;
 
-/// Three members.
-struct Three<'a> {
-    office: &'a Office,
-    port: u16,
-    /// Of the URLs for clients.
-    scheme: &'static str,
-    flags: Vec<String>,
+/// Three members whose peer URLs have `https`.
+fn three(client_scheme: &'static str, flags: Vec<String>) -> Cluster {
+    let mut setup = Setup { client_scheme, peer_scheme: "https", ..setup(3) };
+    setup.flags.extend(flags);
+    Cluster::start(setup)
 }
 
-impl Three<'_> {
-    fn start(&self, at: u16) -> Process {
-        let client = format!("{}://127.0.0.1:{}", self.scheme, self.port + at * 10);
-        let peer = |at: u16| format!("https://127.0.0.1:{}", self.port + at * 10 + 1);
-        let cluster: Vec<String> = (0..3).map(|at| format!("m{at}={}", peer(at))).collect();
-        let mut command = quorate();
-        command.arg("serve").args(&self.flags).args([
-            format!("--name=m{at}"),
-            format!("--data-dir={}", self.office.path(&format!("m{at}")).display()),
-            format!("--listen-client-urls={client}"),
-            format!("--advertise-client-urls={client}"),
-            format!("--listen-peer-urls={}", peer(at)),
-            format!("--initial-advertise-peer-urls={}", peer(at)),
-            format!("--initial-cluster={}", cluster.join(",")),
-            "--wal-segment-bytes=4194304".into(),
-        ]);
-        Process::start(&mut command)
-    }
-
-    fn start_all(&self) -> Vec<Process> {
-        let mut members: Vec<Process> = (0..3).map(|at| self.start(at)).collect();
-        members.iter_mut().for_each(|member| member.says("ready to serve client requests"));
-        members
-    }
-
-    fn endpoint(&self, at: u16) -> String {
-        format!("127.0.0.1:{}", self.port + at * 10)
-    }
-
-    /// Puts through one member, and reads through the others.
-    fn works(&self, key: &str) {
-        let begun = Instant::now();
-        while !run(&["put", key, "1", "--endpoints", &self.endpoint(0)]).status.success() {
-            assert!(begun.elapsed() < TIMEOUT, "{key} is never put");
-        }
-        for at in 1..3 {
-            assert_eq!(ok(&["get", key, "--endpoints", &self.endpoint(at)]), format!("{key}\n1\n"));
-        }
+/// Puts through one member, and reads through the others.
+fn works(cluster: &Cluster, key: &str) {
+    cluster.retry(&[0], &["put", key, "1"], TIMEOUT);
+    for at in 1..3 {
+        assert_eq!(cluster.ok(at, &["get", key]), format!("{key}\n1\n"));
     }
 }
 
@@ -73,12 +37,11 @@ fn members_with_certificates_form_a_cluster_and_others_stay_out() {
         ("peer-key-file", "server.key"),
         ("peer-trusted-ca-file", "ca.pem"),
     ];
-    let three = Three { office: &office, port: free_ports(3), scheme: "http", flags: office.flags(&peer) };
-    let mut members = three.start_all();
-    three.works("a");
+    let mut cluster = three("http", office.flags(&peer));
+    works(&cluster, "a");
 
     // Whoever has no right certificate gets no answer: not even a hello.
-    let port = three.port + 1;
+    let port = cluster.peer_port(0);
     let stranger = elsewhere.client("member");
     let far = office.issue("far", &Subject::new("member", &["10.255.255.1"]));
     for (who, certificate) in
@@ -95,21 +58,11 @@ fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     assert!(answer.len() < 10, "more than an alert: {answer:?}");
 
     // A member comes back and catches up, with a renewed certificate.
-    members[2].kill();
-    three_puts(&three);
+    cluster.kill(2);
+    (0..3).for_each(|_| cluster.await_write(&[0]));
     office.server();
-    members[2] = three.start(2);
-    members[2].says("ready to serve client requests");
-    three.works("b");
-}
-
-fn three_puts(three: &Three<'_>) {
-    for key in ["x", "y", "z"] {
-        let begun = Instant::now();
-        while !run(&["put", key, "1", "--endpoints", &three.endpoint(0)]).status.success() {
-            assert!(begun.elapsed() < TIMEOUT, "{key} is never put");
-        }
-    }
+    cluster.restart(2);
+    works(&cluster, "b");
 }
 
 fn hello() -> Vec<u8> {
@@ -131,13 +84,11 @@ fn greet(port: u16, settings: ClientSettings) -> usize {
 
 #[test]
 fn members_make_certificates_themselves() {
-    let office = Office::new();
     let flags = vec!["--peer-auto-tls".into()];
-    let three = Three { office: &office, port: free_ports(3), scheme: "http", flags };
-    let _members = three.start_all();
-    three.works("a");
+    let cluster = three("http", flags);
+    works(&cluster, "a");
     let careless = ClientSettings { skips_verification: true, ..ClientSettings::default() };
-    assert!(greet(three.port + 1, careless) > 0, "a peer port does not speak TLS");
+    assert!(greet(cluster.peer_port(0), careless) > 0, "a peer port does not speak TLS");
 }
 
 /// A member without the keyspace says who calls, and believes no client that says so itself.
@@ -155,14 +106,12 @@ fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
     ];
     let mut flags = office.flags(&files);
     flags.push("--client-cert-auth".into());
-    let three = Three { office: &office, port: free_ports(3), scheme: "https", flags };
-    let _members = three.start_all();
-    let by = |user: &str, at: u16, words: &[&str]| {
+    let cluster = three("https", flags);
+    let by = |user: &str, at: usize, words: &[&str]| {
         let path = |file: String| office.path(&file).display().to_string();
         let (ca, cert, key) =
             (path("ca.pem".into()), path(format!("{user}.pem")), path(format!("{user}.key")));
-        let endpoint = format!("https://{}", three.endpoint(at));
-        run(&[words, &["--endpoints", &endpoint, "--cacert", &ca, "--cert", &cert, "--key", &key]].concat())
+        cluster.run(&[at], &[words, &["--cacert", &ca, "--cert", &cert, "--key", &key]].concat())
     };
     let done = |output: std::process::Output| assert!(output.status.success(), "{output:?}");
     let alice = office.client("alice");
@@ -184,11 +133,10 @@ fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
         let denied = by("alice", at, &["put", "z", "1", "--keyspace", "t"]);
         assert!(String::from_utf8_lossy(&denied.stderr).contains("permission denied"), "{denied:?}");
         run_async(async {
-            let connected = channel(three.port + at * 10, office.trusting(Some(&alice))).await;
+            let connected = channel(cluster.client_port(at), office.trusting(Some(&alice))).await;
             let raw = raw::Raw::new(connected.expect("a connection"));
             let raw = raw.with_keyspace("t").with("quorate-certificate-name", "root");
-            let put = pb::PutRequest { key: "z".into(), ..Default::default() };
-            let refused = raw.call(put).await.expect_err("alice may not");
+            let refused = raw.call(raw::put("z", "")).await.expect_err("alice may not");
             assert_eq!(refused.message(), "etcdserver: permission denied", "member {at}");
         });
     }

@@ -4,31 +4,17 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::{Request, Response};
+use quorate_api::schema::Schema;
 use tower::Service;
 
 use super::{config, free_ports};
 use crate::services;
 use crate::start::running::Node;
 
-/// All RPCs but gRPC's own, as (service, method), in the order of the files.
+/// All RPCs but gRPC's own, as (service, method).
 pub(super) fn rpcs() -> Vec<(String, String)> {
-    let protos = ["rpc", "lock", "election", "keyspaces"].map(|name| {
-        let path = format!("{}/../api/proto/{name}.proto", env!("CARGO_MANIFEST_DIR"));
-        std::fs::read_to_string(path).expect("the proto file")
-    });
-    let (mut package, mut service) = (String::new(), String::new());
-    let mut rpcs = Vec::new();
-    for line in protos.iter().flat_map(|proto| proto.lines()) {
-        let mut words =
-            line.split(|c: char| !c.is_alphanumeric() && c != '.').filter(|word| !word.is_empty());
-        match words.next() {
-            Some("package") => package = words.next().expect("a name").to_owned(),
-            Some("service") => service = format!("{package}.{}", words.next().expect("a name")),
-            Some("rpc") => rpcs.push((service.clone(), words.next().expect("a name").to_owned())),
-            _ => {}
-        }
-    }
-    rpcs
+    let methods = Schema::get().methods().iter().filter(|method| !method.service.starts_with("grpc."));
+    methods.map(|method| (method.service.clone(), method.name.clone())).collect()
 }
 
 /// A call with an empty message and this header.

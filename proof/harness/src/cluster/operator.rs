@@ -1,0 +1,76 @@
+//! An operator's commands, each run by the binary of the member that it is sent to.
+
+use std::path::Path;
+use std::process::{Output, Stdio};
+use std::time::{Duration, Instant};
+
+use super::{Cluster, bare};
+use crate::{TIMEOUT, process};
+
+impl Cluster {
+    /// Runs a client command at these members.
+    pub fn run(&self, members: &[usize], words: &[&str]) -> Output {
+        let mut command = bare(&self.binaries[members[0]]);
+        command.args(words).args(["--endpoints", &self.endpoints_of(members)]);
+        process::output(command.stdin(Stdio::null()))
+    }
+
+    /// Runs a command that must succeed. Returns its standard output.
+    pub fn ok(&self, at: usize, words: &[&str]) -> String {
+        let output = self.run(&[at], words);
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    /// Repeats a command until it succeeds, as after an election. Returns its standard output.
+    pub fn retry(&self, members: &[usize], words: &[&str], timeout: Duration) -> String {
+        let begun = Instant::now();
+        loop {
+            let output = self.run(members, words);
+            if output.status.success() {
+                return String::from_utf8(output.stdout).expect("text");
+            }
+            assert!(begun.elapsed() < timeout, "{words:?}: {output:?}: {}", self.post_mortem());
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    /// Waits until one of these members has acknowledged a write.
+    pub fn await_write(&self, members: &[usize]) {
+        self.retry(members, &["put", "needed", "x"], TIMEOUT);
+    }
+
+    /// Returns the id of a member, as the member `by` lists it.
+    pub fn id(&self, at: usize, by: usize) -> String {
+        let (url, list) = (self.peer_url(at), self.ok(by, &["member", "list", "-w", "simple"]));
+        let row = list.lines().find(|row| row.contains(&url));
+        row.and_then(|row| row.split(',').next()).unwrap_or_else(|| panic!("{url}: {list}")).to_owned()
+    }
+
+    /// Adds a member through `by`, starts it among `members`, and waits until it serves.
+    pub fn grow(&mut self, at: usize, by: usize, members: &[usize]) {
+        let said = self.ok(by, &["member", "add", &format!("m{at}"), "--peer-urls", &self.peer_url(at)]);
+        assert!(said.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""), "{said}");
+        self.launch_among(at, members, &["--initial-cluster-state=existing"]);
+        self.await_ready(at);
+    }
+
+    /// Starts a member whose metrics can be read at its [spare URL](Self::spare_url) before it serves clients.
+    pub fn launch_monitored(&mut self, at: usize) {
+        self.launch_with(at, &[&format!("--listen-metrics-urls={}", self.spare_url(at))]);
+    }
+
+    /// Waits for the end of a member that has been removed, which says so in etcd's words.
+    pub fn ends_as_removed(&mut self, at: usize) {
+        self.member_mut(at).ends_with(0, &["the member has been permanently removed from the cluster"]);
+    }
+
+    /// Restores a snapshot into the directory of a member that has not run yet.
+    pub fn restore(&self, at: usize, snapshot: &Path) -> Output {
+        let founding =
+            ["--name=", "--data-dir=", "--initial-cluster=", "--initial-advertise-peer-urls=", "--protocol="];
+        let mut flags = self.words(at);
+        flags.retain(|word| founding.iter().any(|flag| word.starts_with(flag)));
+        process::output(bare(&self.binaries[at]).args(["snapshot", "restore"]).arg(snapshot).args(flags))
+    }
+}
