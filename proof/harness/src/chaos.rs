@@ -56,7 +56,7 @@ pub fn run(cluster: &mut Cluster, records: Vec<records::Record>, writers: u64) -
     run_while(cluster, records, writers, break_things)
 }
 
-/// What has become of the records while a load runs.
+/// The progress of a load.
 pub struct Progress<'a> {
     load: &'a Load,
     records: usize,

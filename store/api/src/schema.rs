@@ -1,4 +1,4 @@
-//! What the proto files say about messages and RPCs, at run time: for the [JSON mapping](crate::json) and for gRPC
+//! The messages and RPCs of the proto files, at run time: for the [JSON mapping](crate::json) and for gRPC
 //! reflection.
 //!
 //! `cargo xtask codegen` writes the descriptors of all files under `proto` beside the generated Rust. They are read when
@@ -142,7 +142,7 @@ impl Schema {
     }
 }
 
-/// What the files declare, before the names of types are resolved.
+/// The declarations of the files, before the names of types are resolved.
 #[derive(Default)]
 struct Declared {
     names: Vec<String>,

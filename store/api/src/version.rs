@@ -22,7 +22,7 @@ pub const CLUSTER_VERSION: &str = "3.7.0";
 /// cluster's version, as in etcd.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-/// What snapshot files say: any etcd from this release on reads them.
+/// The version in snapshot files: any etcd from this release on reads them.
 pub const SNAPSHOT_VERSION: &str = "3.5.0";
 
 /// The version that a request for a downgrade names, without its patch number.

@@ -1,4 +1,4 @@
-//! What can go wrong for a client, in words that name the remedy, and the exit codes of it.
+//! A client's errors, with their remedies and exit codes.
 //!
 //! | code | meaning |
 //! |---|---|

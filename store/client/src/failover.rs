@@ -12,7 +12,7 @@ use crate::{Client, ClientError, Connection, Endpoint, decode, error};
 /// Time for a connection before the next endpoint is tried, too.
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 
-/// What one of several endpoints answered.
+/// The answer of one of several endpoints.
 pub struct Reply<A> {
     pub endpoint: Endpoint,
     pub took: Duration,

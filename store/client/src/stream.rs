@@ -62,7 +62,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReadToEnd<S> {
 /// The type of the frame that ends a connection of HTTP/2.
 const GOAWAY: u8 = 7;
 
-/// What a server says first.
+/// A server's first bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Greeting {
     Http2,

@@ -23,7 +23,7 @@ pub(crate) use args::BenchArgs;
 use args::{Common, Op};
 use held::IdleConnections;
 use load::{KeyOrder, KeySpace, Load};
-use report::{Found, Report};
+use report::{Hits, Report};
 use run::{Connection, Phase, run_phase};
 use servers::Server;
 use target::Targets;
@@ -71,7 +71,7 @@ async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError
     }
     let found = match &args.op {
         Op::Put(_) | Op::Mix(_) | Op::Transaction(_) => None,
-        Op::Range(_) => Some(Found { keys: count(&client, keys).await?, of: keys.count, answers: 0 }),
+        Op::Range(_) => Some(Hits { keys: count(&client, keys).await?, of: keys.count, answers: 0 }),
     };
     if common.idle_connections + common.slow_connections > 0 {
         quorate_server::raise_file_limit();
@@ -104,7 +104,7 @@ async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError
         connections,
         endpoints: authorities(&endpoints),
         elapsed,
-        found: found.map(|found| Found { answers: tally.found, ..found }),
+        found: found.map(|found| Hits { answers: tally.found, ..found }),
         tally,
         own_cpu_seconds: servers::own_cpu_seconds() - own_before,
         servers: servers.iter().map(Server::usage).collect(),

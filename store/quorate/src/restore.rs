@@ -44,7 +44,7 @@ pub(crate) struct Restore {
 
 impl Restore {
     /// # Errors
-    /// What is wrong with the file, the flags or the directory.
+    /// A problem with the file, the flags or the directory.
     pub(crate) fn run(&self) -> Result<(), String> {
         let (data_dir, name) = (self.data_dir.clone(), &self.name);
         let data_dir = data_dir.unwrap_or_else(|| format!("{name}.etcd"));

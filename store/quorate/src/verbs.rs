@@ -68,7 +68,7 @@ pub(crate) enum Verb {
     Auth(access::Auth),
 }
 
-/// What every command needs.
+/// The context of every command.
 #[derive(Clone)]
 struct Context {
     client: Client,

@@ -1,4 +1,4 @@
-//! What an operator can set, and what is refused before anything is changed.
+//! An operator's settings, and their validation before anything is changed.
 //!
 //! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it and reads nothing but the
 //! value: no file, no clock, and the name service only if a member's two lists of peer URLs differ in their hosts. Only

@@ -12,7 +12,7 @@ pub mod consistency;
 pub mod credentials;
 mod election;
 mod health;
-mod keyspaces;
+mod keyspace_admin;
 mod kv;
 mod lease;
 mod load;

@@ -1,4 +1,6 @@
-//! What is read out of certificates and revocation lists, beyond what `rustls` checks.
+//! Fields of certificates and revocation lists, beyond what `rustls` checks.
+//!
+//! They are read with `yasna`, which `rcgen` needs anyway; `x509-parser` would add 15 crates to the build.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, ToSocketAddrs};

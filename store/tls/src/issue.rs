@@ -20,7 +20,7 @@ const YEAR: Duration = Duration::days(365);
 /// An hour, for clocks that disagree.
 const EARLIER: Duration = Duration::hours(1);
 
-/// What a certificate says of its owner.
+/// The owner of a certificate.
 #[derive(Debug, Clone)]
 pub struct Subject {
     common_name: String,

@@ -1,4 +1,4 @@
-//! What a server or a client is given.
+//! The settings of servers and clients.
 
 use std::path::PathBuf;
 use std::sync::Arc;

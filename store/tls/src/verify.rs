@@ -1,4 +1,4 @@
-//! What is asked of the other side's certificate: an authority's signature, then no revocation, then an allowed name.
+//! The requirements on the other side's certificate: an authority's signature, then no revocation, then an allowed name.
 //!
 //! A certificate that is itself in the file of authorities is trusted as it is, as Go does. `webpki` refuses the most common
 //! kind, a self-signed one that `openssl req -x509` marks as an authority.
@@ -23,7 +23,7 @@ use crate::certificate::{common_name, is_current, is_valid_for, serial};
 use crate::legacy::{self, is_legacy};
 use crate::settings::Allowed;
 
-/// What is asked beside an authority's signature.
+/// The requirements beside an authority's signature.
 #[derive(Debug)]
 pub(crate) struct Rules {
     /// The certificates in the file of authorities.
@@ -58,24 +58,35 @@ impl Rules {
     }
 }
 
-fn handshake_tls12(
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
-    algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<HandshakeSignatureValid, Error> {
-    let verify = if is_legacy(certificate) { legacy::verify_tls12_signature } else { verify_tls12_signature };
-    verify(message, certificate, signature, algorithms)
-}
+/// The methods that the verifiers of clients and of servers have in common.
+macro_rules! handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let verify =
+                if is_legacy(certificate) { legacy::verify_tls12_signature } else { verify_tls12_signature };
+            verify(message, certificate, signature, &self.algorithms)
+        }
 
-fn handshake_tls13(
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
-    algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<HandshakeSignatureValid, Error> {
-    let verify = if is_legacy(certificate) { legacy::verify_tls13_signature } else { verify_tls13_signature };
-    verify(message, certificate, signature, algorithms)
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let verify =
+                if is_legacy(certificate) { legacy::verify_tls13_signature } else { verify_tls13_signature };
+            verify(message, certificate, signature, &self.algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.algorithms.supported_schemes()
+        }
+    };
 }
 
 /// Verifies clients' certificates. There must be one.
@@ -117,27 +128,7 @@ impl ClientCertVerifier for Clients {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        handshake_tls12(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        handshake_tls13(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
-    }
+    handshake_signatures!();
 }
 
 /// Verifies servers' certificates.
@@ -188,25 +179,5 @@ impl ServerCertVerifier for Servers {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        handshake_tls12(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        handshake_tls13(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    handshake_signatures!();
 }

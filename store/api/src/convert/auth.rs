@@ -35,7 +35,7 @@ impl From<&Permission> for authpb::Permission {
     }
 }
 
-/// What etcd answers for the role `root`, whatever it was granted.
+/// etcd's answer for the role `root`, whatever it was granted.
 pub fn root_permission() -> authpb::Permission {
     authpb::Permission {
         perm_type: Type::Readwrite as i32,

@@ -14,7 +14,7 @@ pub(crate) struct RequestHeaders {
     pub(crate) first: Vec<u8>,
     /// Indexed headers.
     pub(crate) later: Vec<u8>,
-    /// What the entries take in the peer's table. A peer with a smaller one gets `first` every time.
+    /// The size of the entries in the peer's table. A peer with a smaller one gets `first` every time.
     pub(crate) table_bytes: usize,
     /// The long headers apart from the path.
     others: Vec<(&'static str, String)>,
@@ -24,7 +24,7 @@ const METHOD_POST: u8 = 0x83;
 const SCHEME_HTTP: u8 = 0x86;
 const SCHEME_HTTPS: u8 = 0x87;
 
-/// What an entry takes in a table besides its name and value (RFC 7541, section 4.1).
+/// Per-entry overhead in a table (RFC 7541, section 4.1).
 const ENTRY_BYTES: usize = 32;
 
 /// Of a call: a name and a value.

@@ -49,7 +49,7 @@ const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum CallResult {
     /// Status 0. `found` is true if a range returned a record.
     Ok { found: bool },
     /// Any other status, or a missing one.
@@ -66,7 +66,7 @@ pub(crate) struct Done {
     pub(crate) slot: u32,
     pub(crate) started: Instant,
     /// How it ended.
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: CallResult,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -267,7 +267,7 @@ impl Http2 {
             RST_STREAM => {
                 let code = number(payload)?;
                 let message = format!("the server reset the call (HTTP/2 code {code})");
-                self.finish(id, Outcome::Failed { code: if code == 7 { 14 } else { 2 }, message });
+                self.finish(id, CallResult::Failed { code: if code == 7 { 14 } else { 2 }, message });
                 Ok(())
             }
             SETTINGS if flags & ACK == 0 => self.settings(payload),
@@ -309,7 +309,7 @@ impl Http2 {
         }
         if flags & END_STREAM != 0 {
             let message = "the answer ended without a gRPC status".into();
-            self.finish(id, Outcome::Failed { code: 2, message });
+            self.finish(id, CallResult::Failed { code: 2, message });
         }
         Ok(())
     }
@@ -324,18 +324,18 @@ impl Http2 {
         }
         if !self.good.is_empty() && block == self.good {
             let found = self.stream(id).is_some_and(|stream| stream.found);
-            self.finish(id, Outcome::Ok { found });
+            self.finish(id, CallResult::Ok { found });
             return Ok(());
         }
         let trailers = hpack::read(block).ok_or(Fault::Protocol("a header block cannot be read"))?;
         let outcome = match trailers.status {
             Some(0) => {
                 self.good = block.to_vec();
-                Outcome::Ok { found: self.stream(id).is_some_and(|stream| stream.found) }
+                CallResult::Ok { found: self.stream(id).is_some_and(|stream| stream.found) }
             }
-            Some(code) => Outcome::Failed { code, message: trailers.message },
+            Some(code) => CallResult::Failed { code, message: trailers.message },
             None => {
-                Outcome::Failed { code: 2, message: "the answer has no gRPC status; is this etcd?".into() }
+                CallResult::Failed { code: 2, message: "the answer has no gRPC status; is this etcd?".into() }
             }
         };
         self.finish(id, outcome);
@@ -409,7 +409,7 @@ impl Http2 {
         Some(&mut self.streams[at])
     }
 
-    fn finish(&mut self, id: u32, outcome: Outcome) {
+    fn finish(&mut self, id: u32, outcome: CallResult) {
         let Some(stream) = self.stream(id) else { return };
         if !stream.live {
             return;

@@ -8,7 +8,7 @@ use super::run::Tally;
 use super::servers::Usage;
 
 /// How many of the keys exist.
-pub(super) struct Found {
+pub(super) struct Hits {
     /// Keys of the key space that existed before the run.
     pub(super) keys: u64,
     /// Size of the key space.
@@ -24,7 +24,7 @@ pub(super) struct Report {
     pub(super) endpoints: Vec<String>,
     pub(super) elapsed: Duration,
     pub(super) tally: Tally,
-    pub(super) found: Option<Found>,
+    pub(super) found: Option<Hits>,
     pub(super) own_cpu_seconds: f64,
     pub(super) servers: Vec<Usage>,
     pub(super) cut_short: Option<String>,
@@ -86,7 +86,7 @@ impl Report {
             let _ = write!(out, " {name} {:.3} ", latency.value_at_quantile(quantile) as f64 / 1000.0);
         }
         let _ = writeln!(out, " max {:.3}", latency.max() as f64 / 1000.0);
-        if let Some(Found { keys, of, answers }) = &self.found {
+        if let Some(Hits { keys, of, answers }) = &self.found {
             let _ =
                 writeln!(out, "  found       {answers} answers held a record ({keys} of {of} keys exist)");
         }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::http2::{Done, Http2, Outcome};
+use super::http2::{CallResult, Done, Http2};
 use super::load::Load;
 use super::target::{Stream, Target, Targets};
 
@@ -71,12 +71,12 @@ impl Phase {
         self.ended.set(self.ended.get() + 1);
         let mut tally = self.tally.borrow_mut();
         match done.outcome {
-            Outcome::Ok { found } => {
+            CallResult::Ok { found } => {
                 tally.found += u64::from(found);
                 let micros = now.duration_since(done.started).as_micros() as u64;
                 tally.latency.saturating_record(micros.max(1));
             }
-            Outcome::Failed { code, message } => {
+            CallResult::Failed { code, message } => {
                 let text = format!("{} ({code}): {message}", tonic::Code::from(code as i32).description());
                 *tally.errors.entry(text).or_default() += 1;
             }

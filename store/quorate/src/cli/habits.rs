@@ -1,4 +1,4 @@
-//! What etcdctl accepts on its command line and clap does not.
+//! Command lines that etcdctl accepts and clap does not.
 //!
 //! | habit | here |
 //! |---|---|

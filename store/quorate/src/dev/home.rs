@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// What follows the name of a node that was removed from its cluster.
+/// The suffix of the name of a node that was removed from its cluster.
 const REMOVED: &str = ".removed";
 
 pub(super) enum Home {
@@ -26,7 +26,7 @@ impl Home {
         }
     }
 
-    /// What happens to it at the end.
+    /// Its fate at the end.
     pub(super) fn fate(&self) -> &'static str {
         match self {
             Home::Given(_) => "kept",

@@ -179,7 +179,7 @@ pub(crate) fn command() -> clap::Command {
         )
 }
 
-/// What stands for a value in the man page.
+/// The placeholder of a value in the man page.
 fn value(kind: Kind) -> &'static str {
     match kind {
         Kind::Text => "TEXT",

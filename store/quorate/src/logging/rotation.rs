@@ -44,7 +44,7 @@ impl Rotating {
         self.remove_old()
     }
 
-    /// What stands before and after the time in the names of former files.
+    /// The text before and after the time in the names of former files.
     fn name(&self) -> (String, String) {
         let text = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
         let suffix = self.path.extension().map(|extension| format!(".{}", extension.to_string_lossy()));

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{fields, json};
 
-pub(super) trait Answer {
+pub(super) trait Printable {
     fn json(&self) -> Value;
 
     fn fields(&self) -> String {
@@ -19,14 +19,14 @@ pub(super) trait Answer {
     }
 }
 
-impl Answer for Value {
+impl Printable for Value {
     fn json(&self) -> Value {
         self.clone()
     }
 }
 
 /// JSON, and fields that it does not have.
-impl Answer for (Value, String) {
+impl Printable for (Value, String) {
     fn json(&self) -> Value {
         self.0.clone()
     }
@@ -37,7 +37,7 @@ impl Answer for (Value, String) {
 }
 
 /// A message with its JSON.
-impl<M: Message> Answer for (&M, Value) {
+impl<M: Message> Printable for (&M, Value) {
     fn json(&self) -> Value {
         self.1.clone()
     }
@@ -48,7 +48,7 @@ impl<M: Message> Answer for (&M, Value) {
 }
 
 /// A message with its JSON, and fields that the JSON does not have.
-impl<M: Message> Answer for (M, Value, String) {
+impl<M: Message> Printable for (M, Value, String) {
     fn json(&self) -> Value {
         self.1.clone()
     }
@@ -65,7 +65,7 @@ impl<M: Message> Answer for (M, Value, String) {
 /// An answer that has nothing but its header.
 pub(super) struct Plain(pub(super) Option<pb::ResponseHeader>);
 
-impl Answer for Plain {
+impl Printable for Plain {
     fn json(&self) -> Value {
         json::with(self.0.as_ref(), [])
     }
@@ -78,7 +78,7 @@ impl Answer for Plain {
 
 macro_rules! answers {
     ($($message:ident $name:ident)*) => {
-        $(impl Answer for pb::$message {
+        $(impl Printable for pb::$message {
             fn json(&self) -> Value {
                 json::$name(self)
             }

@@ -206,7 +206,7 @@ async fn hash(context: &Context, client: &Client, revision: i64) -> Result<(), C
 mod tests {
     use super::*;
 
-    /// What etcdctl 3.5.1 printed for the same answer.
+    /// The output of etcdctl 3.5.1 for the same answer.
     #[test]
     fn a_status_has_etcdctls_line() {
         let header = pb::ResponseHeader { member_id: 0x5e1, ..pb::ResponseHeader::default() };

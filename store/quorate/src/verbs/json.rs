@@ -202,7 +202,7 @@ mod tests {
     const HEADER: pb::ResponseHeader =
         pb::ResponseHeader { cluster_id: 4, member_id: u64::MAX, revision: 15, raft_term: 2 };
 
-    /// What etcdctl 3.5.1 printed for the same answers, with shorter ids.
+    /// The output of etcdctl 3.5.1 for the same answers, with shorter ids.
     #[test]
     fn answers_are_written_as_etcdctl_writes_them() {
         let record = KeyValue {

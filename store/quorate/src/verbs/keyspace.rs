@@ -79,7 +79,7 @@ struct Settings {
 }
 
 impl Settings {
-    /// What is not given stays as it is.
+    /// A setting that is not given stays as it is.
     fn over(&self, before: Option<pb::KeyspaceSettings>) -> Option<pb::KeyspaceSettings> {
         let before = before.unwrap_or_default();
         Some(pb::KeyspaceSettings {

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::ClientError;
 
-use super::answer::{Answer, Plain};
+use super::answer::{Plain, Printable};
 use super::endpoint::targets;
 use super::output::with_commas;
 use super::{Context, fields, id, json};
@@ -107,7 +107,7 @@ async fn list(context: &Context, linearizable: bool) -> Result<(), ClientError> 
 }
 
 /// The answer to every request about members but an addition.
-fn answer(header: Option<pb::ResponseHeader>, members: Vec<pb::Member>) -> impl Answer {
+fn answer(header: Option<pb::ResponseHeader>, members: Vec<pb::Member>) -> impl Printable {
     let (json, fields) = (json::members(header.as_ref(), None, &members), fields::members(header, &members));
     (pb::MemberListResponse { header, members }, json, fields)
 }
@@ -178,7 +178,7 @@ impl MoveLeader {
 mod tests {
     use super::*;
 
-    /// What etcdctl 3.5.1 printed for the same answer.
+    /// The output of etcdctl 3.5.1 for the same answer.
     #[test]
     fn a_new_member_is_told_how_to_start_in_etcdctls_words() {
         let member = |id, name: &str, port: u16| pb::Member {

@@ -13,7 +13,7 @@ use std::io::{self, Write};
 
 use quorate_client::ClientError;
 
-use super::answer::Answer;
+use super::answer::Printable;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -44,7 +44,7 @@ pub(crate) struct Output {
 
 impl Output {
     /// Returns the result in a format that is not text, if one was asked for.
-    fn encoded(self, answer: &impl Answer) -> Option<Vec<u8>> {
+    fn encoded(self, answer: &impl Printable) -> Option<Vec<u8>> {
         match self.write_out? {
             Format::Json => Some(format!("{}\n", answer.json()).into_bytes()),
             Format::Fields => Some(answer.fields().into_bytes()),
@@ -54,7 +54,7 @@ impl Output {
     }
 
     /// Prints a result, as text unless another format was asked for.
-    pub(super) fn show(self, answer: &impl Answer, text: impl AsRef<[u8]>) -> Result<(), ClientError> {
+    pub(super) fn show(self, answer: &impl Printable, text: impl AsRef<[u8]>) -> Result<(), ClientError> {
         match self.encoded(answer) {
             Some(bytes) => print(&bytes),
             None => print(text.as_ref()),
@@ -64,7 +64,7 @@ impl Output {
     /// Prints rows as a table, unless something else was asked for. `simple` takes one row to etcdctl's line.
     pub(super) fn show_rows(
         self,
-        answer: &impl Answer,
+        answer: &impl Printable,
         columns: &[&str],
         rows: &[Vec<String>],
         simple: fn(&[String]) -> String,

@@ -90,7 +90,7 @@ fn release(status: &pb::StatusResponse) -> String {
     if status.release.is_empty() { "before 0.2".to_owned() } else { status.release.clone() }
 }
 
-/// What the levels mean for the operator.
+/// The meaning of the levels for the operator.
 fn meaning(members: &[&pb::StatusResponse], held: bool) -> String {
     let level = members.iter().map(|status| status.level).max().unwrap_or(0).max(FIRST);
     let highest = members.iter().map(|status| status.max_level).max().unwrap_or(0).max(FIRST);

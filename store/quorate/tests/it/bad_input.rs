@@ -1,4 +1,4 @@
-//! What must not happen to a node, and does: oversized and senseless requests, garbage on both ports, clients
+//! Abuse of a node: oversized and senseless requests, garbage on both ports, clients
 //! that hang up or dawdle, full disks, wrong directories, wrong neighbours. Every time a clear error, and the
 //! node and its data unharmed.
 

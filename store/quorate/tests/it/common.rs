@@ -1,4 +1,4 @@
-//! What the tests of the command line share: the binary, free ports, and processes that never outlive a test.
+//! Shared by all tests: the binary, free ports, and processes that never outlive a test.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

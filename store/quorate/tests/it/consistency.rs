@@ -1,4 +1,4 @@
-//! What a member answers at each consistency while there is a majority, and without one: the choice of the CAP theorem.
+//! A member's answers at each consistency while there is a majority, and without one: the choice of the CAP theorem.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ async fn read(endpoint: &str, consistency: &str) -> Result<Response<pb::RangeRes
     Ok(answer.map(|message| Message::decode(message).expect("an answer")))
 }
 
-/// What the answer says that it is, and since when the state is known to have been current.
+/// The consistency that the answer names, and since when the state is known to have been current.
 async fn served(endpoint: &str, consistency: &str) -> (String, Option<u64>) {
     let answer = read(endpoint, consistency).await.unwrap_or_else(|error| panic!("{consistency}: {error}"));
     assert_eq!(answer.get_ref().kvs[0].value, "v".as_bytes(), "{consistency}");

@@ -4,10 +4,10 @@
 use quorate_harness::Cluster;
 
 use crate::common::{free_ports, ok, setup, start};
-use crate::http::{Answer, ask, get};
+use crate::http::{Response, ask, get};
 use crate::tls::office::Office;
 
-fn has_policy(answer: &Answer) -> bool {
+fn has_policy(answer: &Response) -> bool {
     let policy = answer.header("content-security-policy");
     let wanted = ["default-src 'none'; script-src 'self'; style-src 'self';", "frame-ancestors 'none'"];
     wanted.iter().all(|part| policy.contains(part)) && !policy.contains("unsafe") && !policy.contains('*')

@@ -20,7 +20,7 @@ mod generate;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use answer::{Answer, carry_out};
+use answer::{Observation, carry_out};
 use bytes::Bytes;
 use generate::{Generator, Op};
 use quorate_api::proto::{etcdserverpb as pb, mvccpb};
@@ -52,7 +52,7 @@ async fn compare(binary: &Path, seed: u64) {
     let (left, right) = (raw::at(&etcd.endpoint()), raw::at(&ours.endpoint(0)));
     let mut generator =
         Generator { random: Random::new(seed), revision: 1, compacts: seed.is_multiple_of(2) };
-    let mut trail: Vec<(Op, Answer)> = Vec::new();
+    let mut trail: Vec<(Op, Observation)> = Vec::new();
     let mut compacted = 1;
     for step in 0..LENGTH {
         let op = generator.next();
@@ -60,7 +60,7 @@ async fn compare(binary: &Path, seed: u64) {
         if due != got {
             panic!("{}", difference(&etcd, seed, step, &trail, &op, &due, &got));
         }
-        if let (Op::Compact(request), Answer::Compact(_)) = (&op, &got) {
+        if let (Op::Compact(request), Observation::Compact(_)) = (&op, &got) {
             compacted = compacted.max(request.revision);
         }
         generator.revision = got.revision().unwrap_or(generator.revision);
@@ -80,11 +80,11 @@ async fn compare(binary: &Path, seed: u64) {
 }
 
 /// A sequence is worth something if much was done and much was refused, for many reasons.
-fn varied(seed: u64, trail: &[(Op, Answer)]) {
+fn varied(seed: u64, trail: &[(Op, Observation)]) {
     let refusals: Vec<&str> = trail
         .iter()
         .filter_map(|(_, answer)| match answer {
-            Answer::Refused(_, text) => Some(text.as_str()),
+            Observation::Refused(_, text) => Some(text.as_str()),
             _ => None,
         })
         .collect();
@@ -97,10 +97,10 @@ fn difference(
     etcd: &Etcd,
     seed: u64,
     step: usize,
-    trail: &[(Op, Answer)],
+    trail: &[(Op, Observation)],
     op: &Op,
-    due: &Answer,
-    got: &Answer,
+    due: &Observation,
+    got: &Observation,
 ) -> String {
     let before: Vec<String> = trail.iter().rev().take(3).map(|done| format!("  {done:?}\n")).collect();
     format!(

@@ -215,7 +215,7 @@ fn security() {
     run_page("docs/security.md", &[("user add root", "quorate dev")]);
 }
 
-/// What each of the first programs prints.
+/// The output of each of the first programs.
 const GREETINGS: &str = "hello\nhello again\none at a time\n";
 
 /// The language of a program, whether its client library is installed, and the command that runs it.

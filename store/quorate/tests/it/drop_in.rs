@@ -36,7 +36,7 @@ fn every_flag_that_genuine_etcd_explains_is_known() {
     }
 }
 
-/// What kubeadm writes into `/etc/kubernetes/manifests/etcd.yaml`. `more`: what differs between its releases.
+/// The command that kubeadm writes into `/etc/kubernetes/manifests/etcd.yaml`. `more`: what differs between its releases.
 fn kubeadm(office: &Office, port: u16, more: &[&str]) -> Command {
     let (client, peer, metrics) = (port, port + 1, port + 2);
     let path = |name: &str| office.path(name).display().to_string();

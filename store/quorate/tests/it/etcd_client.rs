@@ -47,7 +47,7 @@ async fn every_call_at_every_member(protocol: &str) {
     assert_eq!(leader, cluster.leader().await, "nobody had a reason to replace the leader");
 }
 
-/// What needs no more than clients of three members.
+/// The checks that need no more than clients of three members.
 pub async fn every_call_on_data(clients: &mut [Client]) {
     for at in 0..3 {
         keys(clients, at).await;

@@ -7,7 +7,7 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use sha2::{Digest, Sha256};
 
 use crate::common::{free_ports, setup, start};
-use crate::http::{Answer, Exchange, ask, get, post};
+use crate::http::{Exchange, Response, ask, get, post};
 
 /// Recorded answers of etcd 3.5.1: a request, then the body, status and content type.
 const RECORDED: &str = include_str!("gateway/recorded.txt");
@@ -107,7 +107,7 @@ fn a_snapshot_comes_in_lines() {
     assert_eq!(Sha256::digest(file.concat())[..], hash);
 }
 
-/// What clients send that no document promises. Answers are compared with those of a genuine etcd, if there is one.
+/// Requests that no document promises. Answers are compared with those of a genuine etcd, if there is one.
 #[test]
 fn sloppy_requests_are_taken_as_by_etcd() {
     let cluster = start(1);
@@ -288,9 +288,9 @@ fn probes_say_what_is_wrong() {
     wait_until!(is_up(), TIMEOUT, "{}", cluster.post_mortem());
     assert_eq!(get(&endpoint, "/livez").status, 200);
     assert_eq!(get(&endpoint, "/health?serializable=true").status, 200);
-    let Answer { status, body, .. } = get(&endpoint, "/health");
+    let Response { status, body, .. } = get(&endpoint, "/health");
     assert_eq!((status, &*body), (503, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n"));
-    let Answer { status, body, .. } = get(&endpoint, "/readyz");
+    let Response { status, body, .. } = get(&endpoint, "/readyz");
     assert!(
         status == 503 && body.contains("[+]serializable_read ok\n[-]linearizable_read failed: etcdserver: "),
         "{body}"

@@ -9,8 +9,8 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use connection::{
-    Connection, DATA, END_STREAM, Outcome, PADDED, PING, RST_STREAM, SETTINGS, WINDOW_UPDATE, frame, headers,
-    message,
+    Connection, DATA, END_STREAM, PADDED, PING, RST_STREAM, SETTINGS, StreamEnd, WINDOW_UPDATE, frame,
+    headers, message,
 };
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::etcd::{self, Etcd};
@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// seconds. Without it, the test is done as soon as it can be.
 const CANCEL_SECONDS: &str = "QUORATE_CANCEL_SECONDS";
 
-/// What a client does to its connection. An error means that the server has ended it.
+/// A client's use of its connection. An error means that the server has ended it.
 type Scenario = fn(&mut Connection) -> io::Result<()>;
 
 const SCENARIOS: &[(&str, Scenario)] = &[
@@ -156,7 +156,7 @@ fn unknown_frames(connection: &mut Connection) -> io::Result<()> {
 /// An error unless the stream is answered.
 fn answered(connection: &mut Connection, stream: u32) -> io::Result<()> {
     match connection.outcome(stream) {
-        Outcome::Answered => Ok(()),
+        StreamEnd::Answered => Ok(()),
         outcome => Err(io::Error::other(format!("{outcome:?}"))),
     }
 }
@@ -167,7 +167,7 @@ fn damage(endpoint: &str, scenario: Scenario) -> Option<String> {
     let result = scenario(&mut connection);
     let after = connection.call(RANGE, &range("k"));
     match (result, after) {
-        (Ok(()), Outcome::Answered) => None,
+        (Ok(()), StreamEnd::Answered) => None,
         (result, after) => Some(format!("{result:?}, then {after:?}")),
     }
 }
@@ -185,7 +185,7 @@ fn slowest_beside(endpoint: &str, mut act: impl FnMut() + Send) -> Duration {
         let mut slowest = Duration::ZERO;
         for _ in 0..200 {
             let begun = Instant::now();
-            assert_eq!(other.call(RANGE, &range("k")), Outcome::Answered);
+            assert_eq!(other.call(RANGE, &range("k")), StreamEnd::Answered);
             slowest = slowest.max(begun.elapsed());
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -217,7 +217,7 @@ fn watches_survive_cancelled_calls_beside_them() {
         }
         let before = received(&connection);
         cancelled_calls(&mut connection).expect("connected");
-        assert_eq!(connection.call(PUT, &put), Outcome::Answered);
+        assert_eq!(connection.call(PUT, &put), StreamEnd::Answered);
         let have_all =
             |this: &Connection| received(this).iter().zip(&before).all(|(now, before)| now > before);
         connection.read_until(TIMEOUT, have_all);

@@ -1,4 +1,4 @@
-//! What a member does by itself: history compacted after its retention, growth refused at the quota and allowed again once
+//! Automatic maintenance: history compacted after its retention, growth refused at the quota and allowed again once
 //! there is room. And what operators declare: alarms and downgrades.
 
 use std::time::Duration;

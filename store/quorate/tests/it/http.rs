@@ -7,7 +7,7 @@ use std::time::Instant;
 use quorate_harness::TIMEOUT;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     /// The status line and the headers.
     pub head: String,
@@ -15,7 +15,7 @@ pub struct Answer {
     pub body: String,
 }
 
-impl Answer {
+impl Response {
     /// The value of a header, whose name is given in lower case; empty if it is not there.
     pub fn header(&self, name: &str) -> &str {
         let fields = self.head.lines().filter_map(|line| line.split_once(": "));
@@ -24,15 +24,15 @@ impl Answer {
 }
 
 /// Sends a request, and reads the answer to its end.
-pub fn ask(endpoint: &str, request: &str, headers: &str, body: &[u8]) -> Answer {
+pub fn ask(endpoint: &str, request: &str, headers: &str, body: &[u8]) -> Response {
     Exchange::begin(endpoint, request, headers, body).finish()
 }
 
-pub fn post(endpoint: &str, path: &str, body: &str) -> Answer {
+pub fn post(endpoint: &str, path: &str, body: &str) -> Response {
     ask(endpoint, &format!("POST {path}"), "", body.as_bytes())
 }
 
-pub fn get(endpoint: &str, path: &str) -> Answer {
+pub fn get(endpoint: &str, path: &str) -> Response {
     ask(endpoint, &format!("GET {path}"), "", b"")
 }
 
@@ -67,7 +67,7 @@ impl Exchange {
     }
 
     /// The answer as soon as it has this many lines.
-    pub fn lines(&mut self, count: usize) -> Answer {
+    pub fn lines(&mut self, count: usize) -> Response {
         loop {
             let answer = parse(&self.received);
             match answer {
@@ -77,7 +77,7 @@ impl Exchange {
         }
     }
 
-    pub fn finish(mut self) -> Answer {
+    pub fn finish(mut self) -> Response {
         while self.read() {}
         parse(&self.received)
             .unwrap_or_else(|| panic!("no answer: {:?}", String::from_utf8_lossy(&self.received)))
@@ -98,16 +98,16 @@ impl Exchange {
     }
 }
 
-fn parse(received: &[u8]) -> Option<Answer> {
+fn parse(received: &[u8]) -> Option<Response> {
     let text = String::from_utf8_lossy(received);
     let (head, rest) = text.split_once("\r\n\r\n")?;
     let status = head.split(' ').nth(1)?.parse().ok()?;
     let is_chunked = head.to_lowercase().contains("transfer-encoding: chunked");
     let body = if is_chunked { chunks(rest) } else { rest.to_owned() };
-    Some(Answer { status, head: head.to_owned(), body })
+    Some(Response { status, head: head.to_owned(), body })
 }
 
-/// What has arrived of a chunked body. The last chunk is empty; trailers may follow it.
+/// The received part of a chunked body. The last chunk is empty; trailers may follow it.
 fn chunks(mut text: &str) -> String {
     let mut body = String::new();
     while let Some((length, rest)) = text.split_once("\r\n") {

@@ -1,4 +1,4 @@
-//! What depends on who leads, with real processes: reads by lease after a leader was stopped in its tracks, and clean
+//! Changes of the leader, with real processes: reads by lease after a leader was stopped in its tracks, and clean
 //! ends.
 
 use std::time::Duration;

@@ -25,7 +25,7 @@ fn text(bytes: &Bytes) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What was answered, and the revision in the header.
+/// An answer, and the revision in the header.
 fn at(header: Option<pb::ResponseHeader>, what: &str) -> String {
     format!("{what} @{}", header.expect("a header").revision)
 }

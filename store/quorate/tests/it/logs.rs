@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::{quorate, setup};
 
-/// What a pipe holds.
+/// The capacity of a pipe.
 const PIPE_BYTES: usize = 1 << 16;
 
 /// A member whose log goes into a pipe that is full already.

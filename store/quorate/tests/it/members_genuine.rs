@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::common::start;
 
-/// What is asked, with members by number: 0 is the one there is, others in the order they were added.
+/// A request, with members by number: 0 is the one there is, others in the order they were added.
 #[derive(Clone, Debug)]
 enum Op {
     List { linearizable: bool },

@@ -27,7 +27,7 @@ const WRITERS: usize = 4;
 /// The lease that a client keeps alive through all moves.
 const KEPT: i64 = 7;
 
-/// What a writer knows: the revisions that were acknowledged, with their keys, and the longest time without one.
+/// A writer's record: the revisions that were acknowledged, with their keys, and the longest time without one.
 type Written = (BTreeMap<i64, String>, Duration);
 
 /// Puts and deletes keys at the place that is current, one after the other, until there is none.

@@ -15,7 +15,7 @@ use crate::common::{Process, ok, quorate, refused, setup, start};
 
 quorate_harness::under_each_protocol!(async a_replica_that_comes_back_knows_what_it_promised);
 
-/// What `quorate keyspace show` or `node list` says.
+/// The output of `quorate keyspace show` or `node list`.
 fn json(endpoint: &str, words: &[&str]) -> Value {
     let shown = ok(&[words, &["-w", "json", "--endpoints", endpoint]].concat());
     serde_json::from_str(&shown).expect("JSON")

@@ -1,4 +1,4 @@
-//! What each port serves when HTTP and metrics have ports of their own, and who may use them.
+//! The content of each port when HTTP and metrics have ports of their own, and who may use them.
 
 use quorate_harness::run_async;
 use quorate_tls::ClientSettings;

@@ -1,4 +1,4 @@
-//! What an operator may choose, protocol and quorums, as real processes: a choice is kept, and what does not go together
+//! The choice of protocol and quorums, as real processes: a choice is kept, and what does not go together
 //! is refused in words.
 
 use std::time::{Duration, Instant};

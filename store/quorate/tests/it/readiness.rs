@@ -19,7 +19,7 @@ const KILLS: usize = 50;
 /// How long an observer waits for the first event of a new watch.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(10);
 
-/// What a keyspace of a member has shown to clients.
+/// The revisions that a keyspace of a member has shown to clients.
 struct Shown {
     endpoint: String,
     /// Empty for the default.

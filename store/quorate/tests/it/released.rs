@@ -1,4 +1,4 @@
-//! What earlier releases have left: their data open whole, and members of theirs are upgraded one by one.
+//! Earlier releases: their data open whole, and members of theirs are upgraded one by one.
 //!
 //! `QUORATE_RELEASED` names a directory with one for each release. It has the program (`quorate.xz`), and for each protocol the
 //! data directories of three members (`raft.tar.zst`), with the hash of their history and the content of one of their keyspaces.

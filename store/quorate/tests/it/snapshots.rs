@@ -37,7 +37,7 @@ async fn fill(client: &mut Client) {
     client.put("last", "x", None).await.expect("put");
 }
 
-/// What the members of both must agree on.
+/// The data that the members of both must agree on.
 async fn content(endpoint: &str) -> (Option<(u32, i64, i64)>, Vec<i64>) {
     let mut client = Client::connect([endpoint], None).await.expect("a client");
     let leased = client.get("leased", None).await.expect("get");

@@ -39,7 +39,7 @@ fn get() -> pb::RequestOp {
     pb::RequestOp { request: Some(Op::RequestRange(range)) }
 }
 
-/// What an account has. No two entries have the same number, so whoever reads one knows its writer.
+/// An entry of an account. No two entries have the same number, so whoever reads one knows its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Account {
     balance: i64,

@@ -84,7 +84,7 @@ impl Socket {
     }
 }
 
-/// What a watch and renewals of a lease answer.
+/// The answers to a watch and to renewals of a lease.
 fn streams(endpoint: &str) -> Vec<Value> {
     let mut watch = Socket::connect(endpoint, "/v3/watch");
     watch.send(TEXT, br#"{"create_request":{"key":"Zm9v"}}"#);

@@ -46,7 +46,7 @@ fn quorums(config: &mut Config, write: Option<u32>, election: Option<u32>) {
     (config.protocol, config.write_quorum, config.election_quorum) = (Protocol::Paxos, write, election);
 }
 
-/// What is spoiled, and what the refusal must say.
+/// An invalid setting, and the text of its refusal.
 const REFUSALS: &[(Spoil, &[&str])] = &[
     (|c| c.name.clear(), &["--name is empty"]),
     (|c| c.data_dir = "".into(), &["--data-dir is empty"]),

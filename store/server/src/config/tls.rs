@@ -91,7 +91,7 @@ impl Tls {
         *self != Tls::default()
     }
 
-    /// What a listener needs. `made` is the certificate to use when none is given.
+    /// The settings of a listener. `made` is the certificate to use when none is given.
     pub fn server(
         &self,
         made: Option<KeyPair>,
@@ -108,7 +108,7 @@ impl Tls {
         })
     }
 
-    /// What dialling takes. Self-signed certificates cannot be verified, so `--peer-auto-tls` protects from reading only.
+    /// The settings for dialling. Self-signed certificates cannot be verified, so `--peer-auto-tls` protects from reading only.
     pub fn client(&self, made: Option<KeyPair>, policy: &Policy) -> ClientSettings {
         let own = pair(self.client_cert_file.as_deref(), self.client_key_file.as_deref())
             .or_else(|| pair(self.cert_file.as_deref(), self.key_file.as_deref()));

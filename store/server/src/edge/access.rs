@@ -12,7 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
 
-use super::keyspaces::host;
+use super::routing::host;
 use super::websocket;
 use crate::config::Config;
 

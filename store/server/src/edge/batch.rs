@@ -88,7 +88,7 @@ impl Method {
     }
 }
 
-/// What a call says besides its message.
+/// The metadata of a call.
 #[derive(Clone, Copy)]
 pub struct CallContext<'a> {
     pub headers: &'a HeaderMap,
@@ -104,7 +104,7 @@ struct Call<R> {
 pub struct Batch<R: Reply> {
     service: Service,
     group: Arc<Group>,
-    /// What is counted of each method.
+    /// The counters of each method.
     rpcs: [Arc<Rpc>; Method::ALL.len()],
     /// Writes for the next run.
     proposals: Vec<Bytes>,

@@ -30,9 +30,9 @@ use tokio::time::{Instant, Sleep};
 
 use super::batch::{Batch, CallContext, Method, PREFIX_BYTES};
 use super::drain::DrainGuard;
-use super::keyspaces::{KeyspaceRouter, Target};
 use super::lenient::{Lenient, PREFACE, TURN_BYTES};
 use super::reply::{Outgoing, Reply, StreamReply, Unread};
+use super::routing::{KeyspaceRouter, Target};
 use super::worker::{Worker, Workers};
 use crate::group::Group;
 use crate::services::connection::ConnectionInfo;
@@ -41,7 +41,7 @@ use crate::services::connection::ConnectionInfo;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
-/// What the HTTP/2 library lets small DATA frames cost, at 256 bytes each. A stream's window is full of keep-alives before.
+/// The HTTP/2 library's budget for small DATA frames, at 256 bytes each. A stream's window is full of keep-alives before.
 const SMALL_FRAMES_BUDGET: usize = 64 << 20;
 
 /// A request's headers, at most: etcd's clients send tokens and traces of many kilobytes.
@@ -57,7 +57,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a client may take to close its side of a connection that has ended.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a connection needs.
+/// The context of a connection.
 pub struct Connection {
     pub workers: Arc<Workers>,
     pub info: Arc<ConnectionInfo>,
@@ -208,7 +208,7 @@ fn batched_method(request: &Request<RecvStream>) -> Option<Method> {
     (is_plain && request.method() == http::Method::POST).then_some(method)
 }
 
-/// What has arrived of a call's message.
+/// The received part of a call's message.
 #[derive(Debug, PartialEq, Eq)]
 enum Message {
     Part,

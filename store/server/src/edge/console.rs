@@ -28,7 +28,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 
 struct File {
-    /// What follows [`ROOT`].
+    /// The path after [`ROOT`].
     path: &'static str,
     media_type: &'static str,
     content: &'static [u8],
@@ -128,7 +128,7 @@ fn members(group: &Group, asked: Option<&AskedHost>) -> Vec<String> {
     members_for_clients(group, asked).into_iter().flat_map(|member| member.client_ur_ls).collect()
 }
 
-/// What the page may do (Content Security Policy, level 3).
+/// The permissions of the page (Content Security Policy, level 3).
 fn policy(members: &[String]) -> String {
     // Anything else would end the directive. Brackets are those of IPv6.
     let is_source = |url: &&String| {

@@ -140,7 +140,7 @@ impl http_body::Body for Counted {
 struct Prefixes {
     /// The part of a prefix that has arrived.
     prefix: Vec<u8>,
-    /// What is missing of the present message.
+    /// The missing bytes of the present message.
     missing: usize,
 }
 

@@ -51,7 +51,7 @@ impl http_body::Body for FirstMessage {
     }
 }
 
-/// What has arrived of a message, with its prefix: a byte of flags, and its length in four.
+/// The received part of a message, with its prefix: a byte of flags, and its length in four.
 #[derive(Default)]
 struct Message {
     received: usize,

@@ -21,7 +21,7 @@ const JOINED_BYTES: usize = 16 << 10;
 
 /// A request's body.
 struct Incoming {
-    /// What was read before the request was forwarded.
+    /// The bytes read before the request was forwarded.
     first: Bytes,
     stream: RecvStream,
     has_ended: bool,

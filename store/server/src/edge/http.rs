@@ -1,4 +1,4 @@
-//! What the client ports serve: etcd's gRPC services, and plain HTTP.
+//! The routes of the client ports: etcd's gRPC services, and plain HTTP.
 //!
 //! | path | answer | [`Content`] |
 //! |---|---|---|
@@ -33,7 +33,7 @@ use crate::services;
 /// Everything that is served; cheap to clone.
 pub type App = Router;
 
-/// What a port with this content serves.
+/// The routes of a port with this content.
 pub fn app(group: &Arc<Group>, content: Content) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
     match content {
@@ -74,7 +74,7 @@ fn plain(group: &Arc<Group>) -> Router {
     plain.layer(from_fn_with_state(Access::new(config), access::check))
 }
 
-/// What needs no rights: how the member is.
+/// Health and metrics, which need no rights.
 fn observation(group: &Arc<Group>) -> Router {
     let metrics = Router::new().route("/metrics", any(serve_metrics)).with_state(Arc::clone(group));
     metrics.merge(health::routes(group))

@@ -23,9 +23,9 @@ use tower::ServiceExt;
 
 use super::access::InTheClear;
 use super::drain::DrainGuard;
-use super::keyspaces::{KeyspaceRouter, Target};
 use super::port::Content;
-use super::websocket::Held;
+use super::routing::{KeyspaceRouter, Target};
+use super::websocket::ConnectionGuard;
 use crate::services::connection::ConnectionInfo;
 
 /// How long a client may take for the headers of a request.
@@ -59,7 +59,7 @@ pub async fn serve(
     let app = tower::service_fn(move |mut request: Request<Incoming>| {
         info.mark(&mut request);
         if let Some(held) = weak.upgrade() {
-            request.extensions_mut().insert::<Held>(held);
+            request.extensions_mut().insert::<ConnectionGuard>(held);
         }
         if !info.has_tls {
             request.extensions_mut().insert(InTheClear);

@@ -71,8 +71,8 @@ struct Filter {
     padding: usize,
 }
 
-/// What happens to a frame.
-enum Verdict {
+/// The treatment of a frame.
+enum FrameAction {
     Pass,
     Remove,
     /// More of it is needed.
@@ -121,9 +121,9 @@ impl Filter {
                     at += size;
                 }
                 DATA => match self.judge_data(frame, length) {
-                    Verdict::Pass => self.skip = size,
-                    Verdict::Hold => break,
-                    Verdict::Remove => {
+                    FrameAction::Pass => self.skip = size,
+                    FrameAction::Hold => break,
+                    FrameAction::Remove => {
                         out.extend_from_slice(&input[passed..at]);
                         at += size;
                         passed = at;
@@ -136,20 +136,20 @@ impl Filter {
         at
     }
 
-    fn judge_data(&mut self, frame: &[u8], length: usize) -> Verdict {
+    fn judge_data(&mut self, frame: &[u8], length: usize) -> FrameAction {
         let flags = frame[4];
         let (is_last, is_padded) = (flags & END_STREAM != 0, flags & PADDED != 0);
         if is_last || !is_padded || length == 0 {
             let is_empty = !is_last && !is_padded && length == 0;
-            return if is_empty { Verdict::Remove } else { Verdict::Pass };
+            return if is_empty { FrameAction::Remove } else { FrameAction::Pass };
         }
         match frame.get(FRAME_HEADER) {
-            Some(&padding) if usize::from(padding) + 1 != length => Verdict::Pass,
+            Some(&padding) if usize::from(padding) + 1 != length => FrameAction::Pass,
             Some(_) if frame.len() >= FRAME_HEADER + length => {
                 self.padding += 1;
-                if self.padding > MAX_PADDING { Verdict::Remove } else { Verdict::Pass }
+                if self.padding > MAX_PADDING { FrameAction::Remove } else { FrameAction::Pass }
             }
-            _ => Verdict::Hold,
+            _ => FrameAction::Hold,
         }
     }
 }

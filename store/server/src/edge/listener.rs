@@ -20,9 +20,9 @@ use tokio::task::AbortHandle;
 
 use super::drain::{Drain, DrainGuard, WeakDrainGuard, open};
 use super::http1;
-use super::keyspaces::KeyspaceRouter;
 use super::lenient::PREFACE;
 use super::port::{Content, Port};
+use super::routing::KeyspaceRouter;
 use super::socket::Socket;
 use super::tls::Acceptor;
 use super::worker::{self, Accepted};
@@ -47,20 +47,26 @@ pub struct ClientPorts {
     _server: Arc<Server>,
 }
 
-/// What the ports share.
+/// The state that the ports share.
 struct Server {
     workers: Vec<mpsc::UnboundedSender<Accepted>>,
     /// Connections so far, to distribute them.
     accepted: AtomicUsize,
 }
 
-/// What the connections of a port need.
+/// The context of a port's connections.
 #[derive(Clone)]
 struct Service {
     server: Arc<Server>,
     router: KeyspaceRouter,
     acceptor: Acceptor,
     content: Content,
+}
+
+impl Service {
+    fn of(port: &Port, server: &Arc<Server>, router: KeyspaceRouter) -> Service {
+        Service { server: Arc::clone(server), router, acceptor: port.acceptor.clone(), content: port.content }
+    }
 }
 
 /// Opens ports of keyspaces while the node runs. They are closed with the others, or when their task is aborted.
@@ -77,12 +83,7 @@ impl PortOpener {
     pub fn open(&self, keyspace: &str, id: GroupId, port: Port) -> Option<AbortHandle> {
         let (ports, connections) = (self.ports.open()?, self.connections.open()?);
         let slots = Arc::clone(&self.router.cluster.node.client_slots);
-        let service = Service {
-            server: Arc::clone(&self.server),
-            router: self.router.to(keyspace, id),
-            acceptor: port.acceptor.clone(),
-            content: port.content,
-        };
+        let service = Service::of(&port, &self.server, self.router.to(keyspace, id));
         let accepting = Accepting { service, slots, open: connections };
         Some(self.runtime.spawn(accepting.run(port, ports)).abort_handle())
     }
@@ -118,12 +119,7 @@ impl ClientPorts {
                 Content::Clients | Content::Http => &group.node.client_slots,
                 Content::Metrics => &group.node.monitor_slots,
             };
-            let service = Service {
-                server: Arc::clone(&server),
-                router: router.clone(),
-                acceptor: port.acceptor.clone(),
-                content: port.content,
-            };
+            let service = Service::of(&port, &server, router.clone());
             let accepting = Accepting { service, slots: Arc::clone(slots), open: open_connection.clone() };
             runtime.spawn(accepting.run(port, open_port.clone()));
         }
@@ -168,7 +164,7 @@ fn take_tunnels(service: Service, runtime: Handle, open: WeakDrainGuard) -> Take
     })
 }
 
-/// What accepts the connections of a port.
+/// The accept loop of a port.
 struct Accepting {
     service: Service,
     slots: Arc<Slots>,

@@ -4,9 +4,9 @@
 //! end in `_total` in both, its description in the older one only.
 
 mod calls;
-mod keyspaces;
 mod peers;
 mod readings;
+mod replicas;
 
 use std::fmt::Write;
 

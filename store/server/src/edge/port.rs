@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use super::socket::Socket;
 use super::tls::Acceptor;
 
-/// What is served on a port.
+/// The content of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Content {
     /// Of `--listen-client-urls`: gRPC, and plain HTTP unless that has ports of its own.

@@ -26,7 +26,7 @@ use tower::ServiceExt;
 
 use super::access::{self, Access};
 use super::http::{App, is_grpc, not_found};
-use super::keyspaces::KEYSPACE;
+use super::routing::KEYSPACE;
 use super::socket::Socket;
 use super::{console, gateway, websocket};
 use crate::group::keyspaces::RemoteKeyspace;
@@ -44,7 +44,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// What answers requests for an [`RemoteKeyspace`], which is in their extensions.
+/// The handlers of requests for a [`RemoteKeyspace`], which is in their extensions.
 pub struct Relays {
     /// For HTTP/2.
     pub calls: App,

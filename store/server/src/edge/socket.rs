@@ -21,7 +21,7 @@ pub enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
     Tls(Box<TlsStream<Socket>>),
-    /// What [`adopt`](Socket::adopt) leaves behind for a moment.
+    /// A placeholder during [`adopt`](Socket::adopt).
     Gone,
 }
 

@@ -50,7 +50,7 @@ const HTTP1_REFUSAL: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n\
     Client sent an HTTP request to an HTTPS server.\n";
 
-/// What an HTTP/2 client in the clear is told (RFC 9113, section 6.8).
+/// The message for an HTTP/2 client in the clear (RFC 9113, section 6.8).
 const REFUSAL: &str = "this port speaks TLS: use https://";
 const INADEQUATE_SECURITY: u8 = 0xc;
 
@@ -71,13 +71,13 @@ pub struct Handshakes {
     names_users: bool,
     /// `Some` until this is dropped.
     runtime: Option<Runtime>,
-    open: Mutex<Open>,
+    open: Mutex<OpenHandshakes>,
     logged: Mutex<Option<Instant>>,
 }
 
 /// The open handshakes, the oldest first.
 #[derive(Default)]
-struct Open {
+struct OpenHandshakes {
     next: u64,
     tasks: BTreeMap<u64, AbortHandle>,
 }
@@ -204,7 +204,7 @@ impl Handshakes {
     ) -> io::Result<T> {
         let runtime = self.runtime.as_ref().ok_or(io::ErrorKind::NotConnected)?;
         let task = runtime.spawn(async { tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await });
-        let _place = self.enter(task.abort_handle());
+        let _guard = self.enter(task.abort_handle());
         match task.await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(io::Error::new(io::ErrorKind::TimedOut, "its handshake takes too long")),
@@ -212,7 +212,7 @@ impl Handshakes {
         }
     }
 
-    fn enter(&self, task: AbortHandle) -> Place<'_> {
+    fn enter(&self, task: AbortHandle) -> HandshakeGuard<'_> {
         let mut open = self.open.lock();
         if open.tasks.len() >= MAX_HANDSHAKES
             && let Some((_, oldest)) = open.tasks.pop_first()
@@ -222,7 +222,7 @@ impl Handshakes {
         let id = open.next;
         open.next += 1;
         open.tasks.insert(id, task);
-        Place { handshakes: self, id }
+        HandshakeGuard { handshakes: self, id }
     }
 
     /// Log why a client is refused, but not for each of many. Whoever only looks whether the port is open is no news.
@@ -252,13 +252,13 @@ impl Drop for Handshakes {
     }
 }
 
-/// The place of an open handshake. It ends when nobody waits for it any more.
-struct Place<'a> {
+/// Aborts an open handshake when nobody waits for it any more.
+struct HandshakeGuard<'a> {
     handshakes: &'a Handshakes,
     id: u64,
 }
 
-impl Drop for Place<'_> {
+impl Drop for HandshakeGuard<'_> {
     fn drop(&mut self) {
         if let Some(task) = self.handshakes.open.lock().tasks.remove(&self.id) {
             task.abort();

@@ -37,7 +37,7 @@ use crate::node::NodeContext;
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
-/// What the key of a handshake is hashed with (RFC 6455, section 1.3).
+/// The suffix that the key of a handshake is hashed with (RFC 6455, section 1.3).
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 const BUFFER_BYTES: usize = 8 << 10;
@@ -46,7 +46,7 @@ const BUFFER_BYTES: usize = 8 << 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// In the extensions of an HTTP/1 request: the connection goes on until this is dropped.
-pub type Held = mpsc::Sender<Infallible>;
+pub type ConnectionGuard = mpsc::Sender<Infallible>;
 
 /// Returns true if a request would become a WebSocket.
 pub fn is_handshake(request: &Request) -> bool {
@@ -85,10 +85,7 @@ pub async fn serve(State(node): State<Arc<NodeContext>>, mut request: Request, n
         (header::SEC_WEBSOCKET_ACCEPT, &accepted),
     ];
     let protocol = has_token.then_some([(header::SEC_WEBSOCKET_PROTOCOL, "Bearer")]);
-    match protocol {
-        Some(protocol) => (StatusCode::SWITCHING_PROTOCOLS, headers, protocol).into_response(),
-        None => (StatusCode::SWITCHING_PROTOCOLS, headers).into_response(),
-    }
+    (StatusCode::SWITCHING_PROTOCOLS, headers, protocol, ()).into_response()
 }
 
 /// Make one request of what the client sends, until either side ends.
@@ -102,7 +99,7 @@ async fn talk(node: &NodeContext, method: &Method, upgraded: Upgraded, mut reque
     let (mut answers, messages) = socket.split();
     // What the gateway has not taken stays in the socket.
     let (sender, requests) = mpsc::channel(1);
-    let held = request.extensions_mut().remove::<Held>();
+    let held = request.extensions_mut().remove::<ConnectionGuard>();
     let request = to_post(request, Body::from_stream(ReceiverStream::new(requests)));
     tokio::select! {
         () = receive(messages, sender, method.client_streaming) => {}

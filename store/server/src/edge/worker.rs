@@ -18,9 +18,9 @@ use super::connection::Connection;
 use super::drain::DrainGuard;
 use super::forward::forward;
 use super::http::App;
-use super::keyspaces::KeyspaceRouter;
 use super::port::Content;
 use super::reply::StreamReply;
+use super::routing::KeyspaceRouter;
 use super::socket::Socket;
 use crate::group::Group;
 use crate::node::groups::GroupId;
@@ -29,7 +29,7 @@ use crate::services::connection::ConnectionInfo;
 /// How often waiting calls are checked for deadlines and cancellation.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What an edge thread's connections share, for one keyspace.
+/// The state that an edge thread's connections share, for one keyspace.
 pub struct Worker {
     group: Arc<Group>,
     /// Locked by tasks of this thread only.

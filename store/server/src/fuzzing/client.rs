@@ -16,10 +16,10 @@ use crate::config::{Config, Url};
 use crate::edge::connection::Connection;
 use crate::edge::drain::{Drain, DrainGuard, open};
 use crate::edge::http1;
-use crate::edge::keyspaces::KeyspaceRouter;
 use crate::edge::lenient::PREFACE;
 use crate::edge::listener::read_preface;
 use crate::edge::port::Content;
+use crate::edge::routing::KeyspaceRouter;
 use crate::edge::worker::{Worker, Workers};
 use crate::start::running::Node;
 

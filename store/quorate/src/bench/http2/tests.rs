@@ -49,7 +49,7 @@ fn answer(id: u32, record: bool, status: &str) -> Vec<u8> {
     bytes
 }
 
-fn outcomes(http2: &mut Http2) -> Vec<(u32, Outcome)> {
+fn outcomes(http2: &mut Http2) -> Vec<(u32, CallResult)> {
     http2.done.drain(..).map(|done| (done.slot, done.outcome)).collect()
 }
 
@@ -64,7 +64,10 @@ fn calls_end_in_any_order_each_once() {
     give(&mut http2, &answer(5, true, "0"));
     give(&mut http2, &answer(1, false, "0"));
     give(&mut http2, &answer(1, false, "0"));
-    assert_eq!(outcomes(&mut http2), [(2, Outcome::Ok { found: true }), (0, Outcome::Ok { found: false })]);
+    assert_eq!(
+        outcomes(&mut http2),
+        [(2, CallResult::Ok { found: true }), (0, CallResult::Ok { found: false })]
+    );
     assert_eq!(http2.in_flight(), 1);
     http2.start(7, Instant::now(), b"12345");
     assert_eq!(http2.abandon().iter().map(|lost| lost.0).collect::<Vec<_>>(), [1, 7]);
@@ -139,8 +142,8 @@ fn failures_are_told_apart() {
     let codes: Vec<(u32, u32)> = outcomes(&mut http2)
         .into_iter()
         .map(|(slot, outcome)| match outcome {
-            Outcome::Failed { code, .. } => (slot, code),
-            Outcome::Ok { .. } => (slot, 0),
+            CallResult::Failed { code, .. } => (slot, code),
+            CallResult::Ok { .. } => (slot, 0),
         })
         .collect();
     assert_eq!(codes, [(0, 14), (1, 14), (2, 2), (3, 2)]);

@@ -16,7 +16,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Begins a frame between peers: the magic number, its kind, its length.
 const FRAME: &[u8] = b"Qw\x01\0\x40\0\0\0\0\0\0\0";
 
-/// What a member says when it serves; a second time in its second life.
+/// A member's message when it serves; a second time in its second life.
 const AGAIN: &str = "ready to serve client requests";
 
 fn connect(port: u16) -> TcpStream {

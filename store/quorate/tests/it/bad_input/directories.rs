@@ -143,7 +143,7 @@ fn damage(directory: &Path, words: &[String]) {
     assert!(refusals >= 2, "the log and the state are needed: {files:?}");
 }
 
-/// What it says when it refuses to start; none if it serves.
+/// Its message when it refuses to start; none if it serves.
 fn starts_or_refuses(words: &[String]) -> Option<String> {
     let mut process = Process::start(quorate().args(words));
     let begun = Instant::now();

@@ -10,7 +10,7 @@ use super::generate::Op;
 
 /// An answer, without what names the server.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Observation {
     Range(pb::RangeResponse),
     /// Ranges in an order that leaves ties open: the ordered field, and the records as a set.
     Ordered {
@@ -31,65 +31,65 @@ pub enum Answer {
     Refused(Code, String),
 }
 
-impl Answer {
+impl Observation {
     /// The store's revision after it, if it tells.
     pub fn revision(&self) -> Option<i64> {
         let of = |header: &Option<pb::ResponseHeader>| header.as_ref().map(|header| header.revision);
         match self {
-            Answer::Put(answer) => of(&answer.header),
-            Answer::DeleteRange(answer) => of(&answer.header),
-            Answer::Txn(answer) => of(&answer.header),
-            Answer::Revoke(revision) => Some(*revision),
+            Observation::Put(answer) => of(&answer.header),
+            Observation::DeleteRange(answer) => of(&answer.header),
+            Observation::Txn(answer) => of(&answer.header),
+            Observation::Revoke(revision) => Some(*revision),
             _ => None,
         }
     }
 }
 
 /// Carries a request out.
-pub async fn carry_out(raw: &Raw, op: Op) -> Answer {
+pub async fn carry_out(raw: &Raw, op: Op) -> Observation {
     attempt(raw, op)
         .await
-        .unwrap_or_else(|status| Answer::Refused(status.code(), status.message().to_owned()))
+        .unwrap_or_else(|status| Observation::Refused(status.code(), status.message().to_owned()))
 }
 
-async fn attempt(raw: &Raw, op: Op) -> Result<Answer, Status> {
+async fn attempt(raw: &Raw, op: Op) -> Result<Observation, Status> {
     Ok(match op {
         Op::Range(request) => range(request.clone(), raw.call(request).await?),
         Op::Put(request) => {
             let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
-            Answer::Put(answer)
+            Observation::Put(answer)
         }
         Op::DeleteRange(request) => {
             let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
-            Answer::DeleteRange(answer)
+            Observation::DeleteRange(answer)
         }
         Op::Txn(request) => {
             let mut answer = raw.call(request).await?;
             mask_txn(&mut answer);
-            Answer::Txn(answer)
+            Observation::Txn(answer)
         }
-        Op::Compact(request) => Answer::Compact(revision(raw.call(request).await?.header)),
+        Op::Compact(request) => Observation::Compact(revision(raw.call(request).await?.header)),
         Op::Grant(request) => {
             let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
-            Answer::Grant(answer)
+            Observation::Grant(answer)
         }
-        Op::Revoke(request) => Answer::Revoke(revision(raw.call(request).await?.header)),
+        Op::Revoke(request) => Observation::Revoke(revision(raw.call(request).await?.header)),
         Op::TimeToLive(request) => {
             let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
             // Time passes differently on both; what is granted is compared.
             answer.ttl = answer.ttl.signum();
             answer.keys.sort();
-            Answer::TimeToLive(answer)
+            Observation::TimeToLive(answer)
         }
         Op::Leases => {
             let answer = raw.call(pb::LeaseLeasesRequest {}).await?;
             let mut ids: Vec<i64> = answer.leases.iter().map(|lease| lease.id).collect();
             ids.sort_unstable();
-            Answer::Leases(ids)
+            Observation::Leases(ids)
         }
     })
 }
@@ -118,10 +118,10 @@ fn mask_txn(answer: &mut pb::TxnResponse) {
     }
 }
 
-fn range(request: pb::RangeRequest, mut answer: pb::RangeResponse) -> Answer {
+fn range(request: pb::RangeRequest, mut answer: pb::RangeResponse) -> Observation {
     mask(&mut answer.header);
     if request.sort_target == 0 {
-        return Answer::Range(answer);
+        return Observation::Range(answer);
     }
     let field = |kv: &mvccpb::KeyValue| match request.sort_target {
         1 => kv.version.to_be_bytes().to_vec(),
@@ -133,5 +133,11 @@ fn range(request: pb::RangeRequest, mut answer: pb::RangeResponse) -> Answer {
     let fields = answer.kvs.iter().map(field).collect();
     let mut set = if request.limit > 0 { Vec::new() } else { answer.kvs };
     set.sort_by(|a, b| a.key.cmp(&b.key));
-    Answer::Ordered { header: revision(answer.header), count: answer.count, more: answer.more, fields, set }
+    Observation::Ordered {
+        header: revision(answer.header),
+        count: answer.count,
+        more: answer.more,
+        fields,
+        set,
+    }
 }

@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How a stream ended, or that it did not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum StreamEnd {
     Answered,
     /// With an error status, and no message.
     Refused,
@@ -41,14 +41,14 @@ pub enum Outcome {
 pub struct Connection {
     socket: TcpStream,
     next: u32,
-    /// What has arrived and is no complete frame yet.
+    /// The beginning of an incomplete frame.
     unread: Vec<u8>,
     /// Bytes of DATA, by stream.
     pub received: BTreeMap<u32, usize>,
     ended: BTreeSet<u32>,
     reset: BTreeSet<u32>,
     is_closed: bool,
-    /// What the server takes of DATA: on the connection, on a new stream, and on those with data.
+    /// The server's windows: on the connection, on a new stream, and on those with data.
     window: i64,
     initial_window: i64,
     windows: BTreeMap<u32, i64>,
@@ -243,24 +243,24 @@ impl Connection {
     }
 
     /// Wait until a stream has ended.
-    pub fn outcome(&mut self, stream: u32) -> Outcome {
+    pub fn outcome(&mut self, stream: u32) -> StreamEnd {
         self.read_until(TIMEOUT, |this| this.ended.contains(&stream) || this.reset.contains(&stream));
         match () {
-            () if self.ended.contains(&stream) && self.received.contains_key(&stream) => Outcome::Answered,
-            () if self.ended.contains(&stream) => Outcome::Refused,
-            () if self.reset.contains(&stream) => Outcome::Reset,
-            () if self.is_closed => Outcome::Disconnected,
-            () => Outcome::Silence,
+            () if self.ended.contains(&stream) && self.received.contains_key(&stream) => StreamEnd::Answered,
+            () if self.ended.contains(&stream) => StreamEnd::Refused,
+            () if self.reset.contains(&stream) => StreamEnd::Reset,
+            () if self.is_closed => StreamEnd::Disconnected,
+            () => StreamEnd::Silence,
         }
     }
 
     /// Make an ordinary call.
-    pub fn call(&mut self, path: &str, request: &impl Message) -> Outcome {
+    pub fn call(&mut self, path: &str, request: &impl Message) -> StreamEnd {
         let stream = self.new_stream();
         let call = [headers(stream, path, "h", &[]), frame(DATA, END_STREAM, stream, &message(request))];
         match self.send(&call.concat()) {
             Ok(()) => self.outcome(stream),
-            Err(_) => Outcome::Disconnected,
+            Err(_) => StreamEnd::Disconnected,
         }
     }
 }

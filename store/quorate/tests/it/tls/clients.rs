@@ -67,7 +67,7 @@ fn certificates_decide_who_is_served_and_are_renewed_without_a_restart() {
     });
 }
 
-/// What a client that is refused learns. With TLS 1.3, it has sent requests by then; where it cannot, many clients look no further.
+/// The error of a refused client. With TLS 1.3, it has sent requests by then; where it cannot, many clients look no further.
 async fn told(port: u16, settings: ClientSettings) -> String {
     let mut stream = secure(port, settings).await.expect("its half of a handshake");
     for _ in 0..3 {

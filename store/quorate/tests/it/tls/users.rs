@@ -62,7 +62,7 @@ async fn token(raw: &Raw, name: &str) -> String {
     raw.call(request).await.expect("a token").token
 }
 
-/// What happens to each call. `lock`: nobody has it yet.
+/// The result of each call. `lock`: nobody has it yet.
 async fn calls(raw: &Raw, token: &str, lock: String) -> [String; 5] {
     let raw = raw.with_token(token);
     let put = |key: &str| raw::put(key, "");

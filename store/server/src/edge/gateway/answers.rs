@@ -13,7 +13,7 @@ use quorate_api::json;
 use quorate_api::schema::TypeId;
 use tonic::{Code, Status};
 
-use super::requests::PREFIX_BYTES;
+use crate::edge::batch::PREFIX_BYTES;
 
 /// The answers of a call: its messages, and the status if that is an error.
 pub struct Answers {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use quorate_api::schema::{Method, Schema};
 
-/// What stands before a path. `/v3beta` is for clients of etcd 3.3 and 3.4, `/v3alpha` for those of 3.2 and 3.3.
+/// The prefixes of a path. `/v3beta` is for clients of etcd 3.3 and 3.4, `/v3alpha` for those of 3.2 and 3.3.
 pub const PREFIXES: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
 
 /// Path, service and method. A method may have several paths; `KV.RangeStream` has none.

@@ -11,8 +11,7 @@ use quorate_api::json;
 use quorate_api::schema::TypeId;
 use tonic::Status;
 
-/// Before each gRPC message: whether it is compressed, and its length in four bytes.
-pub const PREFIX_BYTES: usize = 5;
+use crate::edge::batch::PREFIX_BYTES;
 
 /// A JSON object as a gRPC message.
 ///

@@ -15,7 +15,7 @@
 
 use std::ops::Range;
 
-/// What takes an authority's place, as a string: a length and a letter.
+/// The replacement of an authority, as a string: a length and a letter.
 pub const STAND_IN: &[u8] = b"\x01q";
 
 /// The static table's entry for `:authority` without a value.

@@ -1,4 +1,4 @@
-//! What an etcdctl 3.4.23 really sends, blocks made by hand, every way to cut a stream, and bytes at random.
+//! A recording of etcdctl 3.4.23, blocks made by hand, every way to cut a stream, and bytes at random.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

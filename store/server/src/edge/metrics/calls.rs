@@ -27,7 +27,7 @@ pub fn families(rpcs: &Rpcs) -> Vec<Family> {
     let handled = rpcs.all().flat_map(|rpc| {
         let labelled = |(code, count)| {
             let mut labels = labels(rpc.method);
-            labels.push(("grpc_code", name(code).to_owned()));
+            labels.push(("grpc_code", name(code)));
             (labels, Value::Number(count as i64))
         };
         rpc.handled().map(labelled)
@@ -74,24 +74,10 @@ fn labels(method: &Method) -> Labels {
 }
 
 /// The codes as Go spells them.
-fn name(code: Code) -> &'static str {
+fn name(code: Code) -> String {
     match code {
-        Code::Ok => "OK",
-        Code::Cancelled => "Canceled",
-        Code::Unknown => "Unknown",
-        Code::InvalidArgument => "InvalidArgument",
-        Code::DeadlineExceeded => "DeadlineExceeded",
-        Code::NotFound => "NotFound",
-        Code::AlreadyExists => "AlreadyExists",
-        Code::PermissionDenied => "PermissionDenied",
-        Code::ResourceExhausted => "ResourceExhausted",
-        Code::FailedPrecondition => "FailedPrecondition",
-        Code::Aborted => "Aborted",
-        Code::OutOfRange => "OutOfRange",
-        Code::Unimplemented => "Unimplemented",
-        Code::Internal => "Internal",
-        Code::Unavailable => "Unavailable",
-        Code::DataLoss => "DataLoss",
-        Code::Unauthenticated => "Unauthenticated",
+        Code::Ok => "OK".into(),
+        Code::Cancelled => "Canceled".into(),
+        code => format!("{code:?}"),
     }
 }

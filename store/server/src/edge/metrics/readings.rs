@@ -9,7 +9,7 @@ use prometheus_client::metrics::histogram;
 use quorate_api::version::{CLUSTER_VERSION, VERSION};
 use quorate_kv::Storage;
 
-use super::{calls, keyspaces, peers};
+use super::{calls, peers, replicas};
 use crate::group::Group;
 use crate::group::capacity::shown_bytes;
 use crate::node::NodeContext;
@@ -42,7 +42,7 @@ impl Readings {
     pub fn new(group: &Group) -> Self {
         let mut families = store(group);
         families.extend(consensus(group));
-        families.extend(keyspaces::families(group));
+        families.extend(replicas::families(group));
         families.extend(node(&group.node));
         families.extend(peers::families(&group.node));
         families.extend(usage());

@@ -22,12 +22,12 @@ use crate::start::running::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-type Answer = Result<Bytes, Status>;
+type CallResult = Result<Bytes, Status>;
 
 /// Reports the answer to a numbered call.
 struct Reported {
     number: usize,
-    answers: mpsc::Sender<(usize, Answer)>,
+    answers: mpsc::Sender<(usize, CallResult)>,
     cancelled: Arc<AtomicBool>,
     congested: Arc<AtomicBool>,
 }
@@ -41,15 +41,15 @@ impl Reply for Reported {
         self.congested.load(Ordering::SeqCst)
     }
 
-    fn send(self, answer: Answer) {
+    fn send(self, answer: CallResult) {
         self.answers.send((self.number, answer)).expect("the test waits");
     }
 }
 
 struct Client {
     batch: Batch<Reported>,
-    sender: mpsc::Sender<(usize, Answer)>,
-    answers: mpsc::Receiver<(usize, Answer)>,
+    sender: mpsc::Sender<(usize, CallResult)>,
+    answers: mpsc::Receiver<(usize, CallResult)>,
     cancelled: Arc<AtomicBool>,
     congested: Arc<AtomicBool>,
 }
@@ -73,7 +73,7 @@ impl Client {
     }
 
     /// The next answer.
-    fn answer(&mut self) -> (usize, Answer) {
+    fn answer(&mut self) -> (usize, CallResult) {
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             self.batch.run();
@@ -138,7 +138,7 @@ fn requests() -> Vec<(Method, Bytes)> {
 }
 
 /// An answer as text, without revisions and versions.
-fn text(method: Method, answer: &Answer) -> String {
+fn text(method: Method, answer: &CallResult) -> String {
     let message = match answer {
         Ok(message) => message,
         Err(status) => return format!("{:?}: {}", status.code(), status.message()),
@@ -159,7 +159,7 @@ fn text(method: Method, answer: &Answer) -> String {
 }
 
 /// The services' answer to the same request.
-async fn served(group: &Arc<Group>, method: Method, message: &Bytes) -> Answer {
+async fn served(group: &Arc<Group>, method: Method, message: &Bytes) -> CallResult {
     let mut body = vec![0];
     body.extend((message.len() as u32).to_be_bytes());
     body.extend_from_slice(message);

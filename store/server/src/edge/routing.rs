@@ -26,7 +26,7 @@ use crate::services::cluster::AskedHost;
 
 pub const KEYSPACE: HeaderName = HeaderName::from_static("quorate-keyspace");
 
-/// What a port leads to.
+/// The keyspaces that a port leads to.
 #[derive(Clone)]
 pub struct KeyspaceRouter {
     pub cluster: Arc<Group>,
@@ -37,14 +37,14 @@ pub struct KeyspaceRouter {
     apps: Arc<Apps>,
 }
 
-/// What answers requests.
+/// The handlers of requests.
 struct Apps {
     /// For each keyspace and kind of port. They are made when they are first needed.
     here: Mutex<HashMap<(GroupId, Content), App>>,
     relays: Relays,
 }
 
-/// What a request is for.
+/// The target of a request.
 pub enum Target {
     Here(Arc<Group>),
     /// The request's extensions say where.
@@ -74,7 +74,7 @@ impl KeyspaceRouter {
         own.unwrap_or_else(|| Arc::clone(&self.cluster))
     }
 
-    /// What a request is for. `None`: the default keyspace.
+    /// The target of a request. `None`: the default keyspace.
     ///
     /// # Errors
     /// [`ApiError::KeyspaceNotFound`], and [`ApiError::KeyspaceUnreachable`] if the replica that another member expects has moved.
@@ -123,13 +123,13 @@ impl KeyspaceRouter {
         }))
     }
 
-    /// What answers a group's requests.
+    /// The handler of a group's requests.
     pub fn app(&self, group: &Arc<Group>, content: Content) -> App {
         let mut apps = self.apps.here.lock();
         apps.entry((group.id, content)).or_insert_with(|| app(group, content)).clone()
     }
 
-    /// What answers requests for keyspaces that other members have.
+    /// The handlers of requests for keyspaces that other members have.
     pub fn relays(&self) -> &Relays {
         &self.apps.relays
     }
