@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::rpc::Rpc;
 use tokio::task::{JoinError, JoinSet};
 
@@ -101,6 +102,14 @@ impl Client {
             Reply { endpoint, took, answer }
         });
         decoded.collect()
+    }
+
+    /// Returns the endpoint that says that it leads, and its member's id.
+    pub async fn leader(&self) -> Option<(Endpoint, u64)> {
+        self.each(&StatusRequest {}).await.into_iter().find_map(|reply| {
+            let status = reply.answer.ok()?;
+            (status.header?.member_id == status.leader).then_some((reply.endpoint, status.leader))
+        })
     }
 
     async fn each_raw(&self, path: &'static str, message: Bytes) -> Vec<Reply<Bytes>> {

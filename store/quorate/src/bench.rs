@@ -28,7 +28,7 @@ use run::{Connection, Phase, run_phase};
 use servers::Server;
 use target::Targets;
 
-use quorate_api::proto::etcdserverpb::{RangeRequest, StatusRequest};
+use quorate_api::proto::etcdserverpb::RangeRequest;
 use quorate_client::{Client, ClientError, Endpoint, Options};
 
 /// Clients that fill the store before a run of reads.
@@ -37,14 +37,8 @@ const FILL_CLIENTS: u32 = 256;
 /// Runs `quorate bench`. Returns the exit code.
 pub(crate) fn main(args: &BenchArgs, options: &Options) -> u8 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            eprintln!("quorate bench: cannot start: {error}");
-            return 1;
-        }
-    };
-    match tokio::task::LocalSet::new().block_on(&runtime, bench(args, options)) {
+    let run = |runtime| tokio::task::LocalSet::new().block_on(&runtime, bench(args, options));
+    match runtime.map_err(BenchError::Start).and_then(run) {
         Ok(report) => {
             let text = if args.common().json { report.json() } else { report.text() };
             print!("{text}");
@@ -61,8 +55,11 @@ async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError
     let (common, client) = (args.common(), options.client()?);
     let keys = KeySpace::new(common.key_space, common.key_bytes)
         .ok_or(BenchError::Width { count: common.key_space, width: common.key_bytes })?;
-    let endpoints =
-        if common.target_leader { vec![leader(&client).await?] } else { client.endpoints().to_vec() };
+    let endpoints = if common.target_leader {
+        vec![client.leader().await.ok_or(BenchError::NoLeader)?.0]
+    } else {
+        client.endpoints().to_vec()
+    };
     let targets = target::targets(&client, &endpoints).await?;
     if let Op::Range(range) = &args.op
         && range.fill
@@ -114,6 +111,8 @@ async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BenchError {
+    #[error("cannot start: {0}")]
+    Start(std::io::Error),
     #[error("{count} keys do not fit into {width} digits: raise --key-bytes, or lower --key-space")]
     Width { count: u64, width: usize },
     #[error("no member says that it leads: --target-leader needs a cluster with a leader")]
@@ -124,16 +123,6 @@ pub(crate) enum BenchError {
     Client(#[from] ClientError),
     #[error(transparent)]
     Run(#[from] run::RunError),
-}
-
-async fn leader(client: &Client) -> Result<Endpoint, BenchError> {
-    for reply in client.each(&StatusRequest {}).await {
-        let Ok(status) = reply.answer else { continue };
-        if status.header.is_some_and(|header| header.member_id == status.leader) {
-            return Ok(reply.endpoint);
-        }
-    }
-    Err(BenchError::NoLeader)
 }
 
 fn authorities(endpoints: &[Endpoint]) -> Vec<String> {

@@ -227,7 +227,7 @@ impl Default for Config {
             quota_backend_bytes: 0,
             auto_compaction: AutoCompaction::Off,
             max_txn_ops: 128,
-            max_request_bytes: 1_572_864,
+            max_request_bytes: quorate_api::limits::DEFAULT_MAX_REQUEST_BYTES,
             request_timeout: Duration::from_secs(5),
             max_concurrent_streams: u32::MAX,
             watch_progress_notify_interval: Duration::from_secs(600),

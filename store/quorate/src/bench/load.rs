@@ -5,9 +5,9 @@
 //! run, as in etcd's own load tool: compression gains nothing inside a value.
 
 use bytes::Bytes;
-use prost::Message;
 use quorate_api::proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, request_op};
 use quorate_api::proto::quorate::{TransactionCommitRequest, TransactionPart};
+use quorate_api::rpc::Rpc;
 
 use super::args::Common;
 
@@ -146,12 +146,12 @@ impl Load {
 
 impl Request {
     fn put(keys: KeySpace, value_bytes: usize, seed: u64) -> Request {
-        Request::new("/etcdserverpb.KV/Put", put(keys, value_bytes, seed), keys)
+        Request::new(put(keys, value_bytes, seed), keys)
     }
 
     fn range(keys: KeySpace, serializable: bool) -> Request {
         let message = RangeRequest { key: keys.key(0), serializable, ..RangeRequest::default() };
-        Request::new("/etcdserverpb.KV/Range", message, keys)
+        Request::new(message, keys)
     }
 
     fn transaction(
@@ -169,11 +169,11 @@ impl Request {
         };
         let parts = keyspaces.iter().map(part).collect();
         let message = TransactionCommitRequest { parts, outcome_only, ..TransactionCommitRequest::default() };
-        Request::new("/quorate.v1.Transactions/TransactionCommit", message, keys)
+        Request::new(message, keys)
     }
 
     /// `message` has the key 0 where the keys come.
-    fn new(path: &'static str, message: impl Message, keys: KeySpace) -> Request {
+    fn new<Q: Rpc>(message: Q, keys: KeySpace) -> Request {
         let body = message.encode_to_vec();
         // gRPC's frame header: uncompressed, and the length.
         let mut bytes = vec![0];
@@ -185,7 +185,7 @@ impl Request {
         while let Some(at) = (keys_at.last().map_or(5, |last| last + keys.width)..bytes.len()).find(is_key) {
             keys_at.push(at);
         }
-        Request { path, bytes, keys_at }
+        Request { path: Q::PATH, bytes, keys_at }
     }
 }
 
@@ -202,6 +202,8 @@ fn put(keys: KeySpace, value_bytes: usize, seed: u64) -> PutRequest {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+
     use super::*;
 
     fn body(request: &[u8]) -> &[u8] {

@@ -3,6 +3,8 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use serde_json::{Value, json};
+
 use super::args::Common;
 use super::run::Tally;
 use super::servers::Usage;
@@ -125,77 +127,33 @@ impl Report {
 
     /// Formats the report as one JSON object on one line. Latencies are in microseconds.
     pub(super) fn json(&self) -> String {
-        let common = &self.common;
-        let list = |items: Vec<String>| items.join(",");
-        let quantiles = list(
-            QUANTILES
-                .iter()
-                .map(|(name, quantile)| {
-                    format!("\"{name}\":{}", self.tally.latency.value_at_quantile(*quantile))
-                })
-                .chain([format!("\"max\":{}", self.tally.latency.max())])
-                .collect(),
-        );
-        let errors =
-            list(self.tally.errors.iter().map(|(text, count)| format!("{}:{count}", quoted(text))).collect());
-        let servers = list(
-            self.servers
-                .iter()
-                .map(|server| {
-                    let cpu = server.cpu_seconds.map_or("null".into(), |seconds| format!("{seconds:.2}"));
-                    let peak = server.peak_bytes.map_or("null".into(), |bytes| bytes.to_string());
-                    format!("{{\"pid\":{},\"cpu_seconds\":{cpu},\"peak_memory_bytes\":{peak}}}", server.pid)
-                })
-                .collect(),
-        );
-        let found = self.found.as_ref().map_or("null".into(), |found| found.answers.to_string());
-        let server_micros =
-            self.server_cpu_seconds().map_or("null".into(), |s| format!("{:.2}", self.micros_per_op(s)));
-        format!(
-            "{{\"op\":{op},\"clients\":{clients},\"connections\":{connections},\"total\":{total},\
-             \"value_bytes\":{value_bytes},\"key_space\":{key_space},\"endpoints\":[{endpoints}],\
-             \"seconds\":{seconds:.6},\"succeeded\":{succeeded},\"per_second\":{per_second:.1},\
-             \"latency_us\":{{{quantiles}}},\"found\":{found},\"errors\":{{{errors}}},\
-             \"tool_cpu_us_per_op\":{own:.2},\"server_cpu_us_per_op\":{server_micros},\
-             \"servers\":[{servers}],\"cut_short\":{cut_short}}}\n",
-            op = quoted(self.op),
-            clients = common.clients,
-            connections = self.connections,
-            total = common.total,
-            value_bytes = common.value_bytes,
-            key_space = common.key_space,
-            endpoints = list(self.endpoints.iter().map(|endpoint| quoted(endpoint)).collect()),
-            seconds = self.elapsed.as_secs_f64(),
-            succeeded = self.succeeded(),
-            per_second = self.per_second(),
-            own = self.micros_per_op(self.own_cpu_seconds),
-            cut_short = self.cut_short.as_deref().map_or("null".into(), quoted),
-        )
-    }
-}
-
-/// Quotes a JSON string.
-fn quoted(text: &str) -> String {
-    let mut out = String::from("\"");
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => out.extend(['\\', c]),
-            c if c < ' ' => {
-                let _ = write!(out, "\\u{:04x}", c as u32);
-            }
-            c => out.push(c),
-        }
-    }
-    out.push('"');
-    out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn json_strings_are_escaped() {
-        assert_eq!(quoted("a\"b\\c\nd\u{e9}"), "\"a\\\"b\\\\c\\u000ad\u{e9}\"");
+        let rounded = |number: f64, decimals| (number * 10f64.powi(decimals)).round() / 10f64.powi(decimals);
+        let per_op = |seconds| rounded(self.micros_per_op(seconds), 2);
+        let latency = &self.tally.latency;
+        let quantiles = QUANTILES.map(|(name, quantile)| (name, latency.value_at_quantile(quantile)));
+        let servers = self.servers.iter().map(|server| {
+            let cpu = server.cpu_seconds.map(|seconds| rounded(seconds, 2));
+            json!({ "pid": server.pid, "cpu_seconds": cpu, "peak_memory_bytes": server.peak_bytes })
+        });
+        let report = json!({
+            "op": self.op,
+            "clients": self.common.clients,
+            "connections": self.connections,
+            "total": self.common.total,
+            "value_bytes": self.common.value_bytes,
+            "key_space": self.common.key_space,
+            "endpoints": self.endpoints,
+            "seconds": rounded(self.elapsed.as_secs_f64(), 6),
+            "succeeded": self.succeeded(),
+            "per_second": rounded(self.per_second(), 1),
+            "latency_us": Value::from_iter(quantiles.into_iter().chain([("max", latency.max())])),
+            "found": self.found.as_ref().map(|found| found.answers),
+            "errors": self.tally.errors,
+            "tool_cpu_us_per_op": per_op(self.own_cpu_seconds),
+            "server_cpu_us_per_op": self.server_cpu_seconds().map(per_op),
+            "servers": Value::from_iter(servers),
+            "cut_short": self.cut_short,
+        });
+        format!("{report}\n")
     }
 }

@@ -67,11 +67,7 @@ impl Kind {
 
 /// Parses a boolean as Go does.
 pub(super) fn boolean(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
+    quorate_client::truth(text).ok()
 }
 
 /// The effect of setting a flag.

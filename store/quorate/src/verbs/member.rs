@@ -158,19 +158,12 @@ impl MoveLeader {
     /// Only the leader accepts this request.
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = targets(context, !context.has_endpoints).await?;
-        for reply in client.each(&pb::StatusRequest {}).await {
-            let Ok(status) = reply.answer else { continue };
-            if status.header.is_none_or(|header| header.member_id != status.leader) {
-                continue;
-            }
-            let leader = client.with_endpoints(vec![reply.endpoint]);
-            let answer = leader.write(&pb::MoveLeaderRequest { target_id: self.member }).await?;
-            let text = format!("Leadership transferred from {:x} to {:x}\n", status.leader, self.member);
-            return context.output.show(&Plain(answer.header), text);
-        }
-        Err(ClientError::Input(
-            "none of the endpoints leads; name that of the leader (see `quorate status`)".into(),
-        ))
+        let nobody = "none of the endpoints leads; name that of the leader (see `quorate status`)";
+        let (endpoint, leader) = client.leader().await.ok_or_else(|| ClientError::Input(nobody.into()))?;
+        let request = pb::MoveLeaderRequest { target_id: self.member };
+        let answer = client.with_endpoints(vec![endpoint]).write(&request).await?;
+        let text = format!("Leadership transferred from {leader:x} to {:x}\n", self.member);
+        context.output.show(&Plain(answer.header), text)
     }
 }
 

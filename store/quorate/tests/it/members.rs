@@ -28,7 +28,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     for at in 1..5 {
         let members: Vec<usize> = (0..=at).collect();
         cluster.grow(at, at - 1, &members);
-        load.goes_on().await;
+        load.goes_on();
     }
     let all = [0, 1, 2, 3, 4];
     cluster.agree().await;
@@ -39,7 +39,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     let said = cluster.ok(4, &["member", "remove", &cluster.id(4, 0)]);
     assert!(said.contains("removed from cluster"), "{said}");
     cluster.ends_as_removed(4);
-    load.goes_on().await;
+    load.goes_on();
     let follower = if cluster.leader_among(&[0, 1, 2, 3]).await == 3 { 2 } else { 3 };
     cluster.ok(0, &["member", "remove", &cluster.id(follower, 0)]);
     cluster.ends_as_removed(follower);
@@ -47,7 +47,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     cluster.launch_among(follower, &[0], &[]);
     cluster.ends_as_removed(follower);
     assert_eq!(cluster.ok(1, &["member", "list"]).lines().count(), 4);
-    load.goes_on().await;
+    load.goes_on();
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
@@ -65,7 +65,7 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
     assert!(early.contains("can only promote a learner member which is in sync with leader"), "{early}");
     cluster.launch_among(1, &[0, 1], &["--initial-cluster-state=existing"]);
     cluster.await_ready(1);
-    load.goes_on().await;
+    load.goes_on();
     let learner = cluster.raw(1);
     let refused_words = "etcdserver: rpc not supported for learner";
     let range = |serializable| pb::RangeRequest { key: "load/0".into(), serializable, ..Default::default() };
@@ -128,7 +128,7 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
     cluster.await_write(&[2]);
     cluster.launch_among(1, &[0, 1, 2], &[]);
     cluster.await_ready(1);
-    load.goes_on().await;
+    load.goes_on();
     cluster.launch_among(3, &[0, 1, 3], &["--initial-cluster-state=existing"]);
     cluster.member_mut(3).ends_with(1, &["no member has the peer URLs"]);
     let url = cluster.peer_url(3);
@@ -143,7 +143,7 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
 async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     let mut cluster = start(3);
     let load = Load::on(&cluster, &[0, 1, 2]);
-    load.goes_on().await;
+    load.goes_on();
 
     let lost = cluster.leader().await;
     let (one, other) = ((lost + 1) % 3, (lost + 2) % 3);
@@ -156,7 +156,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     cluster.launch_with(lost, &["--replace-lost-disk"]);
     cluster.await_ready(lost);
     votes_again(&cluster, lost, one, &id).await;
-    load.goes_on().await;
+    load.goes_on();
 
     // Its vote is needed now.
     cluster.kill(other);
@@ -198,7 +198,7 @@ async fn votes_again(cluster: &Cluster, at: usize, by: usize, old: &str) {
 async fn a_damaged_state_is_set_aside_and_sent_anew(protocol: &str) {
     let mut cluster = Cluster::start(setup(3).protocol(protocol));
     let load = Load::on(&cluster, &[0, 1]);
-    load.goes_on().await;
+    load.goes_on();
     cluster.stop(2);
     let state = cluster.data_dir(2).join("state");
     let file = std::fs::read_dir(&state).expect("a directory").flatten().map(|entry| entry.path());
@@ -223,17 +223,16 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     let mut cluster = Cluster::start(setup(3).protocol(protocol));
     let load = Load::on(&cluster, &[0, 1]);
     for _ in 0..4 {
-        load.goes_on().await;
+        load.goes_on();
     }
     // Killed, so that (most likely) the state has not been written since the start and the log is needed.
     cluster.kill(2);
     spoil_a_frame(&cluster, 2);
-    cluster.launch_among(2, &[0, 1, 2], &[]);
-    cluster.await_ready(2);
+    cluster.restart(2);
     let said = cluster.member(2).said();
     assert!(said.contains("wal-0000000000000001.log is damaged at byte"), "{said}");
     cluster.agree_among(&[0, 1, 2]).await;
-    load.goes_on().await;
+    load.goes_on();
     cluster.kill(1);
     cluster.await_write(&[2]);
     load.ends_kept(&cluster.endpoint(0)).await;

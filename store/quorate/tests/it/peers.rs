@@ -14,8 +14,6 @@ quorate_harness::under_each_protocol!(
     a_lost_connection_between_members_costs_no_write
 );
 
-const ALL: [usize; 3] = [0, 1, 2];
-
 fn put(value: usize) -> pb::PutRequest {
     raw::put("k", value.to_string())
 }

@@ -3,6 +3,8 @@
 //! The claims are etcd's: `username`, `revision` (the auth revision at which the token was issued) and `exp`. Tokens may come
 //! from another issuer who has the key. A token for a keyspace also has the claim `keyspace`, the id of its group. A token that
 //! is signed by another method than the configured one is refused, `none` included.
+//!
+//! `jsonwebtoken` is not used: it would build a second cryptographic library beside `ring`.
 
 mod signing_key;
 

@@ -27,17 +27,17 @@ impl Load {
     }
 
     /// Wait until some more are acknowledged.
-    pub async fn goes_on(&self) {
-        self.reaches(self.count() + 5).await;
+    pub fn goes_on(&self) {
+        self.reaches(self.count() + 5);
     }
 
-    async fn reaches(&self, count: usize) {
+    fn reaches(&self, count: usize) {
         wait_until!(self.count() >= count, TIMEOUT, "nothing is acknowledged any more");
     }
 
     /// End it once it has had enough to tell of, and see that everything acknowledged is there.
     pub async fn ends_kept(self, endpoint: &str) {
-        self.reaches(20).await;
+        self.reaches(20);
         self.over.store(true, Ordering::SeqCst);
         self.task.await.expect("it does not panic");
         let acknowledged = self.acknowledged.lock().expect("list").clone();
