@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::rpc::{Bidirectional, Rpc, ServerStreaming};
 use tonic::client::Grpc;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::transport::Channel;
@@ -49,7 +50,6 @@ pub use error::ClientError;
 pub use failover::Reply;
 pub use options::{Options, truth};
 use password::Secret;
-use quorate_api::rpc::{Bidirectional, Rpc, ServerStreaming};
 use raw::decode;
 pub use raw::{Raw, Responses};
 use tls::TlsOptions;

@@ -88,16 +88,20 @@ fn generate() -> Result<BTreeMap<String, Vec<u8>>, String> {
     compiler.open_files(inputs.keys().map(|name| protos.join(name))).map_err(failed)?;
     let scratch = tempfile::tempdir().map_err(|e| format!("cannot make a temporary directory: {e}"))?;
     let (sender, collected) = std::sync::mpsc::channel();
-prost_build::Config::new()
+    prost_build::Config::new()
         .out_dir(scratch.path())
-        .bytes(["."]).service_generator(Box::new(services::Collector(sender)))
+        .bytes(["."])
+        .service_generator(Box::new(services::Collector(sender)))
         .compile_fds(compiler.file_descriptor_set())
         .map_err(|e| format!("cannot generate: {e}"))?;
     let mut files = read(scratch.path(), "rs")?;
     for service in collected {
-files.entry(format!("{}.rs", service.package)).or_default().extend(services::module(&service)?.bytes());
-}
-for text in files.values_mut() {
+        files
+            .entry(format!("{}.rs", service.package))
+            .or_default()
+            .extend(services::module(&service)?.bytes());
+    }
+    for text in files.values_mut() {
         text.splice(0..0, BANNER.bytes());
     }
     // The comments are in the Rust; nobody reads them at run time.

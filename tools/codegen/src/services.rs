@@ -3,8 +3,8 @@
 
 use std::sync::mpsc::Sender;
 
+use heck::ToSnakeCase;
 use prost_build::{Method, Service, ServiceGenerator};
-use heck::{ToSnakeCase};
 
 /// Passes the services on, since prost's formatter would spread each row of a table over many lines.
 pub struct Collector(pub Sender<Service>);
@@ -29,9 +29,8 @@ pub fn module(service: &Service) -> Result<String, String> {
             (true, true) => ("Bidirectional", format!("Streaming<{input_type}>"), &stream),
             (true, false) => return Err(format!("{proto_name}: client streaming is not supported")),
         };
-        requests += &format!(
-            "    rpc!({kind}, \"/{full_name}/{proto_name}\", {input_type} => {output_type});\n"
-        );
+        requests +=
+            &format!("    rpc!({kind}, \"/{full_name}/{proto_name}\", {input_type} => {output_type});\n");
         if method.server_streaming {
             handlers += &format!("        type {proto_name}Stream: ResponseStream<{output_type}>;\n");
         }
@@ -65,4 +64,3 @@ pub fn module(service: &Service) -> Result<String, String> {
 "#
     ))
 }
-

@@ -1,4 +1,4 @@
-//! gRPC's own services: health checks and reflection.
+//! gRPC's own services: health checks and reflection. And those that do not exist.
 
 use quorate_api::proto::health::HealthCheckRequest;
 use quorate_api::proto::health::health_check_response::ServingStatus;
@@ -78,4 +78,16 @@ async fn reflection_describes_the_services() {
 
     // Older tools use another name for the same service.
     assert_eq!(answers("v1alpha").await, found);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_paths_are_named() {
+    let cluster = start(1);
+    for (path, text) in [
+        ("/v2.Keys/Get", "unknown service v2.Keys"),
+        ("/v3lockpb.Lock/Try", "unknown method Try for service v3lockpb.Lock"),
+    ] {
+        let status = cluster.raw(0).call_at(path, Default::default()).await.expect_err(path);
+        assert_eq!((status.code(), status.message()), (Code::Unimplemented, text));
+    }
 }

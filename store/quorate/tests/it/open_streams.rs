@@ -28,7 +28,8 @@ async fn an_answer_does_not_wait_for_the_end_of_the_requests() {
         let raw = raw::at(&endpoint);
         for path in &paths {
             for keyspace in ["default", "t"] {
-                let answered = timeout(TIMEOUT, call(&raw, path, keyspace)).await;
+                // Sooner than the client gives up, whose error would pass for an answer.
+                let answered = timeout(TIMEOUT / 2, call(&raw, path, keyspace)).await;
                 assert!(answered.is_ok(), "{path} is not answered in the keyspace {keyspace}");
             }
         }
