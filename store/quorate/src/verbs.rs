@@ -8,6 +8,8 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::duration::parse_duration;
+use quorate_client::{Client, ClientError, Options};
 
 mod access;
 mod answer;
@@ -37,8 +39,6 @@ mod watch;
 
 pub(crate) use output::Output;
 use output::print;
-use quorate_api::duration::parse_duration;
-use quorate_client::{Client, ClientError, Options};
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum Verb {

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::side::{From, To};
+use quorate_client::{Client, ClientError, Options, Watcher};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::sync::watch;
 use tonic::Code;
@@ -29,8 +31,6 @@ mod switch;
 use change::{Change, changes};
 use copy::Copier;
 use leases::Leases;
-use quorate_client::side::{From, To};
-use quorate_client::{Client, ClientError, Options, Watcher};
 
 /// Copy a cluster into another one while clients write, and move them: from etcd, into a keyspace, and back
 ///
