@@ -55,6 +55,7 @@ mod observer;
 mod report;
 mod script;
 mod slots;
+pub mod strategies;
 mod verb;
 
 pub use cluster::{Cluster, Planted, Settings};

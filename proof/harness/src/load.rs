@@ -15,7 +15,7 @@ use etcd_client::{
     Client, Compare, CompareOp, DeleteResponse, Error, GetResponse, KeyValue, PutResponse, ResponseHeader,
     Txn, TxnOp, TxnOpResponse, TxnResponse,
 };
-use quorate_checker::history::{Answer, Call, Outcome, Record, Recorder};
+use quorate_checker::history::{Call, Completion, Record, Recorder, Return};
 use quorate_protocol::Random;
 
 use crate::records;
@@ -100,7 +100,7 @@ impl Writer {
     /// Returns true if there was an answer.
     async fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> bool {
         let call = Call::Put { key: key.clone().into(), value: value.clone().into() };
-        let answer = |answer: &PutResponse| Answer::Put { revision: revision(answer.header()) };
+        let answer = |answer: &PutResponse| Return::Put { revision: revision(answer.header()) };
         self.attempt(call, self.client.kv_client().put(key, value, None), answer).await.is_some()
     }
 
@@ -122,7 +122,7 @@ impl Writer {
                 _ => None,
             });
             let revision = revision(answer.header());
-            Answer::Cas { revision, succeeded: answer.succeeded(), found }
+            Return::Cas { revision, succeeded: answer.succeeded(), found }
         };
         self.attempt(call, self.client.kv_client().txn(txn), answer).await.is_some()
     }
@@ -147,7 +147,7 @@ impl Writer {
 
     async fn delete(&mut self, key: Vec<u8>) {
         let call = Call::Delete { key: key.clone().into() };
-        let answer = |answer: &DeleteResponse| Answer::Delete {
+        let answer = |answer: &DeleteResponse| Return::Delete {
             revision: revision(answer.header()),
             deleted: answer.deleted() as u64,
         };
@@ -157,7 +157,7 @@ impl Writer {
     /// Returns the key's mod_revision, 0 if it does not exist, or `None` without an answer.
     async fn get(&mut self, key: &[u8]) -> Option<u64> {
         let call = Call::Get { key: Bytes::copy_from_slice(key) };
-        let answer = |answer: &GetResponse| Answer::Get {
+        let answer = |answer: &GetResponse| Return::Get {
             revision: revision(answer.header()),
             record: answer.kvs().first().map(record),
         };
@@ -170,16 +170,16 @@ impl Writer {
         &mut self,
         call: Call,
         request: impl Future<Output = Result<T, Error>>,
-        answer: impl FnOnce(&T) -> Answer,
+        answer: impl FnOnce(&T) -> Return,
     ) -> Option<T> {
         let ticket = self.load.recorder.lock().expect("writers do not panic").invoke(self.number, call);
         let (count, outcome, response) = match tokio::time::timeout(ANSWER, request).await {
-            Ok(Ok(response)) => (&self.load.answered, Outcome::Ok(answer(&response)), Some(response)),
+            Ok(Ok(response)) => (&self.load.answered, Completion::Ok(answer(&response)), Some(response)),
             failure => {
                 if let Ok(Err(error)) = failure {
                     self.back_off(&error).await;
                 }
-                (&self.load.unknown, Outcome::Ambiguous, None)
+                (&self.load.unknown, Completion::Ambiguous, None)
             }
         };
         count.fetch_add(1, Ordering::Relaxed);

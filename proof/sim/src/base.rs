@@ -10,7 +10,7 @@
 //! | time, the event queue, randomness, observers | `env` |
 //! | everything that can be in the queue | `event` |
 //! | links between nodes | `network` |
-//! | connections to clients and watchers | `replies` |
+//! | connections to clients and watchers | `replies`, `routes` |
 //! | the nemesis: choosing faults, and those of links and processes | `nemesis`, `links`, `processes` |
 //! | epochs of transactions | `epochs` |
 
@@ -23,6 +23,7 @@ pub mod network;
 mod processes;
 pub mod releases;
 mod replies;
+pub mod routes;
 pub mod simulation;
 
 use bytes::Bytes;

@@ -10,12 +10,14 @@ mod raft;
 mod zab;
 
 use bytes::Bytes;
+use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_keyspace::transactions::TxnMessage;
 use quorate_kv::{Command, Op, Outcome, Put, WatchMessage};
-use quorate_protocol::ClientMessage;
-use quorate_wire::{FrameDecoder, Packet, SnapshotChunk};
+use quorate_protocol::{ClientMessage, codec};
+use quorate_wire::{FrameDecoder, Packet, PeerRequest, SnapshotChunk};
 
 use crate::base::event::{Reply, Request};
-use crate::node::site::SITES;
+use crate::node::ids::{NOTICES, SITES};
 use crate::protocol::Protocol;
 use crate::story::label::{Label, Value};
 use crate::story::trace::Reader;
@@ -39,12 +41,32 @@ fn of_packet(read: fn(Bytes) -> Option<Label>, bytes: &Bytes) -> Option<Label> {
     while let Ok(Some(frame)) = frames.next_frame() {
         match Packet::decode(frame) {
             Ok(Packet::Message { group: SITES, body }) => return commit::read(body),
-            Ok(Packet::Message { body, .. }) => return read(body),
+            Ok(Packet::Message { group: NOTICES, body }) => return of_notice(body),
+            Ok(Packet::Message { group, body }) => return Some(in_group(group, read(body)?)),
             Ok(Packet::SnapshotChunk(found)) => chunk = Some(of_chunk(&found)),
             _ => {}
         }
     }
     chunk
+}
+
+pub fn in_group(group: GroupId, mut label: Label) -> Label {
+    if group > FIRST_GROUP {
+        label.fields.push(("group", u64::from(group).into()));
+        label.text = format!("{} in group {group}", label.text);
+    }
+    label
+}
+
+fn of_notice(body: Bytes) -> Option<Label> {
+    let (group, notice) = codec::Reader::whole(body).ok()?;
+    let label = match notice {
+        PeerRequest::Commit { message, .. } => {
+            Label::of_debug(&codec::Reader::whole::<TxnMessage>(message).ok()?)
+        }
+        other => Label::of_debug(&other),
+    };
+    Some(in_group(group, label))
 }
 
 /// A message that members exchange for clients, the same in every protocol. `stamp`: its term, ballot or epoch.
@@ -98,6 +120,10 @@ pub fn of_request(request: &Request) -> Label {
             let (key, end) = (text(&range.range.key), text(&range.range.end));
             let fields = vec![("key", key.as_str().into()), ("end", end.as_str().into())];
             Label::new("Get", fields, format_args!("{key}..{end}"))
+        }
+        Request::AsGuest(request) => of_request(request),
+        Request::Transact(begin) => {
+            Label::new("Transact", vec![("txn", begin.txn.to_string().into())], format_args!("{}", begin.txn))
         }
         Request::Begin(begin) => commit::of_begin(begin),
         Request::SnapshotRead { at, .. } => {
@@ -177,6 +203,7 @@ pub fn of_reply(reply: &Reply) -> Label {
             let seconds = ttl.map_or("no lease".to_owned(), |ttl| format!("{ttl} s"));
             Label::new("Ttl", vec![("ttl", seconds.as_str().into())], format_args!("{seconds}"))
         }
+        Reply::Transaction(result) => Label::of_debug(result),
         Reply::Outcome(outcome) => commit::of_outcome(outcome),
         Reply::Snapshot { site, .. } => {
             Label::new("Snapshot", vec![("site", (*site as u64).into())], format_args!("of site {site}"))

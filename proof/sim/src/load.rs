@@ -2,14 +2,17 @@
 //!
 //! | who | file |
 //! |---|---|
-//! | clients of the store | `clients` |
+//! | clients of keyspaces, and their transactions across keyspaces | `clients`, `across` |
 //! | clients that watch the store | `watchers` |
 //! | clients of transactions over several sites, and what their transactions do | `transactions`, `workload` |
 
+mod across;
 pub mod clients;
 pub mod transactions;
 pub mod watchers;
 mod workload;
+
+use quorate_group::FIRST_GROUP;
 
 use crate::base::env::Env;
 use clients::Clients;
@@ -51,7 +54,10 @@ impl Load for StoreLoad {
     }
 
     fn probe(&mut self, members: &[usize], env: &mut Env) {
-        self.clients.probe(members, env);
+        self.clients.probe(FIRST_GROUP, members, env);
+        for group in env.keyspaces().split_off(1) {
+            self.clients.probe(group, &env.serving(group), env);
+        }
     }
 
     fn unserved(&self) -> Vec<usize> {
@@ -59,7 +65,6 @@ impl Load for StoreLoad {
     }
 
     fn lagging_watchers(&mut self, env: &mut Env) -> usize {
-        let revision = env.checks.revision();
-        self.watchers.request_progress(revision, env)
+        self.watchers.request_progress(env)
     }
 }

@@ -1,4 +1,4 @@
-//! A replica on a node that can crash: what survives a crash, and when the node runs.
+//! A node with replicas that can crash: what survives a crash, and when the node runs.
 //!
 //! A [`Durable`] survives: the disk of the log, as far as it was synced, and the last checkpoint of the state.
 //! Everything else belongs to the [`Host`] and is lost with it. Each start begins a new *life*; an event for an earlier
@@ -12,58 +12,47 @@
 //!
 //! | subject | file |
 //! |---|---|
-//! | the process: carries out what the replica asks for | `host` |
-//! | applying entries, serving clients and watchers | `serve` |
-//! | the log, and the faults of its disk | `durability`, `journal`, `disk_faults` |
-//! | damage to copies of the log | `log_fuzz` |
-//! | checkpoints, and images for other nodes | `images`, `image_transfer` |
-//! | a site of atomic commit, and its data | `commit`, `site`, `data` |
+//! | the process, and what its replicas share | `host`, `process` |
+//! | a replica: the product's orderer, and its settings | `replica`, `config` |
+//! | its state machine with the clients: of a keyspace, or of a site of atomic commit | `service`; `keyspace`, `watches`; `ledger` |
+//! | several keyspaces: starting and removing replicas, transactions across them | `directory`, `transactions` |
+//! | the log: its recovery, the faults of its disk, damage to copies | `durable`, `journal`, `disk_faults`, `log_fuzz` |
+//! | images for other nodes | `images` |
 
-mod commit;
-pub mod data;
+mod config;
+mod directory;
 pub mod disk_faults;
-mod durability;
+mod durable;
 pub mod host;
 pub mod ids;
-mod image_transfer;
 mod images;
 mod journal;
+mod keyspace;
+pub mod ledger;
 mod log_fuzz;
-mod release;
-mod serve;
-pub mod site;
+mod process;
+pub mod replica;
+mod service;
+mod transactions;
+mod watches;
 
 use bytes::Bytes;
-use quorate_group::Input;
-use quorate_kv::{Command, MemoryStorage};
+use quorate_group::FIRST_GROUP;
+use quorate_kv::MemoryStorage;
 use quorate_protocol::codec::{Encode, Writer};
 use quorate_protocol::{Consensus, NodeId, Random, Role};
 use quorate_wal::{Injection, MemoryDisk, WalError};
-use quorate_wire::encode_message;
 
 use crate::base::env::Env;
-use crate::base::event::{NodeEvent, Waiter};
+use crate::base::event::NodeEvent;
 use crate::base::{SimNode, Stall};
 use crate::faults::{Fault, FaultClass};
 use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
-use crate::verdict::log_recovery::DurableLog;
 use disk_faults::{DiskFault, DiskFaults, Operations};
+use durable::Durable;
 use host::Host;
-use ids::{GROUP, node_id};
-
-/// What a node finds when it restarts.
-#[derive(Debug, Default)]
-pub struct Durable {
-    pub disk: MemoryDisk,
-    pub checkpoint: MemoryStorage,
-    /// The checkpoint of the site of atomic commit; empty if there is none.
-    pub site: Bytes,
-    /// What the log must still contain.
-    pub log: DurableLog,
-    /// The segment and offset of the last frame that was synced. The log can detect damage to everything before it.
-    pub last_frame: (u64, u64),
-}
+use ids::node_id;
 
 /// How many bytes before the last frame count as recent.
 const RECENT_BYTES: u64 = 4096;
@@ -88,7 +77,7 @@ impl<C: Consensus> Node<C> {
     pub fn new(place: usize, group: usize, checkpoint: MemoryStorage, env: &mut Env) -> Self {
         env.checks.add_node(group);
         let permille = if env.swarm.skew { env.swarm.draw_rate(&mut env.random.host) } else { 1000 };
-        let durable = Durable { checkpoint, ..Durable::default() };
+        let durable = Durable::new(checkpoint);
         let disk_faults = DiskFaults::default();
         disk_faults.attach(&durable.disk);
         Node {
@@ -130,18 +119,11 @@ impl<C: Consensus> Node<C> {
         env.schedule_node(self.next_tick - env.now, self.place, self.life, NodeEvent::Tick);
     }
 
-    /// Steps the replica, if the node is up.
-    pub fn step(&mut self, input: Input<C::Message>, env: &mut Env) {
+    /// Lets an operator act on the process, if the node is up.
+    pub fn operate(&mut self, env: &mut Env, act: impl FnOnce(&mut Host<C>, &mut Env)) {
         if let Some(host) = &mut self.up {
-            host.step(input, env);
-        }
-        self.end_if_failed(env);
-    }
-
-    /// Proposes a command for which no client waits, if the node is up.
-    pub fn propose(&mut self, command: &Command, env: &mut Env) {
-        if let Some(host) = &mut self.up {
-            host.propose(None, command, env);
+            act(host, env);
+            host.deliver_mail(env);
         }
         self.end_if_failed(env);
     }
@@ -169,13 +151,13 @@ impl<C: Consensus> Node<C> {
         self.disk_faults.begin_life();
         record!(env, TraceEvent::Start { node: self.id().0, life: self.life });
         env.may_crash_in_recovery(&self.disk_faults);
-        let opened = Host::<C>::open_log(self.place, &durable, env);
+        let opened = durable.open(self.place, C::NAME, C::CAPS.sparse_log, env);
         self.count_disk_faults(env);
         match opened {
-            Ok((wal, found)) => {
+            Ok(opened) => {
                 self.disk_faults.take_silent();
                 let faults = self.disk_faults.clone();
-                let host = Host::start(self.place, self.life, durable, wal, found, faults, env);
+                let host = Host::start(self.place, self.life, durable, opened, faults, env);
                 self.up = Some(Box::new(host));
                 env.reset_links(self.place);
                 self.next_tick = env.now + env.random.host.below(self.tick_us);
@@ -214,7 +196,7 @@ impl<C: Consensus> Node<C> {
 
     /// Finishes an fsync in progress early, because the disk is no longer slow.
     pub fn hasten_fsync(&mut self, env: &mut Env) {
-        if self.up.as_ref().is_some_and(|host| host.is_writing()) {
+        if self.up.as_ref().is_some_and(|host| host.process.is_writing()) {
             let delay = env.fsync_us(self.place);
             env.schedule_node(delay, self.place, self.life, NodeEvent::Synced);
         }
@@ -232,7 +214,7 @@ impl<C: Consensus> Node<C> {
 
     fn end_if_failed(&mut self, env: &mut Env) {
         self.count_disk_faults(env);
-        let Some(host) = self.up.take_if(|host| host.failed) else { return };
+        let Some(host) = self.up.take_if(|host| host.process.failed) else { return };
         let power = self.disk_faults.has_halted()
             || env.random.host.percent(env.swarm.faults.level(FaultClass::Power));
         let down_us = env.random.host.between(1_000, 2 * env.swarm.election_us());
@@ -242,11 +224,8 @@ impl<C: Consensus> Node<C> {
     fn end(&mut self, host: Host<C>, power: bool, down_us: u64, env: &mut Env) {
         record!(env, TraceEvent::Crash { node: self.id().0, power, down_us });
         env.stats.count(if power { Fault::PowerCut } else { Fault::Kill });
-        if power && host.is_writing() {
+        if power && host.process.is_writing() {
             env.stats.count(Fault::TornWrite);
-        }
-        if host.site.as_ref().is_some_and(|site| site.is_driver()) {
-            env.commit_checks.driver_crashed(env.checks.group_of(self.place), self.place);
         }
         let durable = host.end(env);
         self.disk_faults.disarm();
@@ -270,7 +249,7 @@ impl<C: Consensus> Node<C> {
     /// nothing to flip.
     pub fn flip_bit(&mut self, recent: bool, random: &mut Random, env: &mut Env) -> bool {
         let durable = match (&self.up, &self.down) {
-            (Some(host), _) => &host.durable,
+            (Some(host), _) => &host.process.durable,
             (None, Some(durable)) => durable,
             (None, None) => return false,
         };
@@ -298,12 +277,11 @@ impl<C: Consensus> Node<C> {
         durable.disk.flip(file, byte, bit)
     }
 
-    /// Deletes the checkpoint of a node that is down.
+    /// Deletes the checkpoints of a node that is down.
     pub fn lose_checkpoint(&mut self, env: &mut Env) {
         if let Some(durable) = &mut self.down {
             log!(env, "node {} loses its checkpoint", node_id(self.place));
-            durable.checkpoint = MemoryStorage::new();
-            durable.site = Bytes::new();
+            durable.checkpoints.values_mut().for_each(|checkpoint| *checkpoint = MemoryStorage::new());
         }
     }
 }
@@ -318,7 +296,7 @@ impl<C: Consensus> SimNode for Node<C> {
     }
 
     fn is_leader(&self) -> bool {
-        self.host().is_some_and(|host| host.role == Role::Leader)
+        self.host().is_some_and(|host| host.first().role == Role::Leader)
     }
 
     fn stall(&mut self) -> &mut Stall {
@@ -331,7 +309,7 @@ impl<C: Consensus> SimNode for Node<C> {
         if let NodeEvent::Start = event {
             return self.start(env);
         }
-        let Some(host) = &mut self.up else { return refuse_connection(event, env) };
+        let Some(host) = &mut self.up else { return env.refuse_connection(event) };
         let now = env.now;
         if env.swarm.catch_up && self.stall.frozen_until <= now {
             // Ticks that are due come first.
@@ -343,14 +321,14 @@ impl<C: Consensus> SimNode for Node<C> {
         match event {
             NodeEvent::Tick => self.tick(env),
             // The process has failed during these ticks.
-            event if host.failed => refuse_connection(event, env),
+            event if host.process.failed => env.refuse_connection(event),
             event => host.handle(event, env),
         }
         self.end_if_failed(env);
     }
 
     fn crash(&mut self, power: bool, down_us: u64, env: &mut Env) -> bool {
-        let Some(host) = self.up.take_if(|host| host.unconfirmed_frames == 0) else { return false };
+        let Some(host) = self.up.take_if(|host| host.process.unconfirmed_frames == 0) else { return false };
         self.end(*host, power, down_us, env);
         true
     }
@@ -368,8 +346,8 @@ impl<C: Consensus> SimNode for Node<C> {
     }
 
     fn unknown_message(&self) -> Option<Bytes> {
-        let term = self.host()?.replica.status().promised.round;
-        Some(encode_message(GROUP, &UnknownMessage { term }).ok()?.concat().into())
+        let term = self.host()?.first().status().promised.round;
+        Some(process::frame(FIRST_GROUP, &UnknownMessage { term }))
     }
 }
 
@@ -399,14 +377,5 @@ impl Env {
             let (verdict, fault) = (Injection::Halt, Fault::DiskCrash);
             faults.arm(DiskFault { operations: Operations::All, after, verdict, fault });
         }
-    }
-}
-
-/// Clients and watchers notice that the node is down.
-fn refuse_connection(event: NodeEvent, env: &mut Env) {
-    match event {
-        NodeEvent::Request { client, number, .. } => env.refuse(Waiter { client, number }),
-        NodeEvent::Watch { watcher, stream, .. } => env.refuse_watcher(watcher, stream),
-        _ => {}
     }
 }

@@ -11,7 +11,8 @@
 //! | bugs in | file |
 //! |---|---|
 //! | checkpoints and images of the state | `store` |
-//! | watches and leases | `watch` |
+//! | watches | `watch` |
+//! | leases, locks, rights, resting | `keyspace` |
 //! | the rules of Raft, Paxos, Zab, atomic commit, Chord | `raft`, `paxos`, `zab`, `commit`, `chord` |
 //!
 //! # Mistakes that are not planted
@@ -83,6 +84,7 @@ pub fn with<T>(plant: Plant, run: impl FnOnce() -> T) -> T {
 
 pub mod chord;
 mod commit;
+mod keyspace;
 pub mod paxos;
 pub mod raft;
 mod store;
@@ -90,8 +92,9 @@ mod watch;
 pub mod zab;
 
 pub use commit::Broken as CommitRules;
+pub use keyspace::{alter_command, ignores_reset, overtake_locks, shorten_leases};
 pub use store::{begin_checkpoint, outdated_image, persists_image};
-pub use watch::{lease_start, resume_from, serve_from};
+pub use watch::{resume_from, serve_from};
 
 /// Makes the type of all bugs. Each has a name for `--plant`, the protocols that can have it, the source of the rule
 /// that it breaks, and its effect.
@@ -302,6 +305,50 @@ bugs! {
     CancelLost: "compaction-cancel-lost", ANY,
         "etcd API guarantees: a watch is reliable",
         "a watcher misses events without notice";
+    /// A node serves a watch from the present revision, whichever it asks for.
+    WatchPositionLost: "watch-position-lost", ANY,
+        "etcd API guarantees: a watch is resumable",
+        "a watcher that changes members misses events";
+    /// A leader removes itself without a transfer of its leadership.
+    RemovalWithoutTransfer: "removal-without-transfer", ANY,
+        "Raft dissertation §4.2.2",
+        "no leader for an election timeout";
+    /// A put does not wait for the locks of a prepared transaction.
+    LockOvertaken: "lock-overtaken", ANY,
+        "BHG §7.1: strict two-phase locking",
+        "a transaction commits on a comparison that no longer holds";
+    /// A read does not wait for the locks of a prepared transaction.
+    LockedKeyRead: "locked-key-read", ANY,
+        "BHG §7.1: strict two-phase locking",
+        "a read misses an acknowledged transaction";
+    /// The permission to delete is not checked.
+    RightUnchecked: "right-unchecked", ANY,
+        "docs/etcd.md: users and roles",
+        "a user deletes keys of others";
+    /// The quota is not told that the store grows.
+    QuotaOutdated: "quota-outdated", ANY,
+        "docs/etcd.md: maintenance",
+        "a write beyond the quota";
+    /// A move is reported as complete before the group has its new members.
+    MoveSettledEarly: "move-settled-early", ANY,
+        "docs/keyspaces.md: a replica leaves when the others are complete",
+        "a voter removes its data";
+    /// A node removes a replica as soon as its own copy of the directory does not name it.
+    OldDirectoryFollowed: "old-directory-followed", ANY,
+        "docs/keyspaces.md: a replica leaves when the others are complete",
+        "a voter removes its data";
+    /// A keyspace begins with the data of a deleted one.
+    DeletedDataRevived: "deleted-data-revived", ANY,
+        "docs/keyspaces.md: a keyspace is deleted with all its data",
+        "members that differ";
+    /// A group at rest does not notice that a connection has ended.
+    RestsThroughReset: "rests-through-reset", ANY,
+        "docs/keyspaces.md: idle keyspaces",
+        "a dead leader is not replaced";
+    /// A group at rest does not wake for a member that campaigns.
+    RestsThroughCampaign: "rests-through-campaign", ANY,
+        "docs/keyspaces.md: idle keyspaces",
+        "a member stays without a leader";
     /// A participant sends its Yes before it is durable.
     YesForgotten: "yes-forgotten", ATOMIC,
         "Bernstein, Hadzilacos and Goodman 1987 §7.4, DT log rule 2",
@@ -388,6 +435,11 @@ impl Plant {
             self,
             Plant::RangeUnlocked | Plant::LocksReleasedEarly | Plant::BelowClosed | Plant::AttemptJoinedLate
         )
+    }
+
+    /// Returns true if only a world with keyspaces can have it. These bugs stand together in the table.
+    pub fn needs_keyspaces(self) -> bool {
+        (Plant::LockOvertaken..=Plant::RestsThroughCampaign).contains(&self)
     }
 
     /// The name in `--plant`.

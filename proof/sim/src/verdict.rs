@@ -29,3 +29,5 @@ pub mod commit;
 pub mod doubts;
 pub mod log_recovery;
 pub mod report;
+pub mod rights;
+pub mod store;

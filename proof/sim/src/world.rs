@@ -5,7 +5,7 @@
 //!
 //! | world | file |
 //! |---|---|
-//! | one group that serves a store | `consensus` |
+//! | one group that serves a store, and on request keyspaces on the same nodes | `consensus` |
 //! | several groups or single processes that commit transactions together | `commit` |
 //!
 //! The nodes of [`crate::chord`] have a world of their own.
@@ -14,5 +14,6 @@ pub mod cluster;
 pub mod commit;
 pub mod consensus;
 mod disks;
+mod keyspaces;
 mod operator;
 mod recovery;

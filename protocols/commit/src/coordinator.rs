@@ -12,16 +12,16 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::contract::{Effect, Effects, Outcome, Refusal, backoff, send};
-use crate::driver::{Coordination, Notification, Stage};
 use crate::ids::{Age, Ballot, SiteId, Timestamp, TxnId};
 use crate::message::{Body, Vote};
 use crate::record::{Decision, Protocol, Reason, Record, Termination};
 use crate::rules::Rules;
-use crate::site::Site;
-use crate::state::Verdict;
+use crate::state::CoordinatorDecision;
+use crate::step::Step;
+use crate::volatile::{Coordination, Notification, Stage};
 use crate::work::{OPERATIONS, PARTICIPANTS, Resource, Work};
 
-impl<S: Resource, R: Rules> Site<S, R> {
+impl<S: Resource, R: Rules> Step<'_, S, R> {
     /// A client starts a transaction, or repeats the request.
     pub(crate) fn begin(
         &mut self,
@@ -429,7 +429,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
 }
 
 /// The outcome for the client.
-fn outcome(verdict: &Verdict) -> Outcome {
+fn outcome(verdict: &CoordinatorDecision) -> Outcome {
     match verdict.decision {
         Decision::Commit { ts, first } => Outcome::Committed { ts, first, answers: verdict.answers.clone() },
         Decision::Abort => Outcome::Aborted(verdict.reason),

@@ -1,123 +1,105 @@
-//! The volatile state of a site: what its driver holds beyond the durable state, and reads that wait. All of it can be
-//! lost at any moment.
+//! The driver: everything of a site that is not replicated.
+//!
+//! Only a record changes the durable [`State`]; ticks, messages and requests read it. So a host whose state is shared with readers
+//! keeps the two apart, and needs a write lock for [`Driver::apply`] alone. Others use a [`Site`](crate::Site), which has both.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
+use core::marker::PhantomData;
 
-use bytes::Bytes;
+use quorate_protocol::Violation;
 
-use crate::ids::{Age, Ballot, ReadId, Seniority, SiteId, Timestamp, TxnId};
-use crate::locks::Locks;
-use crate::proposals::Proposals;
-use crate::record::{Decision, Protocol, Record};
-use crate::work::Work;
+use crate::contract::{Config, Effects, Event, InDoubt};
+use crate::ids::Timestamp;
+use crate::record::Record;
+use crate::rules::{Paper, Rules};
+use crate::state::State;
+use crate::step::Step;
+use crate::volatile::{Reads, Volatile};
+use crate::work::Resource;
 
-/// The driver's state. See [`Event::Drive`](crate::Event::Drive).
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Driver {
-    pub(crate) proposals: Proposals,
-    pub(crate) coordinating: BTreeMap<TxnId, Coordination>,
-    pub(crate) notifying: BTreeMap<TxnId, Notification>,
-    /// Records that wait for locks, the oldest transaction first.
-    pub(crate) waiting: BTreeMap<Seniority, Record>,
-    /// The locks they need.
-    pub(crate) wanted: Locks,
-    /// The locks of proposed records.
-    pub(crate) intents: Locks,
-    pub(crate) doubts: BTreeMap<TxnId, Doubt>,
-    /// Locks have changed since the waiting records were last checked.
-    pub(crate) locks_changed: bool,
+#[derive(Clone, Debug)]
+pub struct Driver<R = Paper> {
+    config: Config,
+    driving: bool,
+    volatile: Volatile,
+    reads: Reads,
+    ticks: u64,
+    now: Timestamp,
+    rules: PhantomData<R>,
 }
 
-impl Driver {
-    /// Returns true if something may have to be sent or proposed again.
-    pub(crate) fn is_active(&self) -> bool {
-        self.proposals.len() > 0
-            || !self.coordinating.is_empty()
-            || !self.notifying.is_empty()
-            || !self.doubts.is_empty()
+impl<R: Rules> Driver<R> {
+    /// It does not drive before [`Event::Drive`].
+    pub fn new(config: Config) -> Self {
+        let (volatile, reads, now) = Default::default();
+        Driver { config, driving: false, volatile, reads, ticks: 0, now, rules: PhantomData }
     }
-}
 
-/// A Yes: its timestamp, whether the comparisons hold, and the results of reads.
-pub(crate) type Yes = (Timestamp, bool, Bytes);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    Preparing,
-    /// The record of the decision is proposed or, in three phases, the record that it is ready.
-    Deciding,
-    /// Three phases: it is ready, and acknowledgements of the pre-commit are missing.
-    PreCommitting,
-    /// Parallel commit: it queries participants whose votes are missing.
-    Asking,
-}
-
-/// An undecided transaction at its coordinator.
-#[derive(Clone, Debug)]
-pub(crate) struct Coordination {
-    pub(crate) age: Age,
-    pub(crate) protocol: Protocol,
-    /// The work of each site; empty for a transaction taken over from an earlier driver.
-    pub(crate) works: BTreeMap<SiteId, Work>,
-    pub(crate) ts: Timestamp,
-    pub(crate) votes: BTreeMap<SiteId, Yes>,
-    pub(crate) acks: BTreeSet<SiteId>,
-    pub(crate) stage: Stage,
-    /// A client waits for the outcome here.
-    pub(crate) client: bool,
-    /// The client has been told; in a parallel commit that happens before the decision is durable.
-    pub(crate) told: bool,
-    pub(crate) at: u64,
-    pub(crate) tries: u64,
-    pub(crate) deadline: u64,
-}
-
-impl Coordination {
-    /// Returns true if this site is the only participant, so that no messages are needed.
-    pub(crate) fn is_local(&self, own: SiteId) -> bool {
-        self.works.len() == 1 && self.works.contains_key(&own)
+    /// # Panics
+    /// The event is [`Event::Applied`], for which there is [`Driver::apply`].
+    pub fn step<S: Resource>(&mut self, state: &State<S>, event: Event, effects: &mut Effects) {
+        match event {
+            Event::Tick { now } => (self.ticks, self.now) = (self.ticks + 1, now),
+            Event::Drive(drive) => self.driving = drive,
+            _ => {}
+        }
+        self.with(state).dispatch(event, effects);
     }
-}
 
-/// A committed transaction with participants that have not acknowledged it.
-#[derive(Clone, Debug)]
-pub(crate) struct Notification {
-    pub(crate) left: BTreeSet<SiteId>,
-    pub(crate) results: Vec<(SiteId, Bytes)>,
-    pub(crate) client: bool,
-    pub(crate) at: u64,
-    pub(crate) tries: u64,
-}
+    /// Apply the next record of the log.
+    pub fn apply<S: Resource>(&mut self, state: &mut State<S>, record: Record, effects: &mut Effects) {
+        let subject = record.subject();
+        let refused = matches!(record, Record::Refuse { .. });
+        let own = self.volatile.proposals.get(subject).is_none_or(|proposed| *proposed == record);
+        let change = state.apply::<R>(record);
+        self.with(state).on_applied(subject, refused, own, change, effects);
+    }
 
-/// A transaction in doubt: prepared, and not decided.
-#[derive(Clone, Debug)]
-pub(crate) struct Doubt {
-    /// The tick of the next enquiry or attempt.
-    pub(crate) at: u64,
-    /// The number of enquiries and attempts.
-    pub(crate) asked: u64,
-    /// This replica has driven since the transaction prepared, so the site has not failed meanwhile.
-    pub(crate) steady: bool,
-    pub(crate) attempt: Option<Attempt>,
-}
+    fn with<'a, S>(&'a mut self, state: &'a State<S>) -> Step<'a, S, R> {
+        let Driver { config, driving, ticks, now, rules, .. } = *self;
+        Step { config, state, driving, driver: &mut self.volatile, reads: &mut self.reads, ticks, now, rules }
+    }
 
-/// A participant's state: its latest attempt, and whether it has failed since it voted.
-pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
+    /// Take a reading of the clock between ticks. No timeout comes closer.
+    pub fn set_clock(&mut self, now: Timestamp) {
+        self.now = now;
+    }
 
-/// An attempt to terminate a transaction, led by this site.
-#[derive(Clone, Debug)]
-pub(crate) struct Attempt {
-    pub(crate) ballot: Ballot,
-    pub(crate) told: BTreeMap<SiteId, Told>,
-    /// The decision it aims at, once determined.
-    pub(crate) goal: Option<Decision>,
-    pub(crate) acks: BTreeSet<SiteId>,
-}
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
 
-/// Reads that wait until their timestamp is closed.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Reads {
-    pub(crate) waiting: BTreeMap<(Timestamp, ReadId), (Bytes, u64)>,
-    pub(crate) close_at: u64,
+    pub fn drives(&self) -> bool {
+        self.driving
+    }
+
+    /// The number of transactions waiting for locks.
+    pub fn waiting(&self) -> usize {
+        self.volatile.waiting.len()
+    }
+
+    /// Returns true if time matters: transactions have begun here and not ended, or wait for something.
+    pub fn is_active<S: Resource>(&self, state: &State<S>) -> bool {
+        state.has_locks() || state.unfinished() + self.waiting() > 0 || self.volatile.is_active()
+    }
+
+    /// Transactions in doubt: prepared here, with an unknown decision.
+    pub fn in_doubt<S>(&self, state: &State<S>) -> impl Iterator<Item = InDoubt> {
+        state.prepared.iter().map(|(txn, prepared)| InDoubt {
+            txn: *txn,
+            protocol: prepared.protocol,
+            participants: prepared.participants.clone(),
+            ts: prepared.ts,
+            accepted: prepared.accepted.map(|(_, decision)| decision),
+            asked: self.volatile.doubts.get(txn).map_or(0, |doubt| doubt.asked),
+        })
+    }
+
+    /// Check all invariants; for tests and the simulator.
+    ///
+    /// # Errors
+    /// A broken invariant: a bug, fatal for the replica.
+    pub fn check<S: Resource>(&self, state: &State<S>) -> Result<(), Violation> {
+        state.check()?;
+        self.volatile.check_waiting::<S, R>(state, &self.config)
+    }
 }

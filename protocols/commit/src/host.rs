@@ -3,34 +3,34 @@
 //! Its host looks here before it reads or changes anything: what a prepared transaction has locked is not to be touched before
 //! the decision.
 
-use quorate_protocol::codec::{Malformed, Reader};
-
-use crate::contract::Config;
 use crate::ids::{Timestamp, TxnId};
-use crate::rules::Rules;
-use crate::site::Site;
+use crate::record::Decision;
 use crate::state::State;
 use crate::work::{Resource, Work};
 
-impl<S: Resource, R: Rules> Site<S, R> {
+impl<S: Resource> State<S> {
+    pub fn resource(&self) -> &S {
+        &self.resource
+    }
+
     /// The resource, for changes of what nobody has locked.
     pub fn resource_mut(&mut self) -> &mut S {
-        &mut self.state.resource
+        &mut self.resource
     }
 
     /// Returns true if any transaction is prepared.
     pub fn has_locks(&self) -> bool {
-        !self.state.prepared.is_empty()
+        !self.prepared.is_empty()
     }
 
     /// Returns true if a prepared transaction has locked any of this work.
     pub fn conflicts(&self, work: &Work) -> bool {
-        self.has_locks() && !self.state.locks.conflicts(TxnId::default(), work).is_empty()
+        self.has_locks() && !self.locks.conflicts(TxnId::default(), work).is_empty()
     }
 
     /// Returns true if nothing would be lost with this site: no record was ever applied.
     pub fn is_blank(&self) -> bool {
-        let State { prepared, finished, ready, verdicts, floor, high, .. } = &self.state;
+        let State { prepared, finished, ready, verdicts, floor, high, .. } = self;
         prepared.is_empty()
             && finished.is_empty()
             && ready.is_empty()
@@ -39,24 +39,18 @@ impl<S: Resource, R: Rules> Site<S, R> {
             && *high == Timestamp::default()
     }
 
-    /// Returns true if time matters: transactions have begun here and not ended, or wait for something.
-    pub fn is_active(&self) -> bool {
-        self.has_locks() || self.unfinished() + self.waiting() > 0 || self.driver.is_active()
+    /// The number of transactions that are coordinated here, have a record, and are not acknowledged by all participants.
+    pub fn unfinished(&self) -> usize {
+        self.open.len() + self.ready.len()
     }
 
-    /// Restore a site whose image has only a part of the resource; `complete` adds the rest.
-    ///
-    /// # Errors
-    /// The bytes are not such an image.
-    pub fn decode_part<T: Resource>(
-        config: Config,
-        input: &mut Reader,
-        complete: impl FnOnce(T) -> S,
-    ) -> Result<Self, Malformed> {
-        let State { resource, prepared, finished, ready, verdicts, open, locks, closed, high, floor } =
-            State::<T>::decode::<R>(input)?;
-        let resource = complete(resource);
-        let state = State { resource, prepared, finished, ready, verdicts, open, locks, closed, high, floor };
-        Ok(Site::with(config, state))
+    /// This site's decision as coordinator, as long as it is remembered.
+    pub fn verdict(&self, txn: TxnId) -> Option<Decision> {
+        self.verdicts.get(&txn).map(|verdict| verdict.decision)
+    }
+
+    /// The same as participant; a No counts as an abort.
+    pub fn fate(&self, txn: TxnId) -> Option<Decision> {
+        self.finished.get(&txn).map(|finished| finished.decision)
     }
 }

@@ -11,11 +11,12 @@ use crate::ids::{Timestamp, TxnId};
 use crate::locks::Locks;
 use crate::record::{decode_answers, decode_sites};
 use crate::rules::Rules;
-use crate::state::{Finished, Prepared, Ready, State, Verdict, locked};
+use crate::state::{CoordinatorDecision, Prepared, Ready, Resolution, State, locked};
 use crate::work::Resource;
 
 impl<S: Resource> State<S> {
-    pub(crate) fn encode(&self, out: &mut Writer) {
+    /// Write the resource, then everything else.
+    pub fn encode(&self, out: &mut Writer) {
         self.resource.encode(out);
         map(&self.prepared, out);
         map(&self.finished, out);
@@ -28,9 +29,13 @@ impl<S: Resource> State<S> {
         out.u64(self.floor);
     }
 
-    pub(crate) fn decode<R: Rules>(input: &mut Reader) -> Result<Self, Malformed> {
+    /// Read the rest of an image, after its resource.
+    ///
+    /// # Errors
+    /// The bytes are not such an image.
+    pub fn decode_with<R: Rules>(resource: S, input: &mut Reader) -> Result<Self, Malformed> {
         let mut state = State {
-            resource: S::decode(input)?,
+            resource,
             prepared: unmap(input)?,
             finished: unmap(input)?,
             ready: unmap(input)?,
@@ -66,6 +71,6 @@ fn unmap<V: Decode>(input: &mut Reader) -> Result<BTreeMap<TxnId, V>, Malformed>
 layout!(struct Prepared {
     age, protocol, participants <- decode_sites, work, ts, holds, answer, promised, accepted,
 });
-layout!(struct Finished { decision, reason, result, held });
+layout!(struct Resolution { decision, reason, result, held });
 layout!(struct Ready { protocol, decision, participants <- decode_sites, answers <- decode_answers });
-layout!(struct Verdict { decision, reason, participants <- decode_sites, answers <- decode_answers });
+layout!(struct CoordinatorDecision { decision, reason, participants <- decode_sites, answers <- decode_answers });

@@ -29,8 +29,8 @@
 //! | `record`, `message` | durable records, messages, and their encoding |
 //! | `rules` | the rules that a test can break |
 //! | `state`, `image` | the durable state, how records change it, its encoding |
-//! | `proposals`, `driver` | records that wait to be applied; the driver's volatile state |
-//! | `site` | the site, and the dispatch of events |
+//! | `proposals`, `volatile` | records that wait to be applied; the driver's volatile state |
+//! | `driver`, `step`, `site` | the driver; its dispatch of events; state and driver as one value |
 //! | `host` | what a host needs whose resource also serves others |
 //! | `locks`, `queue` | locks on keys and ranges; wait-die |
 //! | `coordinator`, `parallel`, `participant`, `termination`, `reads` | the roles of a site |
@@ -70,14 +70,18 @@ mod record;
 mod rules;
 mod site;
 mod state;
+mod step;
 mod termination;
+mod volatile;
 mod work;
 
 pub use contract::{Config, Effect, Effects, Event, InDoubt, Outcome, Refusal};
+pub use driver::Driver;
 pub use ids::{Age, Ballot, ReadId, Seniority, SiteId, Timestamp, TxnId};
 pub use locks::Locks;
 pub use message::{Body, Message, Vote};
 pub use record::{Decision, Protocol, Reason, Record, Termination};
 pub use rules::{Paper, Rules};
 pub use site::Site;
+pub use state::State;
 pub use work::{Evaluation, OPERATIONS, PARTICIPANTS, Resource, Span, Work};

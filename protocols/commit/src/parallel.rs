@@ -12,15 +12,15 @@
 //! only a No aborts the transaction. It waits while a participant's site is down that may have voted.
 
 use crate::contract::{Effects, send};
-use crate::driver::Stage;
 use crate::ids::{Ballot, Timestamp, TxnId};
 use crate::message::Body;
 use crate::record::{Decision, Protocol, Record, Subject};
 use crate::rules::Rules;
-use crate::site::Site;
+use crate::step::Step;
+use crate::volatile::Stage;
 use crate::work::Resource;
 
-impl<S: Resource, R: Rules> Site<S, R> {
+impl<S: Resource, R: Rules> Step<'_, S, R> {
     /// Record that the transaction is staged. Its commit timestamp follows from the votes.
     pub(crate) fn stage(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(asked) = self.driver.coordinating.get(&txn) else { return };

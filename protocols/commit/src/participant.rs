@@ -9,15 +9,15 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::contract::{Effects, backoff, send};
-use crate::driver::Doubt;
 use crate::ids::{SiteId, TxnId};
 use crate::message::{Body, Vote};
 use crate::record::{Decision, Protocol, Reason, Record};
 use crate::rules::Rules;
-use crate::site::Site;
+use crate::step::Step;
+use crate::volatile::Doubt;
 use crate::work::Resource;
 
-impl<S: Resource, R: Rules> Site<S, R> {
+impl<S: Resource, R: Rules> Step<'_, S, R> {
     /// The coordinator requests a vote.
     pub(crate) fn on_prepare(&mut self, txn: TxnId, record: Record, effects: &mut Effects) {
         if self.state.is_stale::<R>(txn) && self.state.is_unvoted(txn) {

@@ -14,13 +14,14 @@ use quorate_protocol::Violation;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::contract::Effects;
+use crate::contract::{Config, Effects};
 use crate::ids::{Seniority, TxnId};
 use crate::proposals::Proposal;
 use crate::record::{Decision, Reason, Record};
 use crate::rules::Rules;
-use crate::site::Site;
-use crate::state::locked;
+use crate::state::{State, locked};
+use crate::step::Step;
+use crate::volatile::Volatile;
 use crate::work::{Resource, Work};
 
 /// The transaction and the work of a record that needs locks.
@@ -33,7 +34,7 @@ fn needs(record: &Record) -> Option<(Seniority, &Work)> {
     }
 }
 
-impl<S: Resource, R: Rules> Site<S, R> {
+impl<S: Resource, R: Rules> Step<'_, S, R> {
     /// Propose this record if its locks are free; otherwise wait, or die.
     pub(crate) fn acquire(&mut self, record: Record, effects: &mut Effects) {
         let Some((seniority, work)) = needs(&record) else { return };
@@ -41,11 +42,11 @@ impl<S: Resource, R: Rules> Site<S, R> {
         if known || self.is_full() {
             return;
         }
-        let blockers = self.blockers(seniority, work);
+        let blockers = self.driver.blockers::<S, R>(self.state, seniority, work);
         if blockers.is_empty() {
             self.driver.intents.hold(seniority, &locked::<R>(work));
             self.driver.locks_changed = true;
-            self.propose_locked(record, effects);
+            self.propose(record, effects);
         } else if dies::<R>(&blockers, seniority) {
             self.die(record, Reason::Conflict, effects);
         } else if self.driver.waiting.len() >= self.config.max_waiting {
@@ -55,31 +56,6 @@ impl<S: Resource, R: Rules> Site<S, R> {
             self.driver.waiting.insert(seniority, record);
             self.driver.locks_changed = true;
         }
-    }
-
-    fn propose_locked(&mut self, record: Record, effects: &mut Effects) {
-        if matches!(record, Record::Prepare { .. }) && !R::records_its_yes() {
-            self.vote_without_record(record, effects);
-        } else {
-            self.propose(record, effects);
-        }
-    }
-
-    /// The planted bug of voting Yes without a durable record.
-    fn vote_without_record(&mut self, record: Record, effects: &mut Effects) {
-        let Some(txn) = record.txn() else { return };
-        self.state.apply::<R>(record);
-        self.on_vote_applied(txn, effects);
-    }
-
-    /// The transactions with conflicting locks.
-    fn blockers(&self, seniority: Seniority, work: &Work) -> BTreeSet<Seniority> {
-        let (txn, work) = (seniority.1, locked::<R>(work));
-        let mut blockers = self.state.locks.conflicts(txn, &work);
-        blockers.extend(self.driver.intents.conflicts(txn, &work));
-        let wanted = self.driver.wanted.conflicts(txn, &work);
-        blockers.extend(wanted.into_iter().filter(|other| *other < seniority));
-        blockers
     }
 
     fn die(&mut self, record: Record, reason: Reason, effects: &mut Effects) {
@@ -105,7 +81,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
         for seniority in waiting {
             let Some(record) = self.driver.waiting.get(&seniority) else { continue };
             let Some((_, work)) = needs(record) else { continue };
-            let blockers = self.blockers(seniority, work);
+            let blockers = self.driver.blockers::<S, R>(self.state, seniority, work);
             if (blockers.is_empty() || dies::<R>(&blockers, seniority))
                 && let Some(record) = self.driver.waiting.remove(&seniority)
             {
@@ -145,25 +121,48 @@ impl<S: Resource, R: Rules> Site<S, R> {
             self.driver.waiting.retain(|seniority, _| seniority.1 != txn);
         }
     }
+}
 
-    pub(crate) fn check_waiting(&self) -> Result<(), Violation> {
-        for (seniority, record) in &self.driver.waiting {
-            let older = |work| R::younger_dies() && dies::<R>(&self.blockers(*seniority, work), *seniority);
+impl Volatile {
+    /// The transactions with conflicting locks.
+    fn blockers<S, R: Rules>(
+        &self,
+        state: &State<S>,
+        seniority: Seniority,
+        work: &Work,
+    ) -> BTreeSet<Seniority> {
+        let (txn, work) = (seniority.1, locked::<R>(work));
+        let mut blockers = state.locks.conflicts(txn, &work);
+        blockers.extend(self.intents.conflicts(txn, &work));
+        let wanted = self.wanted.conflicts(txn, &work);
+        blockers.extend(wanted.into_iter().filter(|other| *other < seniority));
+        blockers
+    }
+
+    pub(crate) fn check_waiting<S, R: Rules>(
+        &self,
+        state: &State<S>,
+        config: &Config,
+    ) -> Result<(), Violation> {
+        for (seniority, record) in &self.waiting {
+            let older = |work| {
+                R::younger_dies() && dies::<R>(&self.blockers::<S, R>(state, *seniority, work), *seniority)
+            };
             if needs(record).is_none_or(|(_, work)| older(work)) {
                 return Err(Violation("no waiting transaction is blocked by an older one"));
             }
         }
-        if !self.driver.wanted.holders().eq(self.wanting()) {
+        if !self.wanted.holders().eq(self.wanting()) {
             return Err(Violation("exactly the waiting transactions want locks"));
         }
-        if self.driver.waiting.len() > self.config.max_waiting {
+        if self.waiting.len() > config.max_waiting {
             return Err(Violation("the queue of waiting transactions is bounded"));
         }
         Ok(())
     }
 
     fn wanting(&self) -> impl Iterator<Item = TxnId> {
-        self.driver.waiting.keys().map(|seniority| seniority.1).collect::<BTreeSet<_>>().into_iter()
+        self.waiting.keys().map(|seniority| seniority.1).collect::<BTreeSet<_>>().into_iter()
     }
 }
 

@@ -12,10 +12,10 @@ use crate::contract::{Effect, Effects, Refusal};
 use crate::ids::{ReadId, Timestamp};
 use crate::record::Record;
 use crate::rules::Rules;
-use crate::site::Site;
+use crate::step::Step;
 use crate::work::Resource;
 
-impl<S: Resource, R: Rules> Site<S, R> {
+impl<S: Resource, R: Rules> Step<'_, S, R> {
     pub(crate) fn read(&mut self, read: ReadId, at: Timestamp, payload: Bytes, effects: &mut Effects) {
         if at <= self.state.closed {
             effects.push(Effect::ReadDone { read, answer: self.state.resource.read(at, &payload) });

@@ -1,31 +1,21 @@
-//! The site: durable state, the driver's volatile state, and the dispatch of events.
-
-use core::marker::PhantomData;
+//! The site as one value: its durable state and its driver.
 
 use quorate_protocol::Violation;
 use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
 
-use crate::contract::{Config, Effect, Effects, Event, InDoubt, send};
-use crate::driver::{Driver, Reads};
+use crate::contract::{Config, Effect, Effects, Event, InDoubt};
+use crate::driver::Driver;
 use crate::ids::{SiteId, Timestamp, TxnId};
-use crate::message::{Body, Message};
-use crate::proposals::Proposal;
-use crate::record::{Decision, Record, Subject};
+use crate::record::{Decision, Record};
 use crate::rules::{Paper, Rules};
-use crate::state::{Change, State};
-use crate::work::Resource;
+use crate::state::State;
+use crate::work::{Resource, Work};
 
 /// A replica of a site.
 #[derive(Clone, Debug)]
 pub struct Site<S, R = Paper> {
-    pub(crate) config: Config,
-    pub(crate) state: State<S>,
-    pub(crate) driving: bool,
-    pub(crate) driver: Driver,
-    pub(crate) reads: Reads,
-    pub(crate) ticks: u64,
-    pub(crate) now: Timestamp,
-    rules: PhantomData<R>,
+    state: State<S>,
+    driver: Driver<R>,
 }
 
 impl<S: Resource, R: Rules> Site<S, R> {
@@ -39,7 +29,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
     /// # Errors
     /// The bytes are not such an image.
     pub fn decode(config: Config, input: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Site::with(config, State::decode::<R>(input)?))
+        Site::decode_part(config, input, |resource: S| resource)
     }
 
     /// Write an image of the durable state: the same at all replicas that have applied the same records.
@@ -47,173 +37,72 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.state.encode(out);
     }
 
-    pub(crate) fn with(config: Config, state: State<S>) -> Self {
-        Site {
-            config,
-            state,
-            driving: false,
-            driver: Driver::default(),
-            reads: Reads::default(),
-            ticks: 0,
-            now: Timestamp::default(),
-            rules: PhantomData,
-        }
+    /// Restore a site whose image has only a part of the resource; `complete` adds the rest.
+    ///
+    /// # Errors
+    /// The bytes are not such an image.
+    pub fn decode_part<T: Resource>(
+        config: Config,
+        input: &mut Reader,
+        complete: impl FnOnce(T) -> S,
+    ) -> Result<Self, Malformed> {
+        let resource = complete(T::decode(input)?);
+        Ok(Site::with(config, State::decode_with::<R>(resource, input)?))
+    }
+
+    fn with(config: Config, state: State<S>) -> Self {
+        Site { state, driver: Driver::new(config) }
     }
 
     pub fn step(&mut self, event: Event, effects: &mut Effects) {
+        let before = effects.len();
         match event {
-            Event::Tick { now } => self.tick(now, effects),
-            Event::Receive { from, message } if self.driving => self.receive(from, message, effects),
-            Event::Receive { .. } => {}
-            Event::Drive(drive) => self.set_driving(drive, effects),
-            Event::Begin { txn, age, protocol, works } => self.begin(txn, age, protocol, works, effects),
-            Event::Read { read, at, payload } => self.read(read, at, payload, effects),
-            Event::Applied(record) => self.on_applied(record, effects),
-            Event::Lost(record) => self.driver.proposals.lost(&record, &self.config, self.ticks),
-            Event::Floor(epoch) if self.driving && epoch > self.state.floor => {
-                self.propose(Record::Floor { epoch }, effects);
-            }
-            Event::Floor(_) => {}
+            Event::Applied(record) => self.driver.apply(&mut self.state, record, effects),
+            event => self.driver.step(&self.state, event, effects),
         }
-        if core::mem::take(&mut self.driver.locks_changed) {
-            self.retry_waiting(effects);
+        // With this rule broken, a Yes takes effect without having been in the log.
+        let is_yes = |effect: &mut Effect| matches!(effect, Effect::Propose(Record::Prepare { .. }));
+        while !R::records_its_yes() {
+            let Some(Effect::Propose(record)) = effects.extract_if(before.., is_yes).next() else { break };
+            self.driver.apply(&mut self.state, record, effects);
         }
-    }
-
-    fn tick(&mut self, now: Timestamp, effects: &mut Effects) {
-        self.ticks += 1;
-        self.now = now;
-        if self.driving {
-            self.driver.proposals.again(self.ticks, effects);
-            self.tick_coordinator(effects);
-            self.resend_decisions(effects);
-            self.tick_in_doubt(effects);
-            self.tick_closing(effects);
-        }
-        self.expire_reads(effects);
-    }
-
-    fn receive(&mut self, from: SiteId, message: Message, effects: &mut Effects) {
-        let txn = message.txn;
-        match message.body {
-            Body::Prepare { age, protocol, participants, work, ts } => {
-                if from == txn.coordinator && participants.contains(&self.config.own) {
-                    let record = Record::Prepare { txn, age, protocol, participants, work, ts };
-                    self.on_prepare(txn, record, effects);
-                }
-            }
-            Body::Vote(vote) => self.on_vote(from, txn, vote, effects),
-            Body::Decision(decision) => self.on_decision(from, txn, decision, effects),
-            Body::Ack { result } => self.on_ack(from, txn, result, effects),
-            Body::Enquiry if txn.coordinator == self.config.own => self.on_enquiry(from, txn, effects),
-            Body::Enquiry => self.on_peer_enquiry(from, txn, effects),
-            Body::Wait => self.on_wait(from, txn),
-            Body::PreCommit { ballot, decision } => {
-                self.on_pre_commit(from, txn, ballot, decision, effects);
-            }
-            Body::PreAck { ballot } => self.on_pre_ack(from, txn, ballot, effects),
-            Body::Query { ballot } => self.on_query(from, txn, ballot, effects),
-            Body::State { ballot, accepted, recovered } => {
-                self.on_state(from, txn, ballot, accepted, recovered, effects);
-            }
-        }
-    }
-
-    /// Start driving from the durable state, or stop.
-    fn set_driving(&mut self, drive: bool, effects: &mut Effects) {
-        let before = core::mem::take(&mut self.driver);
-        for (txn, coordinating) in before.coordinating {
-            if coordinating.client && !coordinating.told {
-                effects.push(Effect::Outcome { txn, outcome: crate::Outcome::Unknown });
-            }
-        }
-        self.driving = drive;
-        if drive {
-            self.resume_notifying();
-            self.resume_ready();
-            self.resume_doubts();
-        }
-    }
-
-    fn on_applied(&mut self, record: Record, effects: &mut Effects) {
-        let subject = record.subject();
-        let refused = matches!(record, Record::Refuse { .. });
-        let own = self.driver.proposals.get(subject).is_none_or(|proposed| *proposed == record);
-        let change = self.state.apply::<R>(record);
-        let open = matches!(change, Change::Decided(txn, _) if !self.state.verdicts.contains_key(&txn));
-        // Another driver's record that decided nothing: our own is still needed.
-        let proposal = if open && !own { None } else { self.driver.proposals.remove(subject) };
-        match change {
-            Change::Resolved(txn, Some((decision, result))) => {
-                effects.push(Effect::Resolved { txn, decision, result });
-                self.on_resolution_applied(txn, refused, effects);
-            }
-            Change::Resolved(txn, None) => self.on_resolution_applied(txn, refused, effects),
-            Change::Voted(txn) => self.on_vote_applied(txn, effects),
-            Change::Clash(txn) => self.on_lock_conflict(txn, proposal.as_ref(), effects),
-            Change::Joined(txn) => self.on_attempt_applied(txn, effects),
-            Change::Decided(txn, made) => self.on_decision_applied(txn, made, effects),
-            Change::Stale(txn) => self.on_stale_record(txn, effects),
-            Change::Forgot(txn) => {
-                self.driver.notifying.remove(&txn);
-            }
-            Change::Moved => {}
-        }
-        if let Some(proposal) = proposal {
-            self.answer_askers(&proposal, effects);
-        }
-        self.driver.proposals.fill(&self.config, effects);
-        self.serve_reads(effects);
-    }
-
-    /// Answer the sites that enquired about a transaction.
-    fn answer_askers(&self, proposal: &Proposal, effects: &mut Effects) {
-        let Some(txn) = proposal.record.txn() else { return };
-        let known = match proposal.record {
-            Record::Decide { .. } => self.state.verdicts.get(&txn).map(|verdict| verdict.decision),
-            _ => self.state.finished.get(&txn).map(|finished| finished.decision),
-        };
-        for (to, decision) in proposal.askers.iter().zip(core::iter::repeat(known)) {
-            if let Some(decision) = decision {
-                send(effects, *to, txn, Body::Decision(decision));
-            }
-        }
-    }
-
-    /// Propose a record, unless one with the same subject is already proposed.
-    pub(crate) fn propose(&mut self, record: Record, effects: &mut Effects) {
-        self.driver.proposals.add(record, &self.config, effects);
-    }
-
-    /// Returns true if a record with this subject is proposed.
-    pub(crate) fn is_proposing(&self, subject: Subject) -> bool {
-        self.driver.proposals.get(subject).is_some()
-    }
-
-    /// Propose a record, and send the decision to `asker` afterwards.
-    pub(crate) fn propose_for(&mut self, asker: SiteId, record: Record, effects: &mut Effects) {
-        let subject = record.subject();
-        if !self.is_full() {
-            self.propose(record, effects);
-        }
-        self.driver.proposals.ask(subject, asker);
-    }
-
-    /// Returns true if too many records are waiting. Requests from other sites are then dropped; they will be repeated.
-    pub(crate) fn is_full(&self) -> bool {
-        self.driver.proposals.len() >= 4 * self.config.max_waiting + self.config.max_coordinating
     }
 
     pub fn drives(&self) -> bool {
-        self.driving
+        self.driver.drives()
     }
 
     pub fn own(&self) -> SiteId {
-        self.config.own
+        self.driver.config().own
     }
 
     pub fn resource(&self) -> &S {
         &self.state.resource
+    }
+
+    /// See [`State::resource_mut`].
+    pub fn resource_mut(&mut self) -> &mut S {
+        self.state.resource_mut()
+    }
+
+    /// See [`State::has_locks`].
+    pub fn has_locks(&self) -> bool {
+        self.state.has_locks()
+    }
+
+    /// See [`State::conflicts`].
+    pub fn conflicts(&self, work: &Work) -> bool {
+        self.state.conflicts(work)
+    }
+
+    /// See [`State::is_blank`].
+    pub fn is_blank(&self) -> bool {
+        self.state.is_blank()
+    }
+
+    /// See [`Driver::is_active`].
+    pub fn is_active(&self) -> bool {
+        self.driver.is_active(&self.state)
     }
 
     /// The closed timestamp: no further transaction commits at or before it.
@@ -237,34 +126,27 @@ impl<S: Resource, R: Rules> Site<S, R> {
     }
 
     pub fn verdict(&self, txn: TxnId) -> Option<Decision> {
-        self.state.verdicts.get(&txn).map(|verdict| verdict.decision)
+        self.state.verdict(txn)
     }
 
     pub fn fate(&self, txn: TxnId) -> Option<Decision> {
-        self.state.finished.get(&txn).map(|finished| finished.decision)
+        self.state.fate(txn)
     }
 
     /// Transactions in doubt: prepared here, with an unknown decision. For administrators.
     pub fn in_doubt(&self) -> impl Iterator<Item = InDoubt> {
-        self.state.prepared.iter().map(|(txn, prepared)| InDoubt {
-            txn: *txn,
-            protocol: prepared.protocol,
-            participants: prepared.participants.clone(),
-            ts: prepared.ts,
-            accepted: prepared.accepted.map(|(_, decision)| decision),
-            asked: self.driver.doubts.get(txn).map_or(0, |doubt| doubt.asked),
-        })
+        self.driver.in_doubt(&self.state)
     }
 
     /// The number of committed transactions that not all participants have acknowledged, and of those that are ready
     /// and not decided.
     pub fn unfinished(&self) -> usize {
-        self.state.open.len() + self.state.ready.len()
+        self.state.unfinished()
     }
 
     /// The number of transactions waiting for locks, on the driver.
     pub fn waiting(&self) -> usize {
-        self.driver.waiting.len()
+        self.driver.waiting()
     }
 
     /// Check all invariants; for tests and the simulator.
@@ -272,8 +154,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
     /// # Errors
     /// A broken invariant: a bug, fatal for the replica.
     pub fn check(&self) -> Result<(), Violation> {
-        self.state.check()?;
-        self.check_waiting()
+        self.driver.check(&self.state)
     }
 }
 

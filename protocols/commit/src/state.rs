@@ -40,7 +40,7 @@ pub struct Prepared {
 
 /// A transaction finished at a participant: it voted No, or knows the decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finished {
+pub struct Resolution {
     pub decision: Decision,
     /// The reason for an abort.
     pub reason: Reason,
@@ -62,7 +62,7 @@ pub struct Ready {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct CoordinatorDecision {
     pub decision: Decision,
     /// The reason for an abort.
     pub reason: Reason,
@@ -92,13 +92,14 @@ pub(crate) enum Change {
     Moved,
 }
 
+/// The durable state of a site, with its resource. A [`Driver`](crate::Driver) applies records to it.
 #[derive(Clone, Debug)]
 pub struct State<S> {
     pub(crate) resource: S,
     pub(crate) prepared: BTreeMap<TxnId, Prepared>,
-    pub(crate) finished: BTreeMap<TxnId, Finished>,
+    pub(crate) finished: BTreeMap<TxnId, Resolution>,
     pub(crate) ready: BTreeMap<TxnId, Ready>,
-    pub(crate) verdicts: BTreeMap<TxnId, Verdict>,
+    pub(crate) verdicts: BTreeMap<TxnId, CoordinatorDecision>,
     /// Committed transactions that not all participants have acknowledged.
     pub(crate) open: BTreeSet<TxnId>,
     /// Derived from `prepared`.
@@ -119,7 +120,7 @@ pub(crate) fn locked<R: Rules>(work: &Work) -> Cow<'_, Work> {
 }
 
 impl<S: Resource> State<S> {
-    pub(crate) fn new(resource: S) -> Self {
+    pub fn new(resource: S) -> Self {
         State {
             resource,
             prepared: BTreeMap::new(),
@@ -152,7 +153,7 @@ impl<S: Resource> State<S> {
             Record::Refuse { txn, reason } => {
                 if self.is_unvoted(txn) && !self.is_stale::<R>(txn) {
                     let (decision, result) = (Decision::Abort, Bytes::new());
-                    self.finished.insert(txn, Finished { decision, reason, result, held: false });
+                    self.finished.insert(txn, Resolution { decision, reason, result, held: false });
                     return Change::Resolved(txn, Some((Decision::Abort, Bytes::new())));
                 }
                 Change::Voted(txn)
@@ -173,7 +174,7 @@ impl<S: Resource> State<S> {
                 Change::Decided(txn, None)
             }
             Record::Decide { txn, decision, reason, learnt, participants, answers } => {
-                self.decide::<R>(txn, learnt, Verdict { decision, reason, participants, answers })
+                self.decide::<R>(txn, learnt, CoordinatorDecision { decision, reason, participants, answers })
             }
             Record::Forget { txn } => {
                 self.open.remove(&txn);
@@ -296,12 +297,12 @@ impl<S: Resource> State<S> {
         self.locks.release(txn);
         if held || txn.epoch >= self.floor {
             let reason = Reason::Decided;
-            self.finished.insert(txn, Finished { decision, reason, result: result.clone(), held });
+            self.finished.insert(txn, Resolution { decision, reason, result: result.clone(), held });
         }
         Some((decision, result))
     }
 
-    fn decide<R: Rules>(&mut self, txn: TxnId, learnt: bool, verdict: Verdict) -> Change {
+    fn decide<R: Rules>(&mut self, txn: TxnId, learnt: bool, verdict: CoordinatorDecision) -> Change {
         let decided = self.verdicts.contains_key(&txn) && R::decision_is_final();
         let abort = verdict.decision == Decision::Abort;
         if decided || (abort && !learnt && R::third_round_commits() && self.ready.contains_key(&txn)) {
@@ -333,9 +334,10 @@ impl<S: Resource> State<S> {
         let Decision::Commit { ts, first } = decision else { return Change::Moved };
         let result = self.resource.commit(txn, ts, &work.payload, first);
         let reason = Reason::Decided;
-        self.finished.insert(txn, Finished { decision, reason, result: result.clone(), held: false });
+        self.finished.insert(txn, Resolution { decision, reason, result: result.clone(), held: false });
         let answers = Vec::from([(txn.coordinator, evaluation.answer)]);
-        self.verdicts.insert(txn, Verdict { decision, reason, participants: Vec::new(), answers });
+        self.verdicts
+            .insert(txn, CoordinatorDecision { decision, reason, participants: Vec::new(), answers });
         Change::Decided(txn, Some((decision, result)))
     }
 

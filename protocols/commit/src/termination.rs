@@ -19,15 +19,15 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::contract::{Effects, backoff, send};
-use crate::driver::{Attempt, Told};
 use crate::ids::{Ballot, SiteId, TxnId};
 use crate::message::Body;
 use crate::record::{Decision, Protocol, Record, Termination};
 use crate::rules::Rules;
-use crate::site::Site;
+use crate::step::Step;
+use crate::volatile::{Attempt, Told};
 use crate::work::Resource;
 
-impl<S: Resource, R: Rules> Site<S, R> {
+impl<S: Resource, R: Rules> Step<'_, S, R> {
     /// Terminate a transaction that has been in doubt for too long.
     pub(crate) fn terminate(
         &mut self,

@@ -1,31 +1,41 @@
-//! A consensus core with what every host needs around it, still pure.
+//! A group as a value: everything that a replica decides, whatever its protocol and whatever its kind of state.
 //!
-//! A [`Replica`] wraps a core of any protocol: proposals wait while no leader is known instead of being lost, reads are
-//! grouped and retried when a leadership ends, committed entries come out ready to be applied, and a bounded part of
-//! the log is retained for followers that were away for a moment.
+//! ```text
+//!   peers, log, clock            committed entries, confirmed reads, roles
+//!   proposals, reads ──▶ Orderer ────────────────────────────────────────▶ Machine ──▶ answers, events
+//!                           ▲                                                 │
+//!                           └──────── the leader's own commands, members ─────┘
+//! ```
 //!
-//! The state machine is not inside. In production it is applied on a thread of its own, so the replica
-//! returns entries and never reads them; the simulator does the same in one thread. Both hosts also use
-//! the [`Lessor`], which decides when a lease has expired: the leader's decision, by its own
-//! clock, carried out through the log.
+//! | module | decides |
+//! |---|---|
+//! | [`orderer`] | the order of commands, by a consensus core; retention of the log, changes of the membership, quiescence |
+//! | [`machine`] | what committed entries do to the state of a [`Kind`], and when reads may be served |
+//! | [`commits`] | a group's part in transactions across groups |
+//! | [`cluster`] | where groups have their replicas, and which of them a node starts and removes |
 //!
-//! # Invariants
-//!
-//! 1. Entries come out in order, each once in a life of the replica, beginning after what the state machine
-//!    held at the start.
-//! 2. A read becomes ready with an index no smaller than any write acknowledged before it was requested.
-//! 3. Waiting proposals and reads are bounded in number and in time.
+//! The server runs these with threads, files and sockets, the simulator with simulated ones. Ordering and applying are two values
+//! so that they can run in parallel.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
-mod lessor;
-mod quiescence;
-mod reads;
-mod replica;
-mod retention;
+pub mod cluster;
+pub mod commits;
+mod kind;
+pub mod machine;
+mod meta;
+pub mod orderer;
+mod target;
 
-pub use lessor::Lessor;
-pub use quiescence::{may_follow, may_rest};
-pub use replica::{Input, Limits, Output, Refusal, Replica};
+pub use kind::{Context, Kind, Now, Replicated};
+pub use machine::Machine;
+pub use meta::{applied_id, membership, position};
+pub use orderer::Orderer;
+pub use target::Target;
+
+pub type GroupId = u32;
+
+/// The group whose state lists the members of the cluster and all other groups.
+pub const FIRST_GROUP: GroupId = 1;

@@ -5,18 +5,20 @@
 //! `sim --protocol paxos --seed 601814`: a node that had been removed and switched off was made a voter again.)
 
 use bytes::Bytes;
-use quorate_group::{Input, Limits, Output, Replica};
+use quorate_group::Target;
+use quorate_group::orderer::{Input, Limits, Orderer, Output};
+use quorate_kv::{Member, Members};
 use quorate_paxos::Paxos;
 use quorate_protocol::{
-    Ballot, Config, Consensus, Entry, EntryKind, Index, LogId, Membership, NodeId, Random, Recovered, Role,
-    Seq,
+    Ballot, Config, Consensus, Effect, Entry, EntryKind, Event, Index, LogId, Membership, NodeId, Random,
+    Recovered, Role, Seq,
 };
 
 const OWN: NodeId = NodeId(1);
 
 /// A restarted replica: its state stands at slot 1, where nodes 1 and 2 voted; its log goes on to slot 4, where it
 /// votes alone.
-fn restarted() -> Replica<Paxos> {
+fn restarted() -> Orderer<Paxos> {
     let ballot = Ballot { round: 3, node: OWN };
     let of = |voters: &[u64]| Membership::new(voters.iter().copied().map(NodeId), []);
     let entry = |index, kind, data| Entry { id: LogId { ballot, index: Index(index) }, kind, data };
@@ -35,16 +37,17 @@ fn restarted() -> Replica<Paxos> {
         ..Recovered::default()
     };
     let core = Paxos::recover(Config::new(OWN, vec![]), durable, Random::new(7));
-    Replica::new(core, Limits::default())
+    Orderer::new(core, Limits::default())
 }
 
 /// Steps the replica with all writes durable at once. Returns the entries to apply.
-fn step(replica: &mut Replica<Paxos>, input: Input<<Paxos as Consensus>::Message>) -> Vec<Entry> {
+fn step(replica: &mut Orderer<Paxos>, input: Input<<Paxos as Consensus>::Message>) -> Vec<Entry> {
     let (mut out, mut applied) = (Vec::new(), Vec::new());
     replica.step(input, &mut out);
+    replica.reconcile(|_| true, &mut out);
     while let Some(seq) = last_write(&out, &mut applied) {
         out.clear();
-        replica.step(Input::Durable(seq), &mut out);
+        replica.step(Event::Durable(seq).into(), &mut out);
     }
     applied
 }
@@ -53,7 +56,7 @@ fn last_write<M>(out: &[Output<M>], applied: &mut Vec<Entry>) -> Option<Seq> {
     let mut last = None;
     for output in out {
         match output {
-            Output::Write { seq, .. } => last = Some(*seq),
+            Output::Core(Effect::Write { seq, .. }) => last = Some(*seq),
             Output::Apply(entries) => applied.extend(entries.iter().cloned()),
             _ => {}
         }
@@ -64,13 +67,12 @@ fn last_write<M>(out: &[Output<M>], applied: &mut Vec<Entry>) -> Option<Seq> {
 #[test]
 fn a_state_that_lags_behind_the_log_may_not_change_the_membership() {
     let mut replica = restarted();
-    let both = Membership::new([OWN, NodeId(2)], []);
+    let both = Target::of_members(&Members::founding([1, 2].map(|id| Member { id, ..Member::default() })));
     let mut applied = Vec::new();
-    while replica.status().role != Role::Leader {
-        assert!(!replica.is_state_current(Index(u64::MAX)), "it does not lead");
-        applied.extend(step(&mut replica, Input::Tick));
+    while replica.core().status().role != Role::Leader {
+        applied.extend(step(&mut replica, Event::Tick.into()));
     }
-    let (status, last) = (replica.status(), applied.last().map(|entry| entry.id.index));
+    let (status, last) = (replica.core().status(), applied.last().map(|entry| entry.id.index));
     assert_eq!(last, Some(Index(5)), "what it found, and its no-op");
     assert!(
         applied.iter().all(|entry| entry.id.ballot == status.promised),
@@ -80,11 +82,10 @@ fn a_state_that_lags_behind_the_log_may_not_change_the_membership() {
 
     // The state has applied slots up to 2, where node 2 still voted: its request may be obsolete.
     for at in [2, 4] {
-        step(&mut replica, Input::Change { target: both.clone(), at: Index(at) });
-        assert_eq!((replica.desired(), &replica.status().membership), (None, &status.membership), "at {at}");
+        step(&mut replica, Input::Target { target: both.clone(), at: Index(at) });
+        assert_eq!(replica.core().status().membership, status.membership, "at {at}");
     }
     // Once it has applied everything that the log held when this leader began, it is current.
-    step(&mut replica, Input::Change { target: both.clone(), at: Index(5) });
-    assert_eq!(replica.desired(), Some(&both));
-    assert!(replica.status().membership.is_joint());
+    step(&mut replica, Input::Target { target: both.clone(), at: Index(5) });
+    assert!(replica.core().status().membership.is_joint());
 }

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use quorate_group::{Input, Limits, Output, Replica};
+use quorate_group::orderer::{Limits, Orderer, Output};
 use quorate_paxos::Paxos;
-use quorate_protocol::{Config, Consensus, NodeId, Random, Recovered, Role};
+use quorate_protocol::{Config, Consensus, Effect, Event, NodeId, Random, Recovered, Role};
 use quorate_zab::Zab;
 
 const FIRST: usize = 1;
@@ -13,34 +13,34 @@ const FIRST: usize = 1;
 /// The ticks until the first leader of a new group of three knows itself to lead, if each message takes `delay` ticks.
 fn election_ticks<C: Consensus>(delay: usize) -> usize {
     let voters: Vec<NodeId> = (1..=3).map(NodeId).collect();
-    let mut replicas: Vec<Replica<C>> = (0..3)
+    let mut replicas: Vec<Orderer<C>> = (0..3)
         .map(|at| {
             let config = Config::new(voters[at], voters.clone());
             let first_leader_ticks = if at == FIRST { 2 * config.election_ticks } else { 0 };
             let core = C::recover(config, Recovered::default(), Random::new(at as u64));
-            Replica::new(core, Limits { first_leader_ticks, ..Limits::default() })
+            Orderer::new(core, Limits { first_leader_ticks, ..Limits::default() })
         })
         .collect();
-    let mut sent: VecDeque<Vec<(usize, Input<C::Message>)>> = (0..=delay).map(|_| Vec::new()).collect();
+    let mut sent: VecDeque<Vec<(usize, Event<C::Message>)>> = (0..=delay).map(|_| Vec::new()).collect();
     for ticks in 0..1_000 {
         let mut inputs = sent.pop_front().expect("one for each tick of the delay");
         sent.push_back(Vec::new());
-        inputs.extend((0..3).map(|at| (at, Input::Tick)));
+        inputs.extend((0..3).map(|at| (at, Event::Tick)));
         while let Some((at, input)) = inputs.pop() {
             let mut out = Vec::new();
-            replicas[at].step(input, &mut out);
+            replicas[at].step(input.into(), &mut out);
             for output in out {
                 match output {
-                    Output::Write { seq, .. } => inputs.push((at, Input::Durable(seq))),
-                    Output::Send { to, message, .. } => {
-                        let receive = Input::Receive { from: voters[at], message };
+                    Output::Core(Effect::Write { seq, .. }) => inputs.push((at, Event::Durable(seq))),
+                    Output::Core(Effect::Send { to, message, .. }) => {
+                        let receive = Event::Receive { from: voters[at], message };
                         sent[delay - 1].push((to.0 as usize - 1, receive));
                     }
                     _ => {}
                 }
             }
         }
-        if replicas[FIRST].status().role == Role::Leader {
+        if replicas[FIRST].core().status().role == Role::Leader {
             return ticks;
         }
     }

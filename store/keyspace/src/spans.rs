@@ -19,7 +19,7 @@ pub fn work<S: Storage>(command: &Command, state: &State<S>) -> Work {
     match command {
         Command::Put(put) => Work { writes: Vec::from([Span::Key(put.key.clone())]), ..Work::default() },
         Command::DeleteRange(delete) => Work { writes: Vec::from([span(&delete.range)]), ..Work::default() },
-        Command::Txn(txn) => txn_work(txn, Bytes::new()),
+        Command::Txn(txn) => txn_work(txn),
         Command::LeaseRevoke { id } => {
             let keys = state.lease(*id).map_or_else(Vec::new, |lease| lease.keys);
             Work { writes: keys.into_iter().map(Span::Key).collect(), ..Work::default() }
@@ -31,8 +31,8 @@ pub fn work<S: Storage>(command: &Command, state: &State<S>) -> Work {
 }
 
 /// What a transaction may read and write in either branch.
-pub fn txn_work(txn: &Txn, payload: Bytes) -> Work {
-    let mut work = Work { payload, ..Work::default() };
+pub fn txn_work(txn: &Txn) -> Work {
+    let mut work = Work::default();
     add(txn, &mut work);
     work
 }

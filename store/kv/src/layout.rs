@@ -1,7 +1,7 @@
 //! The bytes of commands, and of the tables that a state stores and members exchange.
 //!
 //! Logs and checkpoints contain these bytes, so a layout never changes: a new variant gets a new tag. The tests of
-//! `quorate-wire` and `quorate-storage` compare them with recorded ones. Passwords occur as hashes only.
+//! `quorate-keyspace` and `quorate-storage` compare them with recorded ones. Passwords occur as hashes only.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -71,9 +71,22 @@ layout!(enum Op "operation: unknown kind" {
     5 => Empty,
 });
 
-fn decode_nested(input: &mut Reader) -> Result<Txn, Malformed> {
+fn decode_nested<T: Decode>(input: &mut Reader) -> Result<T, Malformed> {
     input.nested(MAX_TXN_DEPTH - 1, Malformed("transaction: nested more than 64 deep"))
 }
+
+// The results of a transaction, which a keyspace remembers.
+
+layout!(struct TxnOutcome { succeeded, responses });
+layout!(struct OpOutcome { revision, outcome });
+layout!(enum OpResult "result: unknown kind" {
+    1 => Range(found),
+    2 => Put(previous),
+    3 => DeleteRange { deleted, prev_kvs },
+    4 => Txn(outcome <- decode_nested),
+});
+layout!(struct RangeOutcome { kvs, more, count });
+layout!(struct KeyValue { key, create_revision, mod_revision, version, value, lease });
 
 // Members and maintenance.
 

@@ -11,7 +11,8 @@
 //! | [`start`] | opens ports and files, finds the node's identity, puts everything together, and stops it again |
 //! | [`edge`] | client connections: HTTP/2, plain HTTP, metrics |
 //! | [`services`] | etcd's gRPC services; every call is admitted at one place |
-//! | [`group`] | one replicated state machine: consensus, apply, requests, leases, members, watches, checkpoints |
+//! | [`group`] | a keyspace with its clients: requests, leases, users, watches, transactions |
+//! | [`replica`] | runs the orderer and the machine of a group of any kind; checkpoints and images |
 //! | [`node`] | what all groups share: log, peers, mailboxes, metrics |
 //! | [`config`] | what an operator can set |
 //!
@@ -21,10 +22,10 @@
 //! | to a peer, from a peer | a socket | [`node::peers`] |
 //! | edge | HTTP/2 connections, and the batch of their frequent calls | [`edge::worker`], [`edge::batch`] |
 //! | clients (tokio) | tasks of services, HTTP/1 connections | [`edge::listener`], [`services`] |
-//! | consensus, one for each group | the core's clock, and the core when there is much to do | [`group::consensus`] |
-//! | apply, one for each group | large batches for the state machine | [`group::apply`] |
+//! | consensus, one for each group | the core's clock, and the core when there is much to do | [`replica::consensus`] |
+//! | apply, one for each group | large batches for the state machine | [`replica::apply`] |
 //! | watch, one for each group | the hub of watchers | [`group::watches`] |
-//! | checkpoint, one for each group | the way to the state's file | [`group::checkpoint`] |
+//! | checkpoint, one for each group | the way to the state's file | [`replica::checkpoint`] |
 //!
 //! A thread that cannot continue calls [`StopSignal::fail`](node::stop_signal::StopSignal::fail): the node ends and
 //! acknowledges nothing more.
@@ -36,6 +37,7 @@ mod edge;
 pub mod fuzzing;
 mod group;
 mod node;
+mod replica;
 mod services;
 mod start;
 

@@ -25,8 +25,6 @@ pub mod stop_signal;
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_kv::Directory;
-
 use crate::config::Config;
 use descriptors::Slots;
 use groups::Groups;
@@ -43,11 +41,15 @@ use stop_signal::StopSignal;
 
 /// To the thread that starts and ends the groups of keyspaces.
 pub enum KeyspacesInput {
-    /// The first group has applied this directory.
-    Directory(Arc<Directory>),
+    /// The first group has applied a change of the directory.
+    Directory,
+    /// A linearizable read of it has ended, or failed.
+    Read {
+        is_confirmed: bool,
+    },
     /// It has applied a change of the members.
     Members,
-    /// It has applied what this node knew before it started, and the directories above are part of that.
+    /// It has applied what this node knew before it started.
     CaughtUp,
     Stop,
 }

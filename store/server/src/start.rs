@@ -6,13 +6,13 @@
 //! wrong before a thread runs or a peer has heard of the node.
 
 mod assembly;
-mod balancer;
 mod bootstrap;
 pub mod data_dir;
 pub mod error;
 mod force_new;
 mod groups;
-mod keyspaces;
+mod keyspace_manager;
+mod kinds;
 pub mod moved;
 mod ports;
 mod protocols;

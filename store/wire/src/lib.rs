@@ -1,26 +1,19 @@
-//! The protocol between nodes, and the encoding of commands in the log.
+//! The protocol between nodes.
 //!
 //! A peer connection is a stream of [frames](frame), each with its own checksums; a frame has one [`Packet`]. The first
 //! packet in each direction is a [`Hello`], which detects other clusters, other protocols and unknown nodes before
 //! anything else is processed. Then follow messages of consensus cores, snapshot chunks, [questions between nodes](peer_request)
 //! and pings, in any order.
 //!
-//! A client's request becomes a [`Request`], which is opaque to the log, the peers and the disk.
-//!
 //! All encodings are fixed and little-endian, and use `quorate-protocol`'s codec. Decoding never panics, overflows the
 //! stack or allocates more than in proportion to its input; decoded values share the input buffer.
 #![forbid(unsafe_code)]
 
-pub mod command;
 pub mod frame;
 pub mod hello;
 pub mod packet;
 pub mod peer_request;
 
-pub use command::{
-    EncodeError, Request, decode_record, decode_request, encode_record, encode_request, encode_request_by,
-    level_of, peek_origin,
-};
 pub use frame::{Frame, FrameDecoder, FrameError, Kind, encode_frame, encode_segments};
 pub use hello::{Hello, HelloError, Local};
 pub use packet::{Packet, SnapshotChunk, encode_message};

@@ -49,7 +49,7 @@ pub enum PeerRequest {
     /// A message between leaders about transactions across keyspaces.
     Commit {
         /// Opaque here.
-        parcel: Bytes,
+        message: Bytes,
         /// The sender has no replica of the group, and so does not know its leader: pass it on.
         to_leader: bool,
     },
@@ -169,7 +169,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     6 => ReplaceLost { old, peer_urls },
     7 => InGroup { group, ask <- take_inner },
     8 => Rest { leader, round, last },
-    9 => Commit { parcel, to_leader },
+    9 => Commit { message, to_leader },
     10 => Keyspace,
     11 => HashKv { applied, revision },
     12 => Levels,

@@ -7,7 +7,7 @@ use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
 use crate::tree::{CRATE_FOLDERS, Tree};
 
-/// What each crate may depend on. `golden` and `harness` are test support: no part of the product lists them.
+/// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product lists them.
 const EDGES: [(&str, &[&str]); 28] = [
     ("protocol", &[]),
     ("synod", &["protocol"]),
@@ -18,7 +18,7 @@ const EDGES: [(&str, &[&str]); 28] = [
     ("chord", &["protocol"]),
     ("commit", &["protocol"]),
     ("kv", &["protocol"]),
-    ("group", &["protocol", "kv"]),
+    ("group", &["protocol", "commit", "kv", "ring"]),
     ("wal", &["protocol"]),
     ("storage", &["protocol", "kv"]),
     ("wire", &["protocol", "kv"]),
@@ -27,7 +27,7 @@ const EDGES: [(&str, &[&str]); 28] = [
     ("tls", &[]),
     ("client", &["api", "tls"]),
     ("checker", &[]),
-    ("keyspace", &["protocol", "commit", "kv", "ring"]),
+    ("keyspace", &["protocol", "commit", "kv", "group"]),
     ("golden", &["protocol"]),
     ("harness", &["protocol", "api", "client", "checker", "wire"]),
     (
@@ -40,8 +40,8 @@ const EDGES: [(&str, &[&str]); 28] = [
     (
         "sim",
         &[
-            "protocol", "synod", "raft", "paxos", "zab", "commit", "chord", "kv", "group", "wal", "storage",
-            "wire", "checker",
+            "protocol", "synod", "raft", "paxos", "zab", "commit", "chord", "kv", "group", "keyspace", "wal",
+            "storage", "wire", "checker",
         ],
     ),
     ("web", &["sim"]),

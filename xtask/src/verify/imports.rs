@@ -20,8 +20,8 @@ use paths::Modules;
 const LARGEST_CYCLE: usize = 4;
 
 /// The server's folders from top to bottom. Takes effect once all of them exist.
-const LAYERS: [(&str, u8); 6] =
-    [("start", 0), ("edge", 1), ("services", 1), ("group", 2), ("node", 3), ("config", 4)];
+const LAYERS: [(&str, u8); 7] =
+    [("start", 0), ("edge", 1), ("services", 1), ("group", 2), ("replica", 3), ("node", 4), ("config", 5)];
 
 const SERVER: &str = "server";
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::rpc::Rpc;
 use quorate_checker::Violation;
-use quorate_checker::history::{Answer, Call, Outcome};
+use quorate_checker::history::{Call, Completion, Return};
 use quorate_protocol::Random;
 use tonic::{Code, Status};
 

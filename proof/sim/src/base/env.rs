@@ -5,9 +5,10 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
 
-use quorate_kv::Members;
-use quorate_protocol::{Caps, Membership, NodeId, Random};
+use quorate_kv::Directory;
+use quorate_protocol::{Caps, Random};
 
 use super::event::{Event, NodeEvent};
 use super::network::Network;
@@ -79,6 +80,10 @@ pub struct Env {
     pub node_count: usize,
     /// The nodes of each group that clients connect to.
     pub endpoints: Vec<Vec<usize>>,
+    /// The keyspaces that clients know.
+    pub directory: Arc<Directory>,
+    /// The lives of the nodes with replicas that are up.
+    pub lives: BTreeMap<usize, u64>,
     /// Nodes with a damaged disk, and the life in which it was damaged.
     pub damaged: BTreeMap<usize, u64>,
     /// Nodes with a slow disk, and until when it is slow.
@@ -110,13 +115,15 @@ impl Env {
             max_events: options.plan.max_events,
             node_count: swarm.nodes,
             endpoints: (0..groups).map(|group| (group * size..(group + 1) * size).collect()).collect(),
+            directory: Arc::default(),
+            lives: BTreeMap::new(),
             damaged: BTreeMap::new(),
             slow_disks: BTreeMap::new(),
             swarm,
             plant: options.plant,
             three_phases,
             commit_checks,
-            checks: Checks::new(caps, groups, clock_us),
+            checks: Checks::new(caps, clock_us),
             trace,
             stats: Stats { runs: 1, ..Stats::default() },
             random: randomness,
@@ -165,12 +172,6 @@ impl Env {
 
     pub fn damaged_in(&self, group: usize) -> usize {
         self.damaged.keys().filter(|node| self.group_of(**node) == group).count()
-    }
-
-    /// The membership that corresponds to a members table.
-    pub fn membership(&self, members: &Members) -> Membership {
-        Membership::new(members.voters().map(NodeId), members.learners().map(NodeId))
-            .with_write_quorum(self.swarm.write_quorum)
     }
 }
 

@@ -4,6 +4,8 @@
 
 use bytes::Bytes;
 use quorate_commit::{Age, Protocol, SiteId, Timestamp, TxnId, Work};
+use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_keyspace::transactions::{self, TxnResult};
 use quorate_kv::{
     Command, Error, LeaseId, MemoryStorage, Outcome, Range, RangeOutcome, StreamId, WatchCreate, WatchMessage,
 };
@@ -43,7 +45,7 @@ pub enum NodeEvent {
     /// Apply the committed entries.
     Apply,
     /// A checkpoint is durable.
-    Checkpointed(Box<Saved>),
+    Checkpointed(Box<MemoryStorage>),
     /// Create a state image for a peer.
     MakeImage {
         to: usize,
@@ -83,12 +85,32 @@ pub enum NodeEvent {
     Unwatch {
         stream: StreamId,
     },
+    /// An event for another group than the first.
+    InGroup {
+        group: GroupId,
+        /// If given, the event is dropped unless the node still has this replica of the group.
+        replica: Option<u64>,
+        event: Box<NodeEvent>,
+    },
 }
 
 impl NodeEvent {
+    /// Addresses an event of a client or a watcher.
+    pub fn to(self, node: usize, group: GroupId) -> Event {
+        let event = match group {
+            FIRST_GROUP => self,
+            _ => NodeEvent::InGroup { group, replica: None, event: Box::new(self) },
+        };
+        Event::Node { node, life: None, event }
+    }
+
     /// The kind of the event and a digest of its content, for the trace hash.
     pub fn digest(&self) -> (u8, u64) {
         match self {
+            NodeEvent::InGroup { group, event, .. } => {
+                let (kind, content) = event.digest();
+                (kind, content ^ u64::from(*group) << 48)
+            }
             NodeEvent::Start => (1, 0),
             NodeEvent::Tick => (2, 0),
             NodeEvent::Packet { from, bytes, .. } => (3, quorate_checker::digest(bytes) ^ *from as u64),
@@ -108,19 +130,15 @@ impl NodeEvent {
     }
 }
 
-/// The state of a replica as a checkpoint or an image holds it.
-#[derive(Debug, Default)]
-pub struct Saved {
-    pub storage: MemoryStorage,
-    /// The state of the site of atomic commit; empty if there is none.
-    pub site: Bytes,
-}
-
 #[derive(Clone, Debug)]
 pub enum Request {
     Write(Command),
     Read(Range),
     KeepAlive(LeaseId),
+    /// A request of the user with few rights.
+    AsGuest(Box<Request>),
+    /// A transaction across keyspaces.
+    Transact(Box<transactions::Begin>),
     /// Begins a transaction over several sites, or asks for its outcome.
     Begin(Box<Begin>),
     /// Reads the state of one site as of a timestamp.
@@ -168,6 +186,8 @@ pub enum Reply {
     Ttl(Option<i64>),
     /// The outcome of a transaction over several sites.
     Outcome(quorate_commit::Outcome),
+    /// The same across keyspaces.
+    Transaction(TxnResult),
     /// The result of a snapshot read.
     Snapshot {
         site: usize,

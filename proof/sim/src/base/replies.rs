@@ -3,7 +3,7 @@
 use quorate_kv::{StreamId, WatchMessage};
 
 use super::env::Env;
-use super::event::{ClientEvent, Connection, Event, Reply, Waiter, WatcherEvent};
+use super::event::{ClientEvent, Connection, Event, NodeEvent, Reply, Waiter, WatcherEvent};
 use crate::faults::{Fault, FaultClass};
 
 impl Env {
@@ -42,8 +42,15 @@ impl Env {
         self.schedule(400, Event::Watcher(WatcherEvent::ConnectionLost { watcher, stream }));
     }
 
-    /// The node to which a watcher tries to connect is down.
-    pub fn refuse_watcher(&mut self, watcher: usize, stream: StreamId) {
-        self.schedule(300, Event::Watcher(WatcherEvent::ConnectionLost { watcher, stream }));
+    /// Clients and watchers notice that a node is down, or has no replica of their keyspace.
+    pub fn refuse_connection(&mut self, event: NodeEvent) {
+        match event {
+            NodeEvent::Request { client, number, .. } => self.refuse(Waiter { client, number }),
+            NodeEvent::Watch { watcher, stream, .. } => {
+                self.schedule(300, Event::Watcher(WatcherEvent::ConnectionLost { watcher, stream }))
+            }
+            NodeEvent::InGroup { event, .. } => self.refuse_connection(*event),
+            _ => {}
+        }
     }
 }

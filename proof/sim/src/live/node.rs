@@ -10,8 +10,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_chord::{Peer, Rules};
 use quorate_commit::Record;
+use quorate_group::FIRST_GROUP;
+use quorate_group::commits::decode_record;
+use quorate_keyspace::request::decode_request;
 use quorate_protocol::{Consensus, Entry, EntryKind, Index, LogId, Role};
-use quorate_wire::decode_request;
 
 use crate::base::SimNode;
 use crate::base::env::Env;
@@ -19,9 +21,9 @@ use crate::base::event::Request;
 use crate::chord::member::Member;
 use crate::label;
 use crate::node::Node;
-use crate::node::data::account;
 use crate::node::host::Host;
-use crate::node::site::{SiteReplica, decode_record};
+use crate::node::ledger::LedgerService;
+use crate::node::ledger::data::account;
 use crate::story::event::role_name;
 use crate::story::json::{Object, array};
 
@@ -52,30 +54,30 @@ fn hash(value: impl Hash) -> u64 {
 impl<C: Consensus> Shown for Node<C> {
     fn state(&self) -> Option<u64> {
         let host = self.host()?;
-        let status = host.replica.status();
-        let ends =
-            [status.base, status.last, host.durable.log.ends_at()].map(|id| (id.ballot.round, id.index.0));
+        let status = host.first().status();
+        let ends = [status.base, status.last, host.process.durable.logs[&FIRST_GROUP].ends_at()]
+            .map(|id| (id.ballot.round, id.index.0));
         let place = (self.life(), status.role as u8, status.leader.map(|node| node.0), status.promised.round);
-        let site = host.site.as_ref().map(|site| site_state(site));
+        let site = host.first().service().map(site_state);
         Some(hash((
             place,
             status.promised.node.0,
             ends,
             status.commit.0,
-            host.state.meta().applied_index,
+            host.first().meta().applied_index,
             site,
         )))
     }
 
     fn ticks_left(&self) -> Option<u64> {
-        let status = self.host()?.replica.status();
+        let status = self.host()?.first().status();
         let (waited, timeout) = status.timer;
         (status.role != Role::Leader).then(|| u64::from(timeout.saturating_sub(waited)))
     }
 
     fn describe(&self, shown: &mut Vec<LogId>, line: &mut Object) {
         let Some(host) = self.host() else { return };
-        let status = host.replica.status();
+        let status = host.first().status();
         line.text("role", role_name(status.role));
         line.number("round", status.promised.round).number("promised", status.promised.node.0);
         if let Some(leader) = status.leader {
@@ -83,11 +85,11 @@ impl<C: Consensus> Shown for Node<C> {
         }
         line.number("base", status.base.index.0)
             .number("last", status.last.index.0)
-            .number("durable", host.durable.log.ends_at().index.0)
+            .number("durable", host.process.durable.logs[&FIRST_GROUP].ends_at().index.0)
             .number("commit", status.commit.0)
-            .number("applied", host.state.meta().applied_index)
+            .number("applied", host.first().meta().applied_index)
             .raw("log", &log_of(host, shown));
-        if let Some(site) = &host.site {
+        if let Some(site) = host.first().service() {
             describe_site(site, line);
         }
     }
@@ -98,9 +100,9 @@ impl<C: Consensus> Shown for Node<C> {
 }
 
 fn log_of<C: Consensus>(host: &Host<C>, shown: &mut Vec<LogId>) -> String {
-    let status = host.replica.status();
+    let status = host.first().status();
     let first = status.last.index.0.saturating_sub(SHOWN).max(status.base.index.0) + 1;
-    let entries = host.replica.core().entries(Index(first), status.last.index);
+    let entries = host.first().orderer.core().entries(Index(first), status.last.index);
     let before = std::mem::replace(shown, entries.iter().map(|entry| entry.id).collect());
     let new = entries.into_iter().filter(|entry| !before.contains(&entry.id));
     array(new.map(|entry| {
@@ -134,19 +136,18 @@ fn name_of(record: &Record) -> String {
     text.split(' ').next().unwrap_or_default().to_lowercase()
 }
 
-fn site_state(site: &SiteReplica) -> u64 {
-    let in_doubt: Vec<String> = site.core.in_doubt().map(|doubt| doubt.txn.to_string()).collect();
-    hash((in_doubt, site.core.waiting(), site.data().revision, site.is_driver()))
+fn site_state(site: &LedgerService) -> u64 {
+    hash((site.in_doubt(), site.driver().waiting(), site.data().revision, site.driver().drives()))
 }
 
-fn describe_site(site: &SiteReplica, line: &mut Object) {
+fn describe_site(site: &LedgerService, line: &mut Object) {
     let balance =
-        site.data().all(&account(site.group)).into_iter().find_map(|(_, values)| values.last().copied());
-    let in_doubt = site.core.in_doubt().map(|doubt| format!("\"{}\"", doubt.txn));
-    line.number("site", site.group as u64 + 1)
+        site.data().all(&account(site.site)).into_iter().find_map(|(_, values)| values.last().copied());
+    let in_doubt = site.in_doubt().into_iter().map(|txn| format!("\"{txn}\""));
+    line.number("site", site.site as u64 + 1)
         .raw("balance", &balance.unwrap_or(0).to_string())
         .raw("in_doubt", &array(in_doubt))
-        .number("waiting", site.core.waiting() as u64);
+        .number("waiting", site.driver().waiting() as u64);
 }
 
 impl<R: Rules + Clone> Shown for Member<R> {

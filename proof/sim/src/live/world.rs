@@ -16,7 +16,8 @@ use crate::base::event::{Begin, Event, NodeEvent, Request};
 use crate::base::simulation::World;
 use crate::chord::ChordWorld;
 use crate::label;
-use crate::node::data::{self, Op, account};
+use crate::node::ledger::LedgerService;
+use crate::node::ledger::data::{self, Op, account};
 use crate::story::event::TraceEvent;
 use crate::story::label::Label;
 use crate::story::trace::record;
@@ -86,7 +87,10 @@ impl<C: Consensus> Visitable for CommitWorld<C> {
             format_args!("{amount} from site {} to site {}", from + 1, to + 1),
         );
         let is_driver = |node: &&usize| {
-            nodes[**node].host().and_then(|host| host.site.as_ref()).is_some_and(|site| site.is_driver())
+            nodes[**node]
+                .host()
+                .and_then(|host| host.first().service::<LedgerService>())
+                .is_some_and(|site| site.driver().drives())
         };
         let node = env.endpoints[from].iter().find(is_driver).unwrap_or(&env.endpoints[from][0]);
         send(*node, number, label, Request::Begin(Box::new(begin)), env);

@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_checker::history::{Call, Completion, Operation, Record, Return};
+use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_kv::{
     Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, KeyValue, LeaseId, Op, OpResult,
     Outcome, Put, Range, Txn,
 };
 
+use super::across::Across;
 use crate::base::env::Env;
 use crate::base::event::{ClientEvent, Event, NodeEvent, Reply, Request};
 use crate::draw::one_of;
@@ -35,6 +37,7 @@ enum Kind {
     Get,
     Delete,
     Cas,
+    Across(Across),
     /// A request about a lease. A put of a leased key has its place in a history of its own.
     Leased(Option<usize>),
     Other,
@@ -43,6 +46,7 @@ enum Kind {
 #[derive(Debug, Default)]
 struct Client {
     node: usize,
+    group: GroupId,
     /// A probe keeps its node and puts until it has been served once.
     probe: bool,
     served: bool,
@@ -64,7 +68,8 @@ pub struct Clients {
 
 impl Clients {
     pub fn new(load: usize, env: &mut Env) -> Self {
-        let clients: Vec<Client> = (0..load).map(|_| Client::default()).collect();
+        let clients: Vec<Client> =
+            (0..load).map(|_| Client { group: FIRST_GROUP, ..Client::default() }).collect();
         for client in 0..load {
             let delay = env.random.clients.below(500_000);
             env.schedule(delay, Event::Client(ClientEvent::NextRequest { client }));
@@ -73,10 +78,10 @@ impl Clients {
     }
 
     /// Starts a probe for each of these nodes.
-    pub fn probe(&mut self, nodes: &[usize], env: &mut Env) {
+    pub fn probe(&mut self, group: GroupId, nodes: &[usize], env: &mut Env) {
         for &node in nodes {
             let client = self.clients.len();
-            self.clients.push(Client { node, probe: true, ..Client::default() });
+            self.clients.push(Client { node, group, probe: true, ..Client::default() });
             env.schedule(0, Event::Client(ClientEvent::NextRequest { client }));
         }
     }
@@ -108,19 +113,30 @@ impl Clients {
     fn send(&mut self, at: usize, env: &mut Env) {
         let client = &mut self.clients[at];
         client.number += 1;
+        client.may_change_keyspace(env);
         let (request, kind, operations) = client.draw(at, env);
+        // Every third client is the guest, as far as the model of rights goes.
+        let is_guest =
+            at % 3 == 2 && !client.probe && matches!(kind, Kind::Puts | Kind::Get | Kind::Delete | Kind::Cas);
+        let request = if is_guest && client.group != FIRST_GROUP {
+            Request::AsGuest(Box::new(request))
+        } else {
+            request
+        };
+        let group = if let Kind::Across(_) = kind { FIRST_GROUP } else { client.group };
         let number = client.number;
         env.stats.operations += 1;
         client.pending = Some(Pending { number, kind, operations });
         if !client.probe && env.random.clients.percent(25) {
-            client.node = one_of(&mut env.random.clients, &env.endpoints[0]);
+            let nodes = env.serving(client.group);
+            client.node = one_of(&mut env.random.clients, &nodes);
         }
         let node = client.node as u64 + 1;
-        let label = label::of_request(&request);
-        record!(env, TraceEvent::Request { client: at as u64, number, node, label });
+        let label = || label::in_group(group, label::of_request(&request));
+        record!(env, TraceEvent::Request { client: at as u64, number, node, label: label() });
         let event = NodeEvent::Request { client: at, number, request };
         let delay = env.random.clients.between(50, 500);
-        env.schedule(delay, Event::Node { node: client.node, life: None, event });
+        env.schedule(delay, event.to(client.node, group));
         let timeout = env.swarm.load.patience_us;
         env.schedule(timeout, Event::Client(ClientEvent::Timeout { client: at, number }));
     }
@@ -138,7 +154,8 @@ impl Clients {
         let continues = if client.probe { !client.served } else { !self.stopped };
         if continues {
             if !client.probe && !answered {
-                client.node = one_of(&mut env.random.clients, &env.endpoints[0]);
+                let nodes = env.serving(client.group);
+                client.node = one_of(&mut env.random.clients, &nodes);
             }
             // In a long run clients think for longer than the recovery may take, but a probe retries soon.
             let think_us = env.swarm.load.think_us;
@@ -150,6 +167,18 @@ impl Clients {
 }
 
 impl Client {
+    /// Clients go from keyspace to keyspace, so that some are crowded and others rest.
+    fn may_change_keyspace(&mut self, env: &mut Env) {
+        if env.swarm.keyspaces > 0
+            && !self.probe
+            && env.random.clients.percent(if self.group == FIRST_GROUP { 20 } else { 6 })
+        {
+            let groups = env.keyspaces();
+            let group = one_of(&mut env.random.clients, &groups);
+            *self = Client { group, node: env.serving(group)[0], number: self.number, ..Client::default() };
+        }
+    }
+
     /// Draws a request and adds its operations to the history.
     fn draw(&mut self, at: usize, env: &mut Env) -> (Request, Kind, Vec<usize>) {
         let value = Bytes::from(format!("c{at}-{}", self.number));
@@ -174,7 +203,8 @@ impl Client {
                 self.puts(at, keys, value, env)
             }
             6..8 => {
-                let operations = env.checks.invoke(at as u64, vec![Call::Delete { key: key.clone() }]);
+                let operations =
+                    env.checks.invoke(self.group, at as u64, vec![Call::Delete { key: key.clone() }]);
                 let delete = DeleteRange { range: single(&key), prev_kv: false };
                 (Request::Write(Command::DeleteRange(delete)), Kind::Delete, operations)
             }
@@ -184,7 +214,7 @@ impl Client {
 
     fn puts(&self, at: usize, keys: Vec<Bytes>, value: Bytes, env: &mut Env) -> (Request, Kind, Vec<usize>) {
         let call = |key: &Bytes| Call::Put { key: key.clone(), value: value.clone() };
-        let operations = env.checks.invoke(at as u64, keys.iter().map(call).collect());
+        let operations = env.checks.invoke(self.group, at as u64, keys.iter().map(call).collect());
         let mut puts: Vec<Put> = keys.iter().map(|key| put(key, &value)).collect();
         let command = match puts.len() {
             1 => Command::Put(puts.remove(0)),
@@ -200,7 +230,7 @@ impl Client {
         let all = env.random.clients.percent(20);
         let keys = if all { (0..env.swarm.load.keys).map(self::key).collect() } else { vec![key.clone()] };
         let calls = keys.into_iter().map(|key| Call::Get { key }).collect();
-        let operations = env.checks.invoke(at as u64, calls);
+        let operations = env.checks.invoke(self.group, at as u64, calls);
         let span = KeyRange { key: Bytes::from_static(b"k"), end: Bytes::from_static(b"l") };
         let range = Range { range: if all { span } else { single(&key) }, ..Range::default() };
         (Request::Read(range), Kind::Get, operations)
@@ -209,7 +239,7 @@ impl Client {
     fn cas(&self, at: usize, key: Bytes, value: Bytes, env: &mut Env) -> (Request, Kind, Vec<usize>) {
         let expect = self.revisions.get(&key).copied().unwrap_or(0);
         let call = Call::Cas { key: key.clone(), expect, value: value.clone() };
-        let operations = env.checks.invoke(at as u64, vec![call]);
+        let operations = env.checks.invoke(self.group, at as u64, vec![call]);
         let txn = Txn {
             compare: vec![Compare {
                 range: single(&key),
@@ -219,6 +249,13 @@ impl Client {
             success: vec![Op::Put(put(&key, &value))],
             failure: vec![Op::Range(Range { range: single(&key), ..Range::default() })],
         };
+        if env.swarm.keyspaces > 0
+            && env.lasting_keyspaces().contains(&self.group)
+            && env.random.clients.percent(60)
+        {
+            let (request, across) = Across::draw(self.group, operations[0], txn, (key, value), env);
+            return (request, Kind::Across(across), Vec::new());
+        }
         (Request::Write(Command::Txn(Box::new(txn))), Kind::Cas, operations)
     }
 
@@ -241,8 +278,14 @@ impl Client {
                 let invoked = env.checks.next_timestamp();
                 let outcome = Completion::Ambiguous;
                 let client = at as u64;
-                env.checks.leased.push(Operation { client, invoked, answered: u64::MAX, call, outcome });
-                let recorded = Some(env.checks.leased.len() - 1);
+                env.checks.store(self.group).leased.push(Operation {
+                    client,
+                    invoked,
+                    answered: u64::MAX,
+                    call,
+                    outcome,
+                });
+                let recorded = Some(env.checks.store(self.group).leased.len() - 1);
                 let command = Command::Put(Put { lease, ..put(&key, &value) });
                 (Request::Write(command), Kind::Leased(recorded), Vec::new())
             }
@@ -255,18 +298,21 @@ impl Client {
         if let Reply::Applied { revision, .. } | Reply::Range { revision, .. } = &reply {
             self.newest = self.newest.max(*revision);
         }
+        if let Kind::Across(across) = &pending.kind {
+            return across.record(&reply, answered, env);
+        }
         if let Kind::Leased(recorded) = pending.kind {
             if let Reply::Ttl(None) | Reply::Applied { outcome: Err(_), .. } = &reply {
                 self.lease = None;
             }
-            if let Some(operation) = recorded.and_then(|at| env.checks.leased.get_mut(at)) {
+            if let Some(operation) = recorded.and_then(|at| env.checks.store(self.group).leased.get_mut(at)) {
                 operation.answered = answered;
                 operation.outcome = outcome(&pending.kind, &operation.call, &reply);
             }
             return;
         }
         for at in pending.operations {
-            let operation = &mut env.checks.operations[at];
+            let operation = &mut env.checks.store(self.group).operations[at];
             operation.outcome = outcome(&pending.kind, &operation.call, &reply);
             if operation.outcome != Completion::Ambiguous {
                 operation.answered = answered;
@@ -352,7 +398,7 @@ mod tests {
             let (caps, trace) = (Caps { sparse_log: false }, Trace::new(false, |_| None));
             let mut env = Env::new(random, swarm.clone(), &options, caps, trace);
             let mut clients = Clients::new(0, &mut env);
-            clients.probe(&[0], &mut env);
+            clients.probe(FIRST_GROUP, &[0], &mut env);
             let mut requests = 0;
             while requests < 10 {
                 match env.next_event() {

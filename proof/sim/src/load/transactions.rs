@@ -19,7 +19,7 @@ use crate::base::epochs::NAME_EPOCHS;
 use crate::base::event::{Begin, ClientEvent, Event, NodeEvent, Reply, Request};
 use crate::draw::one_of;
 use crate::label;
-use crate::node::data::{self, Op, account};
+use crate::node::ledger::data::{self, Op, account};
 use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 use crate::verdict::commit::{is_list, recorded_read, txn_of};

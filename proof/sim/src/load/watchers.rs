@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use quorate_checker::watch::{Received, Stream};
+use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_kv::{KeyRange, StreamId, WatchCreate, WatchMessage};
 
 use crate::base::env::Env;
@@ -15,7 +16,7 @@ use crate::label;
 use crate::plant::resume_from;
 use crate::story::event::TraceEvent;
 use crate::story::trace::record;
-use crate::verdict::checks::recorded_event;
+use crate::verdict::store::recorded_event;
 
 #[derive(Debug)]
 struct Watcher {
@@ -25,6 +26,7 @@ struct Watcher {
     next: Option<u64>,
     stream: Option<StreamId>,
     node: usize,
+    group: GroupId,
     /// How long it takes to consume a message, at most.
     consume_us: u64,
     connected_before: bool,
@@ -71,7 +73,14 @@ impl Watchers {
         self.streams += 1;
         let stream = StreamId(self.streams);
         let watcher = &mut self.watchers[at];
-        watcher.node = one_of(&mut env.random.watchers, &env.endpoints[0]);
+        let groups = env.keyspaces();
+        if !watcher.connected_before {
+            watcher.group = groups[(at + 1) % groups.len()];
+        } else if !groups.contains(&watcher.group) {
+            return;
+        }
+        let nodes = env.serving(watcher.group);
+        watcher.node = one_of(&mut env.random.watchers, &nodes);
         watcher.stream = Some(stream);
         let mut create = watcher.template.clone();
         if watcher.connected_before {
@@ -84,7 +93,7 @@ impl Watchers {
         let (node, start_revision) = (watcher.node as u64 + 1, create.start_revision as u64);
         record!(env, TraceEvent::Watch { watcher: at as u64, node, start_revision });
         let event = NodeEvent::Watch { watcher: at, stream, create };
-        env.schedule(200, Event::Node { node: watcher.node, life: None, event });
+        env.schedule(200, event.to(watcher.node, watcher.group));
         if env.random.watchers.percent(60) {
             let delay = env.random.watchers.between(1_000, 3_000_000 * env.swarm.stretch());
             env.schedule(delay, Event::Watcher(WatcherEvent::Disconnect { watcher: at, stream }));
@@ -95,7 +104,7 @@ impl Watchers {
         let watcher = &mut self.watchers[at];
         record!(env, TraceEvent::WatchMessage { watcher: at as u64, label: label::of_watch(&message) });
         env.stats.watched += message.events.len() as u64;
-        let consumed = Event::Node { node: watcher.node, life: None, event: NodeEvent::Consumed { stream } };
+        let consumed = NodeEvent::Consumed { stream }.to(watcher.node, watcher.group);
         // During recovery nobody is slow: catching up with a long history would take longer than the bound.
         let consume_us = if self.stable { 300 } else { watcher.consume_us };
         let delay = 200 + env.random.watchers.below(consume_us + 1);
@@ -107,8 +116,8 @@ impl Watchers {
     }
 
     fn disconnect(&mut self, at: usize, stream: StreamId, env: &mut Env) {
-        let node = self.watchers[at].node;
-        env.schedule(100, Event::Node { node, life: None, event: NodeEvent::Unwatch { stream } });
+        let Watcher { node, group, .. } = self.watchers[at];
+        env.schedule(100, NodeEvent::Unwatch { stream }.to(node, group));
         self.connection_lost(at, stream, env);
     }
 
@@ -122,25 +131,28 @@ impl Watchers {
         }
     }
 
-    /// Lets all watchers that have not received everything up to `revision` request a progress notification, and
-    /// returns their number.
-    pub fn request_progress(&self, revision: u64, env: &mut Env) -> usize {
-        let mut lagging = 0;
-        for watcher in self.watchers.iter().filter(|watcher| watcher.next.is_none_or(|next| next <= revision))
-        {
-            lagging += 1;
-            if let Some(stream) = watcher.stream {
-                let event = NodeEvent::RequestProgress { stream };
-                env.schedule(100, Event::Node { node: watcher.node, life: None, event });
+    /// Lets all watchers that have not received everything request a progress notification, and returns their number.
+    pub fn request_progress(&self, env: &mut Env) -> usize {
+        let (mut lagging, groups) = (0, env.keyspaces());
+        for watcher in self.watchers.iter().filter(|watcher| groups.contains(&watcher.group)) {
+            if watcher.next.is_none_or(|next| next <= env.checks.store(watcher.group).revision()) {
+                lagging += 1;
+                if let Some(stream) = watcher.stream {
+                    env.schedule(100, NodeEvent::RequestProgress { stream }.to(watcher.node, watcher.group));
+                }
             }
         }
         lagging
     }
 
-    /// Everything that the watchers have received. All have received everything up to `revision`.
-    pub fn into_streams(self, revision: u64) -> Vec<Stream> {
-        let complete = |watcher: Watcher| Stream { complete_through: revision, ..watcher.record };
-        self.watchers.into_iter().map(complete).collect()
+    /// Adds what the watchers have received to the histories. That must be everything, unless the keyspace was deleted.
+    pub fn finish(self, env: &mut Env) {
+        for Watcher { group, record, .. } in self.watchers {
+            let (exists, history) = (env.keyspaces().contains(&group), env.checks.store(group));
+            history
+                .streams
+                .push(Stream { complete_through: if exists { history.revision() } else { 0 }, ..record });
+        }
     }
 }
 
@@ -174,7 +186,16 @@ impl Watcher {
         };
         let consume_us = if random.percent(30) { 200_000 } else { 300 };
         let next = (start_revision > 0).then_some(start_revision);
-        Watcher { template, record, next, stream: None, node: 0, consume_us, connected_before: false }
+        Watcher {
+            template,
+            record,
+            next,
+            stream: None,
+            node: 0,
+            group: FIRST_GROUP,
+            consume_us,
+            connected_before: false,
+        }
     }
 
     fn record(&mut self, message: WatchMessage) {

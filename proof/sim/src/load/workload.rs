@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::base::env::Env;
-use crate::node::data::{Op, account};
+use crate::node::ledger::data::{Op, account};
 
 /// The operations at each site.
 pub type Work = BTreeMap<usize, Vec<Op>>;

@@ -1,417 +1,285 @@
-//! The process on a node: carries out what the replica asks for, with a simulated disk and network.
+//! The process on a node: its replicas, and the way of events and packets to them.
 //!
-//! It is the counterpart of the server's threads in one value: the real [`Replica`], the real [`Wal`] over a disk in
-//! memory, the real [`State`], lessor and watch hub. What the server does on several threads at once is split into
-//! events: an fsync takes a while, and so does applying entries.
-//!
-//! After an error of the log the process may neither do nor send anything more: [`Host::failed`] is set, and the node
-//! ends the process.
+//! Everything that decides is the product's (`quorate-group`, `quorate-keyspace`), and so are the log and the frames between peers.
+//! This folder stands for the server's threads, files and sockets.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_group::{Input, Lessor, Limits, Output, Replica};
-use quorate_kv::{Hub, HubOptions, MemoryStorage, Range, State, Storage, StreamId, WatchCreate};
-use quorate_protocol::codec::Reader;
-use quorate_protocol::{
-    Config, Consensus, Entry, Index, Membership, NodeId, Outbox, ReadId, Recovered, Role,
-};
-use quorate_wal::{MemoryDisk, Wal};
-use quorate_wire::{FrameDecoder, Packet, encode_message};
+use quorate_group::orderer::Input;
+use quorate_group::{FIRST_GROUP, GroupId, Target, membership};
+use quorate_keyspace::request::encode_request_by;
+use quorate_kv::{Command, Principal};
+use quorate_protocol::codec::{Malformed, Reader};
+use quorate_protocol::{Consensus, Event, Index, Levels, NodeId, Role};
+use quorate_wire::{FrameDecoder, Packet, PeerRequest};
 
-use super::Durable;
+use super::directory::Follower;
 use super::disk_faults::DiskFaults;
-use super::ids::{GROUP, applied_id, node_id, place_of};
-use super::image_transfer::{Incoming, Outgoing};
-use super::journal::Journal;
-use super::site::{SITES, SiteReplica};
+use super::durable::{Durable, Opened};
+use super::ids::{NOTICES, SITES, node_id};
+use super::images::{self, Incoming};
+use super::ledger::LedgerService;
+use super::process::{Mail, Process};
+use super::replica::Replica;
+use super::service::{Cx, Work};
+use super::transactions::PendingTxns;
 use crate::base::env::Env;
-use crate::base::event::{Connection, NodeEvent, Saved, Waiter};
+use crate::base::event::{NodeEvent, Request, Waiter};
 use crate::base::network::PacketState;
-use crate::faults::Fault;
-use crate::plant::{self, Plant};
-use crate::story::event::TraceEvent;
-use crate::story::trace::{log, record};
+use crate::plant::Plant;
+use crate::story::trace::log;
+
+/// Ticks between two looks of a leader at the levels that the others can do.
+const LEVEL_TICKS: u64 = 20;
 
 /// See the [module](self).
 pub struct Host<C: Consensus> {
-    pub place: usize,
-    pub life: u64,
-    pub durable: Durable,
-    pub replica: Replica<C>,
-    pub wal: Wal<MemoryDisk>,
-    pub outbox: Outbox<C::Message>,
-    pub journal: Journal,
-    /// The log has failed.
-    pub failed: bool,
-    /// After a silent disk fault, the frames that must become durable before the process may crash.
-    pub unconfirmed_frames: u8,
-    pub state: State<MemoryStorage>,
-    pub lessor: Lessor,
-    /// The site of atomic commit, if the world has sites.
-    pub site: Option<Box<SiteReplica>>,
-    pub hub: Hub,
-    pub connections: BTreeMap<StreamId, Connection>,
-    pub ticks: u64,
-    tick_ms: u64,
-    pub role: Role,
-    pub leader: Option<NodeId>,
-    /// Committed entries that are not applied yet.
-    pub backlog: VecDeque<Entry>,
-    pub apply_scheduled: bool,
-    pub since_checkpoint: u64,
-    pub checkpointing: bool,
-    pub reads: BTreeMap<ReadId, (Waiter, Range)>,
-    /// Reads that wait until the state machine has applied an index.
-    pub ready: Vec<(Index, Vec<ReadId>)>,
-    pub writes: BTreeMap<u64, Waiter>,
-    /// For planted bugs: proposals without a reply.
-    pub unanswered: BTreeMap<u64, Bytes>,
-    /// For planted bugs: the watches that were created.
-    pub watches: BTreeMap<StreamId, WatchCreate>,
-    pub requests: u64,
-    /// Images for peers.
-    pub images: BTreeMap<usize, Outgoing>,
-    /// Images from peers, as far as they have arrived.
-    pub incoming: BTreeMap<usize, Incoming>,
-    pub streams: u64,
-    /// The image that came with the message being processed.
-    pub staged: Option<Saved>,
-    pub inputs: VecDeque<Input<C::Message>>,
+    pub process: Process,
+    pub replicas: BTreeMap<GroupId, Replica<C>>,
+    pub(super) directory: Follower,
+    pub(super) transactions: PendingTxns,
+    incoming: Incoming,
 }
 
 impl<C: Consensus> Host<C> {
-    /// Starts a process with what is durable and what was recovered from the log.
     pub fn start(
         place: usize,
         life: u64,
         durable: Durable,
-        wal: Wal<MemoryDisk>,
-        found: Recovered,
-        disk_faults: DiskFaults,
+        (wal, mut groups): Opened,
+        faults: DiskFaults,
         env: &mut Env,
     ) -> Self {
-        let id = node_id(place);
-        let found = with_state(found, &durable.checkpoint);
-        let journal = Journal::new(disk_faults, &found);
-        env.checks.restarted(id.0, &found);
-        let found = plant::recovered(env.plant, found);
-        let config = config(id, env);
-        let core = C::recover(config, found, env.random.host.fork());
-        let state = State::restore(durable.checkpoint.clone());
-        let hub_options =
-            HubOptions { batch_revisions: 7, batch_bytes: 400, fragment_bytes: 120, ..HubOptions::default() };
+        let mut process = Process::new(place, life, durable, wal, faults, env);
+        let (_, found) = groups.remove(&FIRST_GROUP).expect("every node has the first group");
+        let first = Replica::start(found, false, &mut Cx { group: FIRST_GROUP, process: &mut process, env });
+        env.lives.insert(place, life);
         Host {
-            place,
-            life,
-            site: SiteReplica::restore(place, &durable.site, env),
-            durable,
-            replica: Replica::new(core, limits(env)),
-            wal,
-            outbox: Outbox::default(),
-            journal,
-            failed: false,
-            unconfirmed_frames: 0,
-            hub: Hub::new(state.revision(), hub_options),
-            state,
-            lessor: Lessor::new(),
-            connections: BTreeMap::new(),
-            ticks: 0,
-            tick_ms: env.swarm.tick_us / 1000,
-            role: Role::Follower,
-            leader: None,
-            backlog: VecDeque::new(),
-            apply_scheduled: false,
-            since_checkpoint: 0,
-            checkpointing: false,
-            reads: BTreeMap::new(),
-            ready: Vec::new(),
-            writes: BTreeMap::new(),
-            unanswered: BTreeMap::new(),
-            watches: BTreeMap::new(),
-            requests: 0,
-            images: BTreeMap::new(),
-            incoming: BTreeMap::new(),
-            // Unique across lives: chunks sent in one life may arrive in the next.
-            streams: life << 32,
-            staged: None,
-            inputs: VecDeque::new(),
+            directory: Follower::new(groups, &mut process, env),
+            process,
+            replicas: [(FIRST_GROUP, first)].into(),
+            transactions: PendingTxns::new(),
+            incoming: Incoming::default(),
         }
-    }
-
-    pub fn id(&self) -> NodeId {
-        node_id(self.place)
     }
 
     /// Ends the process. All connections are lost.
-    pub fn end(self, env: &mut Env) -> Durable {
-        for waiter in self.writes.values().chain(self.reads.values().map(|(waiter, _)| waiter)) {
-            env.disconnect(*waiter);
-        }
-        for waiter in self.site.iter().flat_map(|site| site.waiters()) {
-            env.disconnect(waiter);
-        }
-        for (stream, connection) in &self.connections {
-            env.disconnect_watcher(connection.watcher, *stream);
-        }
-        let log = self.journal.crashed(self.durable.log);
-        Durable { log, ..self.durable }
+    pub fn end(mut self, env: &mut Env) -> Durable {
+        env.lives.remove(&self.process.place);
+        self.each(env, |replica, cx| replica.service.work(Work::End, cx));
+        self.transactions.values().for_each(|pending| env.disconnect(pending.waiter));
+        self.process.end()
     }
 
-    pub fn handle(&mut self, event: NodeEvent, env: &mut Env) {
-        if self.failed {
-            return;
-        }
-        match event {
-            NodeEvent::Start => {}
-            NodeEvent::Tick => self.tick(env),
-            NodeEvent::Packet { from, bytes, state } => self.receive_packet(from, &bytes, state, env),
-            NodeEvent::Synced => self.synced(env),
-            NodeEvent::Apply => self.apply(env),
-            NodeEvent::Checkpointed(saved) => self.checkpointed(*saved, env),
-            NodeEvent::MakeImage { to } => self.make_image(to, env),
-            NodeEvent::SendChunk { to, stream } => self.send_chunk(to, stream, env),
-            NodeEvent::SnapshotSent { to, ok } => {
-                self.step(Input::SnapshotSent { to: node_id(to), ok }, env);
-            }
-            // Nothing depends on the connections between groups.
-            NodeEvent::LinkReset { peer } if env.group_of(peer) != env.group_of(self.place) => {}
-            NodeEvent::LinkReset { peer } => self.step(Input::LinkReset(node_id(peer)), env),
-            NodeEvent::Request { client, number, request } => {
-                self.handle_request(Waiter { client, number }, request, env);
-            }
-            NodeEvent::Watch { watcher, stream, create } => self.watch(watcher, stream, create, env),
-            NodeEvent::Consumed { stream } => self.hub.delivered(stream, 1),
-            NodeEvent::RequestProgress { stream } => {
-                self.hub.progress(stream);
-                self.send_watch_messages(env);
-            }
-            NodeEvent::Unwatch { stream } => {
-                self.hub.close(stream);
-                self.connections.remove(&stream);
-            }
-        }
-    }
-
-    fn tick(&mut self, env: &mut Env) {
-        self.ticks += 1;
-        self.step(Input::Tick, env);
-        self.revoke_expired_leases(env);
-        self.state.compact_step(8);
-        self.hub.catch_up(&self.state, 20);
-        if self.ticks.is_multiple_of(40) {
-            self.hub.tick_progress();
-        }
-        self.send_watch_messages(env);
-        self.tick_site(env);
-        self.maintain_log(env);
-        self.raise_level(env);
-    }
-
-    /// Steps the replica, and then with everything that results from it at once.
-    pub fn step(&mut self, input: Input<C::Message>, env: &mut Env) {
-        self.inputs.push_back(input);
-        self.process_inputs(env);
-    }
-
-    /// Steps the replica with all queued inputs.
-    pub fn process_inputs(&mut self, env: &mut Env) {
-        let mut outputs = Vec::new();
-        while let Some(input) = self.inputs.pop_front() {
-            self.replica.step(input, &mut outputs);
-            for output in outputs.drain(..) {
-                if !self.failed {
-                    self.carry_out(output, env);
-                }
-            }
-            env.checks.core_invariants(self.id().0, self.replica.core());
-            self.journal.stepped(self.replica.status());
-            self.write(env);
-            if self.failed {
-                self.inputs.clear();
-            }
-        }
-    }
-
-    fn carry_out(&mut self, output: Output<C::Message>, env: &mut Env) {
-        match output {
-            Output::Write { seq, ops } => {
-                env.checks.written(self.id().0, self.replica.status().promised, seq, &ops);
-                self.append(seq, &ops, env);
-            }
-            Output::Send { to, message, after } => {
-                if let Some((to, message)) = self.outbox.put(to, message, after) {
-                    self.send(to, &message, env);
-                }
-            }
-            Output::Apply(entries) => self.committed(entries, env),
-            Output::ReadReady { ids, index } => {
-                self.ready.push((index, ids));
-                self.serve_ready(env);
-            }
-            Output::ReadFailed(ids) => {
-                for (waiter, _) in ids.into_iter().filter_map(|id| self.reads.remove(&id)) {
-                    env.refuse(waiter);
-                }
-            }
-            Output::Refused { proposals, .. } => self.refused(&proposals, env),
-            Output::SendSnapshot(to) => self.schedule_image(place_of(to), env),
-            Output::InstallSnapshot(id) => self.install(id, env),
-            Output::Role { role, round, leader } => self.role_changed(role, round, leader, env),
-        }
-    }
-
-    fn role_changed(&mut self, role: Role, round: u64, leader: Option<NodeId>, env: &mut Env) {
-        let (node, leader_id) = (self.id().0, leader.map(|leader| leader.0));
-        record!(env, TraceEvent::Role { node, role, round, leader: leader_id });
-        let elected = role == Role::Leader && self.role != Role::Leader;
-        let other_leader = leader.is_some() && leader != self.leader;
-        self.role = role;
-        self.leader = leader;
-        if elected {
-            env.checks.elected(self.id().0, self.replica.core());
-            let grace_ms = env.swarm.election_us() / 1000;
-            let from_ms = plant::lease_start(env.plant, self.now_ms());
-            self.lessor.lead(self.state.leases(), from_ms, grace_ms);
-            env.leader_elected(self.place, self.life);
-        } else if role != Role::Leader {
-            self.lessor.stop();
-        }
-        if other_leader && env.plant == Some(Plant::RetriedProposal) {
-            self.propose_again();
-        }
-        self.update_driver(env);
-    }
-
-    /// The time of the node's own clock.
-    pub fn now_ms(&self) -> u64 {
-        self.ticks * self.tick_ms
+    /// The replica of the first group.
+    pub fn first(&self) -> &Replica<C> {
+        &self.replicas[&FIRST_GROUP]
     }
 
     /// Returns true if the log holds all entries that it is known to have held.
     pub fn has_all_entries(&self) -> bool {
-        !self.replica.status().repairing
+        !self.directory.has_stopped_replicas()
+            && self.replicas.values().all(|replica| !replica.status().repairing)
     }
-}
 
-/// Messages to and from other nodes.
-impl<C: Consensus> Host<C> {
-    pub fn send(&mut self, to: NodeId, message: &C::Message, env: &mut Env) {
-        let to = place_of(to);
-        let altered = plant::altered_message(env.plant, message, || self.replica.status().commit);
-        let encoded = encode_message(GROUP, altered.as_ref().unwrap_or(message));
-        let frame = match encoded {
-            Ok(segments) => Bytes::from(segments.concat()),
-            Err(error) => return env.checks.fail("Wire", format!("node {}: {error}", self.id())),
-        };
-        match C::carries_snapshot(message) {
-            Some(id) => self.send_image(to, id, frame, env),
-            None => env.transmit(self.place, to, frame, PacketState::Intact),
+    /// Acts on the replica of a group, if there is one here.
+    pub fn with(&mut self, group: GroupId, env: &mut Env, act: impl FnOnce(&mut Replica<C>, &mut Cx<'_>)) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            act(replica, &mut Cx { group, process: &mut self.process, env });
         }
     }
 
-    /// Returns false for nodes that were removed, once the membership without them is in force.
-    fn accepts_from(&self, from: usize) -> bool {
-        let from = node_id(from);
-        let applied = || Membership::from_bytes(self.state.membership().clone()).unwrap_or_default();
-        !self.state.members().is_removed(from.0)
-            || self.replica.status().membership.contains(from)
-            || applied().contains(from)
+    pub fn each(&mut self, env: &mut Env, mut act: impl FnMut(&mut Replica<C>, &mut Cx<'_>)) {
+        for (&group, replica) in &mut self.replicas {
+            act(replica, &mut Cx { group, process: &mut self.process, env });
+        }
     }
 
-    /// Decodes a packet. An error closes the connection, as in production; `state` tells whether there may be one.
+    pub fn step(&mut self, group: GroupId, input: Input<C::Message>, env: &mut Env) {
+        self.with(group, env, |replica, cx| replica.step(input, cx));
+    }
+
+    /// Proposes a command with the rights of the node. Nobody waits for it.
+    pub fn propose(&mut self, group: GroupId, command: &Command, env: &mut Env) {
+        let principal = if group == FIRST_GROUP { Principal::Anonymous } else { Principal::Node };
+        let data = encode_request_by(self.level(), &principal, 0, self.process.next_number(), command);
+        self.step(group, Event::Propose(vec![data.expect("the cluster has its level")]).into(), env);
+    }
+
+    fn level(&self) -> u32 {
+        self.first().meta().level.max(Levels::OWN.min)
+    }
+
+    pub fn handle(&mut self, event: NodeEvent, env: &mut Env) {
+        match event {
+            _ if self.process.failed => return,
+            NodeEvent::Tick => self.tick(env),
+            NodeEvent::Packet { from, bytes, state } => self.receive_packet(from, &bytes, state, env),
+            NodeEvent::Synced => {
+                self.process.synced(env);
+                self.follow_directory(env);
+                self.process.write(env);
+            }
+            // Nothing depends on the connections between sites.
+            NodeEvent::LinkReset { peer } if env.group_of(peer) != env.group_of(self.process.place) => {}
+            NodeEvent::LinkReset { peer } => {
+                self.each(env, |replica, cx| replica.handle(NodeEvent::LinkReset { peer }, cx))
+            }
+            NodeEvent::Request { client, number, request: Request::Transact(begin) } => {
+                self.transact(Waiter { client, number }, *begin, env);
+            }
+            NodeEvent::InGroup { group, replica, event } => match self.process.journals.get(&group) {
+                Some(journal) if replica.is_none_or(|number| number == journal.replica) => {
+                    self.with(group, env, |replica, cx| replica.handle(*event, cx));
+                }
+                _ => env.refuse_connection(*event),
+            },
+            event => self.with(FIRST_GROUP, env, |replica, cx| replica.handle(event, cx)),
+        }
+        self.deliver_mail(env);
+    }
+
+    fn tick(&mut self, env: &mut Env) {
+        self.process.ticks += 1;
+        self.each(env, |replica, cx| replica.handle(NodeEvent::Tick, cx));
+        self.deliver_mail(env);
+        self.process.maintain_log(env);
+        if env.swarm.keyspaces > 0 {
+            self.tick_directory(env);
+            self.repeat_transactions(env);
+        }
+        // See [`Releases`](crate::base::releases::Releases).
+        if env.swarm.mixed
+            && self.first().role == Role::Leader
+            && self.process.ticks.is_multiple_of(LEVEL_TICKS)
+            && let Some(next) = env.releases.raise(self.level(), env.plant != Some(Plant::LevelNotAsked))
+        {
+            self.propose(FIRST_GROUP, &Command::Level(next), env);
+        }
+    }
+
+    pub fn deliver_mail(&mut self, env: &mut Env) {
+        while let Some((group, mail)) = self.process.mail.pop_front().filter(|_| !self.process.failed) {
+            match mail {
+                Mail::Durable(seq) => self.with(group, env, |replica, cx| replica.durable(seq, cx)),
+                Mail::Propose(proposals) => self.step(group, Event::Propose(proposals).into(), env),
+                Mail::ProposeAsNode(command) => self.propose(group, &command, env),
+                Mail::Read(id) => self.step(group, Event::Read(id).into(), env),
+                Mail::LeaderCommands { round, commands } => {
+                    self.step(group, Input::LeaderCommands { round, commands }, env)
+                }
+                Mail::NeedsTarget if group == FIRST_GROUP => {
+                    let meta = self.first().meta();
+                    let (target, at) = (Target::of_members(&meta.members), Index(meta.applied_index));
+                    self.step(group, Input::Target { target, at }, env);
+                }
+                Mail::NeedsTarget => self.request_target(group),
+                Mail::ClusterChanged => self.directory.has_changed |= group == FIRST_GROUP,
+                Mail::ReadDone { is_confirmed } => self.directory_read(is_confirmed, env),
+                Mail::Txn(outgoing) => self.send_txn(outgoing, env),
+            }
+        }
+    }
+}
+
+/// Packets from other nodes.
+impl<C: Consensus> Host<C> {
+    /// Returns false for nodes that were removed, once no group here has them as a member.
+    fn accepts_from(&self, from: NodeId) -> bool {
+        let is_member = |replica: &Replica<C>| {
+            replica.status().membership.contains(from) || membership(replica.meta()).contains(from)
+        };
+        !self.first().meta().members.is_removed(from.0) || self.replicas.values().any(is_member)
+    }
+
+    /// An error closes the connection, as in production; `state` tells whether there must be one.
     fn receive_packet(&mut self, from: usize, bytes: &Bytes, state: PacketState, env: &mut Env) {
-        if !self.accepts_from(from) {
+        if !self.accepts_from(node_id(from)) {
             return;
         }
-        let mut frames = FrameDecoder::default();
-        frames.feed(bytes);
-        let error = loop {
-            let packet = match frames.next_frame() {
-                Ok(None) if state == PacketState::Intact => return,
-                Ok(None) => {
-                    let detail = format!("node {}: an invalid frame was accepted", self.id());
-                    return env.checks.fail("Wire", detail);
-                }
-                Ok(Some(frame)) => Packet::decode(frame).map_err(|error| error.to_string()),
-                Err(error) => Err(error.to_string()),
-            };
-            let received = match packet {
-                Ok(Packet::SnapshotChunk(chunk)) => {
-                    self.receive_chunk(from, &chunk, env);
-                    Ok(())
-                }
-                Ok(Packet::Message { group: SITES, body }) => self.receive_for_site(from, body, env),
-                Ok(Packet::Message { body, .. }) => self.receive(from, body, env),
-                Ok(other) => Err(format!("an unexpected packet: {other:?}")),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = received {
-                break error;
+        let own = self.process.id();
+        match (self.receive_frames(from, bytes, env), state) {
+            (Ok(()), PacketState::Intact) => {}
+            (Ok(()), _) => env.checks.fail("Wire", format!("node {own}: an invalid frame was accepted")),
+            (Err(error), PacketState::Intact) => env.checks.fail("Wire", format!("node {own}: {error}")),
+            (Err(error), _) => {
+                log!(env, "node {own} closes the connection from {}: {error}", from + 1);
+                env.reset_both(self.process.place, from);
             }
-        };
-        if state == PacketState::Intact {
-            return env.checks.fail("Wire", format!("node {}: {error}", self.id()));
         }
-        log!(env, "node {} closes the connection from {}: {error}", self.id(), from + 1);
-        env.reset_both(self.place, from);
     }
 
-    fn receive(&mut self, from: usize, body: Bytes, env: &mut Env) -> Result<(), String> {
-        let message: C::Message = Reader::whole(body).map_err(|malformed| malformed.to_string())?;
-        if let Some(id) = C::carries_snapshot(&message)
-            && !self.stage(from, id, env)
-        {
-            // The image is incomplete, so the message is dropped.
-            return Ok(());
+    fn receive_frames(
+        &mut self,
+        from: usize,
+        bytes: &Bytes,
+        env: &mut Env,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let (mut frames, mut image) = (FrameDecoder::default(), None);
+        frames.feed(bytes);
+        while let Some(frame) = frames.next_frame()? {
+            match Packet::decode(frame)? {
+                Packet::SnapshotChunk(chunk) => image = self.incoming.receive(from, chunk),
+                Packet::Message { group: SITES, body } => {
+                    let message = Reader::whole(body)?;
+                    self.with(FIRST_GROUP, env, |replica, cx| {
+                        replica
+                            .service_mut::<LedgerService>()
+                            .expect("only sites send these")
+                            .receive(from, message, cx);
+                    });
+                }
+                Packet::Message { group: NOTICES, body } => self.receive_notice(Reader::whole(body)?, env)?,
+                Packet::Message { group, body } => {
+                    self.receive(group, from, Reader::whole(body)?, image.take(), env)
+                }
+                other => return Err(format!("an unexpected packet: {other:?}").into()),
+            }
         }
-        self.step(Input::Receive { from: node_id(from), message }, env);
-        self.staged = None;
         Ok(())
     }
-}
 
-/// Adds what the state machine has recovered.
-fn with_state(found: Recovered, state: &MemoryStorage) -> Recovered {
-    let meta = state.meta();
-    let membership = Membership::from_bytes(meta.membership.clone()).unwrap_or_default();
-    Recovered { applied: applied_id(state), membership, ..found }
-}
-
-/// The configuration of a node. With the fault class `mixed` it differs between nodes and between lives.
-fn config(id: NodeId, env: &mut Env) -> Config {
-    let mut config = Config {
-        election_ticks: env.swarm.election_ticks,
-        heartbeat_ticks: env.swarm.heartbeat_ticks,
-        max_message_bytes: env.swarm.max_message_bytes,
-        max_inflight: env.swarm.max_inflight,
-        max_uncommitted_bytes: env.swarm.limits.uncommitted_bytes,
-        priority: if env.swarm.priorities { (id.0 % 3) as u8 } else { 0 },
-        lease_drift_percent: env.swarm.lease_drift,
-        // The membership comes from the state or from the leader.
-        ..Config::new(id, Vec::new())
-    };
-    if env.swarm.mixed && env.random.host.percent(50) {
-        env.stats.count(Fault::Mixed);
-        config.max_message_bytes = env.random.host.between(32, 1024) as usize;
-        config.max_inflight = env.random.host.between(1, 64) as usize;
-        if env.swarm.lease_drift.is_none() {
-            config.election_ticks += env.random.host.below(u64::from(config.election_ticks / 2) + 1) as u32;
+    fn receive_notice(
+        &mut self,
+        (group, notice): (GroupId, PeerRequest),
+        env: &mut Env,
+    ) -> Result<(), Malformed> {
+        match notice {
+            PeerRequest::Rest { leader, round, last } => {
+                self.step(group, Input::Rest { leader: NodeId(leader), round, last: Index(last) }, env);
+            }
+            PeerRequest::Commit { message, to_leader } => {
+                self.receive_txn(group, Reader::whole(message)?, to_leader, env)
+            }
+            _ => return Err(Malformed("an unexpected request")),
         }
+        Ok(())
     }
-    config
-}
 
-fn limits(env: &Env) -> Limits {
-    let swarm = &env.swarm;
-    Limits {
-        request_ticks: (u64::from(swarm.election_ticks) * swarm.limits.patience_tenths / 10).max(1),
-        retry_ticks: u64::from(swarm.heartbeat_ticks / 2).max(1),
-        single_voter_ticks: 4 * swarm.election_ticks,
-        max_proposals: swarm.limits.proposals,
-        max_reads: swarm.limits.reads,
-        retain_entries: swarm.retain_entries,
-        retain_bytes: 1 << 20,
-        first_leader_ticks: 0,
+    /// A message whose image is incomplete is dropped.
+    fn receive(
+        &mut self,
+        group: GroupId,
+        from: usize,
+        message: C::Message,
+        image: Option<Vec<Bytes>>,
+        env: &mut Env,
+    ) {
+        self.with(group, env, |replica, cx| {
+            if let Some(id) = C::carries_snapshot(&message) {
+                let Some(chunks) = image else {
+                    return log!(
+                        cx.env,
+                        "node {} misses a chunk of the image from node {}",
+                        cx.process.id(),
+                        from + 1
+                    );
+                };
+                replica.staged = images::decode(&chunks, id, cx.env);
+            }
+            replica.step(Event::Receive { from: node_id(from), message }.into(), cx);
+            replica.staged = None;
+        });
     }
 }

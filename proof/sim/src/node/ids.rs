@@ -1,11 +1,13 @@
 //! Numbers that the files of a node share.
 
-use quorate_kv::{MemoryStorage, Storage};
-use quorate_protocol::{Ballot, Index, LogId, NodeId};
-use quorate_wal::GroupId;
+use quorate_group::GroupId;
+use quorate_protocol::NodeId;
 
-/// The only group of a node.
-pub const GROUP: GroupId = 0;
+/// The group number in the frames of messages between the sites of a world of atomic commit.
+pub const SITES: GroupId = GroupId::MAX;
+
+/// The same for frames with a group and a `PeerRequest` to it.
+pub const NOTICES: GroupId = GroupId::MAX - 1;
 
 pub fn node_id(place: usize) -> NodeId {
     NodeId(place as u64 + 1)
@@ -13,11 +15,4 @@ pub fn node_id(place: usize) -> NodeId {
 
 pub fn place_of(node: NodeId) -> usize {
     node.0 as usize - 1
-}
-
-/// The last entry that a state has applied.
-pub fn applied_id(storage: &MemoryStorage) -> LogId {
-    let meta = storage.meta();
-    let (round, node) = meta.applied_ballot;
-    LogId { ballot: Ballot { round, node: NodeId(node) }, index: Index(meta.applied_index) }
 }

@@ -20,10 +20,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_group::FIRST_GROUP;
 use quorate_protocol::{LogId, Random, Recovered};
 use quorate_wal::{Damage, Disk, DiskFile, GroupId, Identity, MemoryDisk, Options, Wal, WalError};
 
-use super::ids::GROUP;
 use crate::verdict::log_recovery::DurableLog;
 
 mod writes;
@@ -103,7 +103,7 @@ impl<'a> LogCopy<'a> {
     }
 
     fn open(&self, copy: &MemoryDisk) -> Result<Opened, WalError> {
-        let applied = BTreeMap::from([(GROUP, self.applied)]);
+        let applied = BTreeMap::from([(FIRST_GROUP, self.applied)]);
         Wal::open_at(copy.clone(), self.options, self.identity, &applied)
     }
 
@@ -112,7 +112,7 @@ impl<'a> LogCopy<'a> {
         let before = contents(copy);
         match self.open(copy) {
             Ok((wal, groups)) => {
-                let found = groups.get(&GROUP).cloned().unwrap_or_default();
+                let found = groups.get(&FIRST_GROUP).cloned().unwrap_or_default();
                 let found = Recovered { applied: self.applied, ..found };
                 let damage = wal.damage().iter().map(ToString::to_string);
                 let reported: Vec<String> =
@@ -189,6 +189,10 @@ impl<'a> LogCopy<'a> {
             true => segment(newest),
             false => sizes[random.below(sizes.len() as u64) as usize].0.clone(),
         };
+        // Only the newer superblock may know of the newest segment. No log can notice that it has lost both.
+        if file == segment(newest) && self.known.iter().any(|damage| damage.file.contains("superblock")) {
+            return Ok("nothing");
+        }
         match file.ends_with(".log") && copy.remove(&file).is_ok() {
             true => self.check(copy).map(|_| "file"),
             false => Ok("nothing"),

@@ -1,4 +1,4 @@
-//! Bugs in watches and leases.
+//! Bugs in watches.
 
 use super::Plant;
 
@@ -14,14 +14,7 @@ pub fn resume_from(plant: Option<Plant>, next: u64) -> u64 {
 pub fn serve_from(plant: Option<Plant>, start: i64) -> i64 {
     match plant {
         Some(Plant::WatchRepeats) if start > 1 => start - 1,
+        Some(Plant::WatchPositionLost) => 0,
         _ => start,
-    }
-}
-
-/// The time from which a new leader counts the leases.
-pub fn lease_start(plant: Option<Plant>, now_ms: u64) -> u64 {
-    match plant {
-        Some(Plant::LeaseCutShort) => 0,
-        _ => now_ms,
     }
 }

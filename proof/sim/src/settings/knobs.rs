@@ -79,6 +79,7 @@ macro_rules! knobs {
         pub static KNOBS: &[Knob] = &[
             knob!("chaos_us" in 0..=604_800_000_000: chaos_us),
             knob!("tick_us" in 1_000..=1_000_000: tick_us),
+            knob!("keyspaces" in 0..=16: keyspaces),
             knob!("skew" in 0..=1: skew),
             knob!("catch_up" in 0..=1: catch_up),
             knob!("mixed" in 0..=1: mixed),
@@ -118,6 +119,7 @@ macro_rules! knobs {
             knob!("load.compact" in 0..=1: load.compact),
             knob!("load.leases" in 0..=1: load.leases),
             knob!("load.participants" in 0..=50: load.participants),
+            knob!("load.move_percent" in 0..=100: load.move_percent),
             knob!("commit.vote_ticks" in 1..=10_000: commit.vote_ticks),
             knob!("commit.retry_ticks" in 0..=10_000: commit.retry_ticks),
             knob!("commit.doubt_ticks" in 0..=10_000: commit.doubt_ticks),
@@ -143,7 +145,7 @@ const fn name_all_fields(swarm: &Swarm) {
     let Swarm {
         nodes: _, groups: _, chaos_us: _, tick_us: _, skew: _, catch_up: _, mixed: _, lease_drift: _, priorities: _,
         election_ticks: _, heartbeat_ticks: _, max_message_bytes: _, max_inflight: _, retain_entries: _,
-        checkpoint_every: _, segment_bytes: _, write_quorum: _, limits, timing, faults, load, commit, ring,
+        checkpoint_every: _, segment_bytes: _, write_quorum: _, limits, timing, faults, load, commit, ring, keyspaces: _,
     } = swarm;
     let Ring { successors: _, gentle: _ } = ring;
     let QueueLimits { uncommitted_bytes: _, proposals: _, reads: _, patience_tenths: _ } = limits;
@@ -153,7 +155,7 @@ const fn name_all_fields(swarm: &Swarm) {
     let Faults { every_us: _, strike_within_us: _, down_us: _, .. } = faults;
     let Load {
         clients: _, keys: _, think_us: _, patience_us: _, read_percent: _, watchers: _, compact: _, leases: _,
-        participants: _,
+        participants: _, move_percent: _,
     } = load;
     let Commit { vote_ticks: _, retry_ticks: _, doubt_ticks: _, close_ticks: _, max_proposed: _ } = commit;
 }

@@ -45,7 +45,14 @@ impl Options {
         if let Some(sites) = self.sites() {
             swarm = swarm.with_sites(&mut Random::new(!self.seed).fork(), sites, self.nodes);
         }
+        swarm.keyspaces = if self.plant.is_some_and(Plant::needs_keyspaces) { 3 } else { 0 };
         self.plan.apply(&mut swarm);
+        if !Protocol::CONSENSUS.contains(&self.protocol) {
+            swarm.keyspaces = 0;
+        } else if swarm.keyspaces > 0 {
+            swarm = Swarm::with_keyspaces(Random::new(!self.seed), swarm.keyspaces, self.nodes);
+            self.plan.apply(&mut swarm);
+        }
         if !self.consensus().has_flexible_quorums() || self.sites() == Some(Sites::Processes) {
             swarm.write_quorum = 0;
         }

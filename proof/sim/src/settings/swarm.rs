@@ -26,6 +26,8 @@ pub struct Swarm {
     pub nodes: usize,
     /// Groups of replicas, each with its own log.
     pub groups: usize,
+    /// Keyspaces beside the default one. Their replicas are on the same nodes.
+    pub keyspaces: usize,
     /// How long the faults last.
     pub chaos_us: u64,
     /// A tick of an accurate clock.
@@ -89,9 +91,9 @@ pub struct Commit {
 pub struct QueueLimits {
     /// See `quorate_protocol::Config`.
     pub uncommitted_bytes: usize,
-    /// See `quorate_group::Limits`.
+    /// See `quorate_group::orderer::Limits`.
     pub proposals: usize,
-    /// See `quorate_group::Limits`.
+    /// See `quorate_group::orderer::Limits`.
     pub reads: usize,
     /// How long a request waits for a leader, in tenths of the election timeout.
     pub patience_tenths: u64,
@@ -133,6 +135,8 @@ pub struct Load {
     pub leases: bool,
     /// Sites that take part in one transaction, mostly at most.
     pub participants: usize,
+    /// Of a hundred occasions to move a keyspace, those that its operator takes.
+    pub move_percent: u64,
 }
 
 /// The length of a run, which also decides the length of its ticks.
@@ -200,6 +204,7 @@ impl Swarm {
         let mut swarm = Swarm {
             nodes: nodes.unwrap_or(drawn),
             groups: 1,
+            keyspaces: 0,
             chaos_us,
             tick_us,
             skew: random.percent(40) || lease_drift.is_some() && random.percent(60),
@@ -337,6 +342,7 @@ impl Load {
             compact: random.percent(40),
             leases: random.percent(25),
             participants: 0,
+            move_percent: 0,
         }
     }
 }

@@ -2,11 +2,13 @@
 //!
 //! Each property is implemented in a file of its own in `quorate-checker`; here they receive their events. During the
 //! run: ElectionSafety, LeaderCompleteness, CommittedStable, StateHash, PromiseKept, OneValuePerBallot, ChosenStays,
-//! ChosenFirst, LeaseNotEarly and the invariants of every core; for protocols with dense logs also LogMatching,
-//! Integrity, LocalPrimaryOrder and GlobalPrimaryOrder. At the end: EventHistory, Linearizability, RevisionOrder,
-//! Acknowledged, Replay and the six guarantees of a watch. These compare what clients saw with the history of the
-//! store: the changes that the first node to apply each entry made. StateHash and CommittedStable ensure that all
-//! others made the same.
+//! ChosenFirst, and the invariants of every core; for protocols with dense logs also LogMatching,
+//! Integrity, LocalPrimaryOrder and GlobalPrimaryOrder. The observers of the data are in [`super::store`]. And:
+//!
+//! | property | |
+//! |---|---|
+//! | TransferBeforeRemoval | a leader gives up its vote only after an attempt at a transfer, if a voter that stays is answering |
+//! | ReplicaKept | no node removes a replica that votes in its group |
 //!
 //! Where the ballot of an entry can be replaced in place (`Caps::sparse_log`), entries are compared without their
 //! ballots, and a leader is elected for a whole ballot instead of a round.
@@ -16,9 +18,7 @@ use std::collections::BTreeMap;
 use quorate_checker::chosen::ChosenStays;
 use quorate_checker::committed::Committed;
 use quorate_checker::election::Elections;
-use quorate_checker::events::{self, Change, Event};
 use quorate_checker::global_primary_order::GlobalPrimaryOrder;
-use quorate_checker::history::{Call, Completion, Operation};
 use quorate_checker::integrity::Integrity;
 use quorate_checker::leader_completeness::LeaderCompleteness;
 use quorate_checker::local_primary_order::LocalPrimaryOrder;
@@ -26,30 +26,34 @@ use quorate_checker::log::{Ballot as LogBallot, Entry as LogEntry, Log};
 use quorate_checker::one_value_per_ballot::OneValuePerBallot;
 use quorate_checker::promise::{Promise, PromiseKept};
 use quorate_checker::state_hash::StateHash;
-use quorate_checker::watch::{self, Stream};
-use quorate_checker::{Violation, acknowledged, digest, linearizable, log_matching, replay, revision_order};
-use quorate_kv::{Command, LeaseId, Record};
-use quorate_protocol::{Ballot, Caps, Consensus, Entry, EntryKind, Membership, Recovered, Seq, WriteOp};
+use quorate_checker::{Violation, digest, log_matching};
+use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_protocol::{
+    Ballot, Caps, Consensus, Entry, EntryKind, Membership, NodeId, Recovered, Seq, Status, WriteOp,
+};
 
 use super::chosen_first::ChosenFirst;
-use crate::settings::swarm::FASTEST_PERMILLE;
+use super::store::{History, Transaction};
+
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaId {
+    /// The same for all replicas of a group.
+    log: usize,
+    node: u64,
+}
 
 /// See the [module](self).
 pub struct Checks {
     sparse: bool,
-    groups: Vec<Group>,
+    groups: BTreeMap<usize, Group>,
     /// The group of each node.
     group_of: Vec<usize>,
-    promises: PromiseKept,
     last_timestamp: u64,
     /// The resolution of a node's clock: a tick. `None` if clocks may jump, since then leases may end early.
-    clock_us: Option<u64>,
-    /// The earliest time at which each lease may end.
-    leases: BTreeMap<LeaseId, u64>,
-    /// The history of keys that only clients change.
-    pub operations: Vec<Operation>,
-    /// The history of keys that are deleted with a lease.
-    pub leased: Vec<Operation>,
+    pub(super) clock_us: Option<u64>,
+    pub(super) stores: BTreeMap<GroupId, History>,
+    /// Across keyspaces.
+    pub transactions: Vec<Transaction>,
     /// The first violation: the property and the evidence.
     pub failure: Option<(String, String)>,
 }
@@ -64,7 +68,9 @@ struct Group {
     orders: Orders,
     hashes: StateHash,
     chosen_first: ChosenFirst,
-    events: Vec<Event>,
+    promises: PromiseKept,
+    /// The last one committed, with its index.
+    membership: (u64, Membership),
     applied: u64,
 }
 
@@ -82,7 +88,8 @@ impl Group {
             orders: Orders::default(),
             hashes: StateHash::default(),
             chosen_first: ChosenFirst::default(),
-            events: Vec::new(),
+            promises: if sparse { PromiseKept::of_whole_ballots() } else { PromiseKept::new() },
+            membership: Default::default(),
             // The initial state.
             applied: 1,
         }
@@ -113,19 +120,6 @@ fn recorded_entry(entry: &Entry) -> LogEntry {
     }
 }
 
-/// A change as the checker sees it.
-pub fn recorded_event(event: &quorate_kv::Event) -> Event {
-    let change = match &event.record {
-        Record::Put(kv) => Change::Put {
-            value: kv.value.clone(),
-            create_revision: kv.create_revision as u64,
-            version: kv.version as u64,
-        },
-        Record::Tombstone { .. } => Change::Delete,
-    };
-    Event { revision: event.revision.main as u64, key: event.record.key().clone(), change }
-}
-
 fn promise(promised: Ballot, joined: Ballot) -> Promise {
     let of = |ballot: Ballot| LogBallot { round: ballot.round, node: ballot.node.0 };
     Promise { promised: of(promised), joined: of(joined) }
@@ -139,18 +133,16 @@ fn log_of<C: Consensus>(node: u64, core: &C) -> Log {
 }
 
 impl Checks {
-    pub fn new(caps: Caps, groups: usize, clock_us: Option<u64>) -> Self {
+    pub fn new(caps: Caps, clock_us: Option<u64>) -> Self {
         let sparse = caps.sparse_log;
         Checks {
             sparse,
-            groups: (0..groups).map(|_| Group::new(sparse)).collect(),
+            groups: BTreeMap::new(),
             group_of: Vec::new(),
-            promises: if sparse { PromiseKept::of_whole_ballots() } else { PromiseKept::new() },
             last_timestamp: 0,
             clock_us,
-            leases: BTreeMap::new(),
-            operations: Vec::new(),
-            leased: Vec::new(),
+            stores: BTreeMap::new(),
+            transactions: Vec::new(),
             failure: None,
         }
     }
@@ -164,8 +156,14 @@ impl Checks {
         self.group_of[place]
     }
 
-    fn group(&mut self, node: u64) -> &mut Group {
-        &mut self.groups[self.group_of[node as usize - 1]]
+    /// Worlds with several sites have no keyspaces, so the numbers of the two never meet.
+    pub fn replica(&self, place: usize, group: GroupId) -> ReplicaId {
+        let log = if group == FIRST_GROUP { self.group_of(place) } else { group as usize };
+        ReplicaId { log, node: place as u64 + 1 }
+    }
+
+    fn group(&mut self, log: usize) -> &mut Group {
+        self.groups.entry(log).or_insert_with(|| Group::new(self.sparse))
     }
 
     /// Reports a violation. Only the first is kept: the others may be its consequences.
@@ -200,24 +198,35 @@ impl Checks {
         LogBallot { round: ballot.round, node: if self.sparse { ballot.node.0 } else { 0 } }
     }
 
-    pub fn elected<C: Consensus>(&mut self, node: u64, core: &C) {
+    pub fn elected<C: Consensus>(&mut self, ReplicaId { log, node }: ReplicaId, core: &C) {
         let ballot = self.leader_ballot(core.status().promised);
-        let verdict = self.group(node).elections.observe(ballot, node);
+        let verdict = self.group(log).elections.observe(ballot, node);
         self.check(verdict);
-        let verdict = self.group(node).completeness.observe_leader(ballot, log_of(node, core));
+        let verdict = self.group(log).completeness.observe_leader(ballot, log_of(node, core));
         self.check(verdict);
     }
 
     /// A node that has promised `ballot` learns that an entry is committed; `membership` is the one in force there.
-    pub fn committed(&mut self, node: u64, ballot: Ballot, membership: &Membership, entry: &Entry) {
+    pub fn committed(
+        &mut self,
+        ReplicaId { log, node }: ReplicaId,
+        ballot: Ballot,
+        membership: &Membership,
+        entry: &Entry,
+    ) {
+        if let Some(committed) =
+            entry.membership().filter(|_| entry.id.index.0 > self.group(log).membership.0)
+        {
+            self.group(log).membership = (entry.id.index.0, committed);
+        }
         let under = (!self.sparse).then_some(entry.id.ballot);
         let (entry, ballot) = (recorded_entry(entry), self.leader_ballot(ballot));
-        let chosen_first = &mut self.group(node).chosen_first;
+        let chosen_first = &mut self.group(log).chosen_first;
         if let Err(detail) = chosen_first.committed(entry.index, under, entry.digest, membership) {
             self.fail("ChosenFirst", format!("node {node}: {detail}"));
         }
         let id = (entry.round, entry.node);
-        let group = self.group(node);
+        let group = self.group(log);
         let verdict = group
             .committed
             .observe(node, entry.index, id, entry.digest)
@@ -225,7 +234,7 @@ impl Checks {
             .and_then(|()| group.chosen.observe_commit(ballot, &entry));
         self.check(verdict);
         if !self.sparse {
-            let Orders { integrity, local, global } = &mut self.group(node).orders;
+            let Orders { integrity, local, global } = &mut self.group(log).orders;
             let verdict = integrity
                 .observe_commit(node, &entry)
                 .and_then(|()| local.observe_commit(node, &entry))
@@ -235,23 +244,23 @@ impl Checks {
     }
 
     /// A node has restarted and recovered this.
-    pub fn restarted(&mut self, node: u64, found: &Recovered) {
-        self.promises.restarted(node, promise(found.promised, found.joined));
-        self.group(node).chosen_first.restarted(node, found, |entry| recorded_entry(entry).digest);
+    pub fn restarted(&mut self, ReplicaId { log, node }: ReplicaId, found: &Recovered) {
+        self.group(log).promises.restarted(node, promise(found.promised, found.joined));
+        self.group(log).chosen_first.restarted(node, found, |entry| recorded_entry(entry).digest);
     }
 
     /// All writes of a node up to this one are durable.
-    pub fn durable(&mut self, node: u64, upto: Seq) {
-        self.group(node).chosen_first.durable(node, upto);
+    pub fn durable(&mut self, ReplicaId { log, node }: ReplicaId, upto: Seq) {
+        self.group(log).chosen_first.durable(node, upto);
     }
 
     /// A node that has promised `ballot` writes to its log.
-    pub fn written(&mut self, node: u64, ballot: Ballot, seq: Seq, ops: &[WriteOp]) {
-        self.group(node).chosen_first.written(node, seq, ops, |entry| recorded_entry(entry).digest);
+    pub fn written(&mut self, ReplicaId { log, node }: ReplicaId, ballot: Ballot, seq: Seq, ops: &[WriteOp]) {
+        self.group(log).chosen_first.written(node, seq, ops, |entry| recorded_entry(entry).digest);
         for op in ops {
             let entries = match op {
                 WriteOp::Meta { promised, joined } => {
-                    let verdict = self.promises.observe(node, promise(*promised, *joined));
+                    let verdict = self.group(log).promises.observe(node, promise(*promised, *joined));
                     self.check(verdict);
                     continue;
                 }
@@ -262,7 +271,7 @@ impl Checks {
                 let own = entry.id.ballot.node.0 == node && entry.id.ballot.round == ballot.round;
                 let entry = recorded_entry(entry);
                 let own = own && !self.sparse;
-                let group = self.group(node);
+                let group = self.group(log);
                 if own {
                     group.orders.integrity.observe_proposal(&entry);
                     group.orders.local.observe_proposal(&entry);
@@ -276,15 +285,14 @@ impl Checks {
         }
     }
 
-    /// A node has applied an entry, with these changes. Returns true if it is the first node to do so.
-    pub fn applied(&mut self, node: u64, index: u64, events: &[quorate_kv::Event]) -> bool {
-        let group = self.group(node);
+    /// A node has applied an entry. Returns true if it is the first node to do so.
+    pub fn applied(&mut self, ReplicaId { log, node }: ReplicaId, index: u64) -> bool {
+        let group = self.group(log);
         let next = group.applied + 1;
         if index < next {
             return false;
         }
         group.applied = index;
-        group.events.extend(events.iter().map(recorded_event));
         if index != next {
             self.fail(
                 "AppliedInOrder",
@@ -294,29 +302,31 @@ impl Checks {
         true
     }
 
-    /// A command has been applied for the first time. A lease must not be revoked before it expires on the fastest
-    /// clock.
-    pub fn lease_command(&mut self, now: u64, command: &Command) {
-        let Some(clock_us) = self.clock_us else { return };
-        match command {
-            Command::LeaseGrant { id, ttl } => {
-                let ttl_us = (*ttl).max(0) as u64 * 1000 * FASTEST_PERMILLE;
-                self.leases.insert(*id, now + ttl_us.saturating_sub(clock_us));
-            }
-            Command::LeaseRevoke { id } => {
-                let due = self.leases.remove(id);
-                if let Some(due) = due.filter(|due| *due > now) {
-                    let detail = format!("lease {id} was revoked {} us before it expired", due - now);
-                    self.fail("LeaseNotEarly", detail);
-                }
-            }
-            _ => {}
+    /// A replica with this status has taken a step towards its target, and has this membership now.
+    pub fn reconciled(&mut self, before: &Status, now: &Membership, has_transferred: bool) {
+        let votes = |node| [&before.membership, now].map(|membership| membership.voters().contains(node));
+        let successor = before.peers.iter().find(|peer| peer.active && votes(peer.node) == [true, true]);
+        if let Some(successor) = successor.filter(|_| votes(before.id) == [true, false] && !has_transferred) {
+            let detail = format!(
+                "node {} removes itself as the leader, although node {} could take over",
+                before.id, successor.node
+            );
+            self.fail("TransferBeforeRemoval", detail);
+        }
+    }
+
+    pub fn replica_removed(&mut self, ReplicaId { log, node }: ReplicaId) {
+        let (_, membership) = &self.group(log).membership;
+        if membership.is_voter(NodeId(node)) {
+            let detail =
+                format!("node {node} removes its replica of group {log}, which has committed {membership:?}");
+            self.fail("ReplicaKept", detail);
         }
     }
 
     /// The digest of a node's state at an applied index.
-    pub fn state_hash(&mut self, node: u64, index: u64, hash: u64) {
-        let verdict = self.group(node).hashes.observe(node, index, hash);
+    pub fn state_hash(&mut self, ReplicaId { log, node }: ReplicaId, index: u64, hash: u64) {
+        let verdict = self.group(log).hashes.observe(node, index, hash);
         self.check(verdict);
     }
 
@@ -328,52 +338,9 @@ impl Checks {
         }
     }
 
-    /// A client sends a request. Returns the indexes of its operations in the history.
-    pub fn invoke(&mut self, client: u64, calls: Vec<Call>) -> Vec<usize> {
-        let invoked = self.next_timestamp();
-        let first = self.operations.len();
-        self.operations.extend(calls.into_iter().map(|call| Operation {
-            client,
-            invoked,
-            answered: u64::MAX,
-            call,
-            outcome: Completion::Ambiguous,
-        }));
-        (first..self.operations.len()).collect()
-    }
-
     /// The number of rounds with a leader, and of committed entries.
     pub fn counts(&self) -> (u64, u64) {
-        let rounds = self.groups.iter().map(|group| group.elections.rounds() as u64).sum();
-        (rounds, self.groups.iter().map(|group| group.applied).sum())
-    }
-
-    /// The history of the store, which only the first group has.
-    fn events(&self) -> &[Event] {
-        &self.groups[0].events
-    }
-
-    /// The newest revision of the store.
-    pub fn revision(&self) -> u64 {
-        self.events().last().map_or(1, |event| event.revision)
-    }
-
-    /// Checks the histories at the end of a run.
-    pub fn check_history(&mut self, streams: &[Stream]) {
-        // A read without a reply has no effect.
-        let unanswered_read = |operation: &Operation| {
-            matches!(operation.call, Call::Get { .. }) && operation.outcome == Completion::Ambiguous
-        };
-        self.operations.retain(|operation| !unanswered_read(operation));
-        let all: Vec<Operation> = self.operations.iter().chain(&self.leased).cloned().collect();
-        let verdict = events::check(self.events())
-            .and_then(|()| revision_order::check(&self.operations))
-            .and_then(|()| acknowledged::check(&all, self.events()))
-            .and_then(|()| replay::check(&self.operations, self.events()))
-            .and_then(|()| linearizable::check(&self.operations));
-        self.check(verdict);
-        for stream in streams {
-            self.check(watch::check(stream, self.events()));
-        }
+        let rounds = self.groups.values().map(|group| group.elections.rounds() as u64).sum();
+        (rounds, self.groups.values().map(|group| group.applied).sum())
     }
 }

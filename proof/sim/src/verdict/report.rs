@@ -26,6 +26,16 @@ pub struct Stats {
     pub watched: u64,
     pub transactions_committed: u64,
     pub transactions_aborted: u64,
+    /// Replicas that were removed after a move.
+    pub moves: u64,
+    /// Followers that were told to rest.
+    pub rests: u64,
+    /// Commands that waited for a lock.
+    pub blocked: u64,
+    /// Writes without the permission.
+    pub denied: u64,
+    /// Writes that a quota has refused.
+    pub over_quota: u64,
     pub doubts: Doubts,
     pub faults: [u64; Fault::ALL.len()],
 }
@@ -45,6 +55,11 @@ impl Default for Stats {
             watched: 0,
             transactions_committed: 0,
             transactions_aborted: 0,
+            moves: 0,
+            rests: 0,
+            blocked: 0,
+            denied: 0,
+            over_quota: 0,
             doubts: Doubts::default(),
             faults: [0; Fault::ALL.len()],
         }
@@ -71,6 +86,11 @@ impl AddAssign<&Stats> for Stats {
         self.watched += other.watched;
         self.transactions_committed += other.transactions_committed;
         self.transactions_aborted += other.transactions_aborted;
+        self.moves += other.moves;
+        self.rests += other.rests;
+        self.blocked += other.blocked;
+        self.denied += other.denied;
+        self.over_quota += other.over_quota;
         self.doubts += &other.doubts;
         self.faults.iter_mut().zip(other.faults).for_each(|(sum, more)| *sum += more);
     }
@@ -112,10 +132,22 @@ impl fmt::Display for Stats {
             ("  at the end", self.doubts.open),
         ];
         let any = self.transactions_committed + self.transactions_aborted > 0;
-        let transactions = transactions.into_iter().filter(|_| any);
+        let transactions = transactions
+            .into_iter()
+            .take(if self.doubts.all().count > 0 { usize::MAX } else { 2 })
+            .filter(|_| any);
+        let keyspaces = [
+            ("replicas moved", self.moves),
+            ("followers told to rest", self.rests),
+            ("commands blocked", self.blocked),
+            ("writes denied", self.denied),
+            ("writes over quota", self.over_quota),
+        ];
         let faults = Fault::ALL.iter().map(|fault| (fault.name(), self.faults[*fault as usize]));
-        for (name, count) in
-            rows.into_iter().chain(transactions).chain(faults.filter(|(_, count)| *count > 0))
+        for (name, count) in rows
+            .into_iter()
+            .chain(transactions)
+            .chain(keyspaces.into_iter().chain(faults).filter(|(_, count)| *count > 0))
         {
             writeln!(f, "{name:<24} {count:>14}")?;
         }

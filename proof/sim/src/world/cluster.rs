@@ -1,6 +1,7 @@
 //! Groups of replicas, each with its operator.
 
-use quorate_protocol::{Consensus, Random};
+use quorate_group::GroupId;
+use quorate_protocol::{Consensus, Membership, NodeId, Random};
 
 use super::operator::Operator;
 use super::recovery::Recovery;
@@ -11,6 +12,8 @@ use crate::faults::{FaultClass, with_fault_classes};
 use crate::load::Load;
 use crate::node::Node;
 use crate::node::host::Host;
+use crate::node::ledger::kind::with_account;
+use crate::node::replica::Replica;
 use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
@@ -20,6 +23,19 @@ pub struct Cluster<C: Consensus> {
     /// By group.
     pub operators: Vec<Operator>,
     pub recovery: Recovery,
+    /// The index of the first group at which the operator has last read the directory.
+    pub directory_index: u64,
+}
+
+/// How many voters may be damaged at a time after some `removals`: the others must be able to elect a leader and to accept its
+/// proposals, and for every accepted value at least one of them must still hold it.
+pub fn max_damaged(membership: &Membership, removals: usize) -> usize {
+    let voters = membership.voters().nodes().len().saturating_sub(removals);
+    let accept = match membership.write_quorum() as usize {
+        0 => voters / 2 + 1,
+        write => write.min(voters),
+    };
+    accept.min((voters + 1).saturating_sub(accept)).saturating_sub(1)
 }
 
 macro_rules! on_replica {
@@ -60,11 +76,13 @@ impl<C: Consensus> Cluster<C> {
         for group in 0..env.swarm.groups {
             let places = nodes.len()..nodes.len() + size;
             let operator = Operator::new(places.clone());
-            let state = operator.initial_state(env.swarm.write_quorum);
+            let state =
+                operator.initial_state(env.swarm.write_quorum.min(size as u32), env.swarm.keyspaces > 0);
+            let state = if env.swarm.is_atomic() { with_account(state, group) } else { state };
             nodes.extend(places.map(|place| Node::new(place, group, state.clone(), &mut env)));
             operators.push(operator);
         }
-        Cluster { base: Base { env, nodes }, operators, recovery: Recovery::default() }
+        Cluster { base: Base { env, nodes }, operators, recovery: Recovery::default(), directory_index: 0 }
     }
 
     /// Schedules the start of all nodes, of the nemesis and of the operators, and the end of the faults.
@@ -83,7 +101,7 @@ impl<C: Consensus> Cluster<C> {
     pub fn handle(&mut self, event: Event, load: &mut dyn Load) {
         match event {
             Event::Node { node, life, event } => self.base.deliver(node, life, event),
-            Event::Nemesis(FaultAction::Operate) => self.operate(),
+            Event::Nemesis(FaultAction::Operate) if !self.recovery.is_in_failover() => self.operate(),
             Event::Nemesis(action) if !self.recovery.has_begun => self.perform(action),
             Event::EndFaults => self.end_faults(load),
             Event::CheckRecovery => self.check_recovery(load),
@@ -121,12 +139,24 @@ impl<C: Consensus> Cluster<C> {
         members.filter_map(Node::host)
     }
 
+    /// The running replicas of a keyspace, or with [`FIRST_GROUP`](quorate_group::FIRST_GROUP) those of a site.
+    pub fn replicas(&self, site: usize, group: GroupId) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
+        self.hosts(site).filter_map(move |host| Some((host.process.id(), host.replicas.get(&group)?)))
+    }
+
+    /// Site and group of every log.
+    pub fn logs(&self) -> Vec<(usize, GroupId)> {
+        let of = |site| self.base.env.keyspaces().into_iter().map(move |group| (site, group));
+        (0..self.operators.len()).flat_map(of).collect()
+    }
+
     pub fn compare_logs(&mut self) {
-        for group in 0..self.operators.len() {
+        for (site, group) in self.logs() {
             let Base { env, nodes } = &mut self.base;
-            let members = nodes.iter().filter(|node| env.checks.group_of(node.place) == group);
-            let cores: Vec<_> =
-                members.filter_map(|node| Some((node.id().0, node.host()?.replica.core()))).collect();
+            let members = nodes.iter().filter(|node| env.checks.group_of(node.place) == site);
+            let cores: Vec<_> = members
+                .filter_map(|node| Some((node.id().0, node.host()?.replicas.get(&group)?.orderer.core())))
+                .collect();
             env.checks.compare_logs(cores.into_iter());
         }
     }
@@ -135,7 +165,9 @@ impl<C: Consensus> Cluster<C> {
     pub fn complete_stats(&mut self) {
         let Env { checks, stats, commit_checks, .. } = &mut self.base.env;
         (stats.elections, stats.committed) = checks.counts();
-        (stats.transactions_committed, stats.transactions_aborted) = commit_checks.counts();
+        let (committed, aborted) = commit_checks.counts();
+        stats.transactions_committed += committed;
+        stats.transactions_aborted += aborted;
         stats.doubts = commit_checks.doubts;
         stats.doubts.open = commit_checks.in_doubt();
     }

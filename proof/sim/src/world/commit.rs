@@ -12,7 +12,8 @@ use crate::base::event::Event;
 use crate::base::simulation::World;
 use crate::load::transactions::TransactionClients;
 use crate::node::Node;
-use crate::node::data::{BALANCE, Found};
+use crate::node::ledger::LedgerService;
+use crate::node::ledger::data::{BALANCE, KeyHistories};
 use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
@@ -52,10 +53,10 @@ impl<C: Consensus> World for CommitWorld<C> {
 
     /// Compares the final state of the sites with what clients read. By now all replicas of a site have the same state.
     fn check_history(&mut self) {
-        let (mut state, mut accounts) = (Found::new(), Vec::new());
+        let (mut state, mut accounts) = (KeyHistories::new(), Vec::new());
         let groups = self.cluster.operators.len();
         for group in 0..groups {
-            let site = self.cluster.hosts(group).find_map(|host| host.site.as_ref());
+            let site = self.cluster.hosts(group).find_map(|host| host.first().service::<LedgerService>());
             let Some(data) = site.map(|site| site.data()) else { continue };
             state.extend(data.all(&b"l"[..].into()));
             state.extend(data.all(&b"r"[..].into()));

@@ -50,9 +50,9 @@ impl<C: Consensus> World for ConsensusWorld<C> {
     }
 
     fn check_history(&mut self) {
-        let checks = &mut self.cluster.base.env.checks;
-        let streams = std::mem::take(&mut self.load.watchers).into_streams(checks.revision());
-        checks.check_history(&streams);
+        let env = &mut self.cluster.base.env;
+        std::mem::take(&mut self.load.watchers).finish(env);
+        env.checks.check_history();
     }
 
     fn complete_stats(&mut self) {

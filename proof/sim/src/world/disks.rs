@@ -3,7 +3,7 @@
 use quorate_protocol::{Consensus, Random};
 use quorate_wal::Injection;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, max_damaged};
 use crate::base::SimNode;
 use crate::base::event::{Event, FaultAction};
 use crate::faults::Fault;
@@ -114,11 +114,12 @@ impl<C: Consensus> Cluster<C> {
         let Some(settled) = settled else { return false };
         let voters = settled.voters().nodes();
         // Voters that are about to be removed do not count.
-        let max = self.max_damaged(voters.len().saturating_sub(self.pending_removals(group)));
+        let max = max_damaged(&settled, self.pending_removals(group));
         voters.contains(&self.base.nodes[node].id())
             && !self.base.nodes[node].is_lost()
             && !self.base.env.damaged.contains_key(&node)
             && self.base.env.damaged_in(group) < max
+            && self.have_keyspaces_redundancy()
     }
 
     fn mark_damaged(&mut self, node: usize) {

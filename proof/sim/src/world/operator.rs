@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use quorate_group::Input;
+use quorate_group::{FIRST_GROUP, GroupId, Target};
 use quorate_kv::{Command, Member, MemberChange, Members, MemoryStorage, State};
-use quorate_protocol::{Consensus, Membership, NodeId, Random};
+use quorate_protocol::{Consensus, Membership, NodeId, Random, Role};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, max_damaged};
 use crate::base::event::{Event, FaultAction, NodeEvent};
 use crate::faults::Fault;
 use crate::node::Node;
@@ -53,13 +53,14 @@ impl Operator {
         Operator { founders, ..Operator::default() }
     }
 
-    /// The state with which all first members start.
-    pub fn initial_state(&self, write_quorum: u32) -> MemoryStorage {
+    /// The state with which all first members start. Only members that have published client URLs get replicas of keyspaces.
+    pub fn initial_state(&self, write_quorum: u32, is_published: bool) -> MemoryStorage {
         let voters: Vec<NodeId> = self.founders.clone().map(node_id).collect();
         let members = voters.iter().map(|id| Member {
             id: id.0,
             name: id.to_string(),
             peer_urls: vec![url(*id)],
+            client_urls: is_published.then(|| url(*id)).into_iter().collect(),
             ..Member::default()
         });
         let membership =
@@ -90,12 +91,13 @@ fn is_made(change: &MemberChange, members: &Members) -> bool {
 
 /// What the operator reads.
 impl<C: Consensus> Cluster<C> {
-    fn most_advanced(&self, group: usize) -> Option<&Host<C>> {
-        self.hosts(group).max_by_key(|host| host.state.meta().applied_index)
+    pub(super) fn most_advanced(&self, group: usize) -> Option<&Host<C>> {
+        self.hosts(group).max_by_key(|host| host.first().meta().applied_index)
     }
 
     pub(super) fn members_table(&self, group: usize) -> Members {
-        self.most_advanced(group).map_or_else(Members::default, |host| host.state.members().clone())
+        self.most_advanced(group)
+            .map_or_else(Members::default, |host| Members::clone(&host.first().meta().members))
     }
 
     /// The places of the members.
@@ -105,9 +107,9 @@ impl<C: Consensus> Cluster<C> {
 
     /// The membership in force, unless it is changing or differs from the members table.
     pub(super) fn settled_membership(&self, group: usize) -> Option<Membership> {
-        let leader = self.hosts(group).find(|host| self.base.is_leader(host.place))?;
-        let target = self.base.env.membership(&self.members_table(group));
-        let status = leader.replica.status();
+        let leader = self.hosts(group).find(|host| self.base.is_leader(host.process.place))?;
+        let status = leader.first().status();
+        let target = Target::of_members(&self.members_table(group)).membership(&status.membership);
         (status.membership == target && status.commit == status.last.index).then_some(target)
     }
 
@@ -117,19 +119,13 @@ impl<C: Consensus> Cluster<C> {
         self.operators[group].wanted.iter().filter(removal).count()
     }
 
-    /// How many of `voters` may be damaged at a time: the others must be able to elect a leader and to accept its
-    /// proposals, and for every accepted value at least one of them must still hold it.
-    pub(super) fn max_damaged(&self, voters: usize) -> usize {
-        let accept = match self.base.env.swarm.write_quorum as usize {
-            0 => voters / 2 + 1,
-            write => write.min(voters),
-        };
-        accept.min((voters + 1).saturating_sub(accept)).saturating_sub(1)
+    pub(super) fn is_to_be_removed(&self, id: u64) -> bool {
+        self.operators[0].wanted.contains(&MemberChange::Remove { id, strict: false })
     }
 
     /// One of the nodes of a group that believe that they are the leader.
     pub(super) fn any_leader_of(&self, group: usize, random: &mut Random) -> Option<usize> {
-        let places = self.hosts(group).map(|host| host.place);
+        let places = self.hosts(group).map(|host| host.process.place);
         let leaders: Vec<usize> = places.filter(|&place| self.base.is_leader(place)).collect();
         let drawn = random.below(leaders.len().max(1) as u64) as usize;
         leaders.get(drawn).copied()
@@ -155,6 +151,9 @@ impl<C: Consensus> Cluster<C> {
     }
 
     pub(super) fn operate(&mut self) {
+        if self.base.env.swarm.keyspaces > 0 {
+            self.operate_keyspaces();
+        }
         (0..self.operators.len()).for_each(|group| self.reconcile_members(group));
         self.schedule_operators();
     }
@@ -167,7 +166,9 @@ impl<C: Consensus> Cluster<C> {
         self.operators[group].wanted.retain(|change| !is_made(change, &members));
         let wanted = self.operators[group].wanted.clone();
         for change in wanted {
-            self.propose(group, change);
+            if !matches!(change, MemberChange::Remove { id, .. } if !self.prepare_removal(id, &members)) {
+                self.propose(group, FIRST_GROUP, &Command::Member(change));
+            }
         }
         // If a node accepts one proposal at a time, only the first has a chance, and it may have to wait for another
         // one.
@@ -176,12 +177,15 @@ impl<C: Consensus> Cluster<C> {
         self.update_endpoints(group, &members);
     }
 
-    fn propose(&mut self, group: usize, change: MemberChange) {
-        let Some(to) = self.hosts(group).map(|host| host.place).find(|at| self.base.is_leader(*at)) else {
+    /// Asks a leader of this site's group, if there is one.
+    pub(super) fn propose(&mut self, site: usize, group: GroupId, command: &Command) {
+        let Some((to, _)) = self.replicas(site, group).find(|(_, replica)| replica.role == Role::Leader)
+        else {
             return;
         };
-        log!(self.base.env, "the operator asks node {}: {change:?}", to + 1);
-        self.base.nodes[to].propose(&Command::Member(change), &mut self.base.env);
+        log!(self.base.env, "the operator asks node {to}: {command:?}");
+        self.base.nodes[place_of(to)]
+            .operate(&mut self.base.env, |host, env| host.propose(group, command, env));
     }
 
     /// Starts a new node with an empty disk.
@@ -208,11 +212,11 @@ impl<C: Consensus> Cluster<C> {
     }
 
     fn applied_index(&self, id: NodeId) -> u64 {
-        self.base.nodes[place_of(id)].host().map_or(0, |host| host.state.meta().applied_index)
+        self.base.nodes[place_of(id)].host().map_or(0, |host| host.first().meta().applied_index)
     }
 
     fn promote_learners(&mut self, group: usize, members: &Members) {
-        let newest = self.most_advanced(group).map_or(0, |host| host.state.meta().applied_index);
+        let newest = self.most_advanced(group).map_or(0, |host| host.first().meta().applied_index);
         for id in members.learners().collect::<Vec<_>>() {
             let applied = self.applied_index(NodeId(id));
             let operator = &mut self.operators[group];
@@ -260,7 +264,10 @@ impl<C: Consensus> Cluster<C> {
         if !endpoints.is_empty() {
             self.base.env.endpoints[group] = endpoints;
         }
-        if let Some(membership) = self.settled_membership(group) {
+        if let Some(membership) = self
+            .settled_membership(group)
+            .filter(|_| !self.base.env.damaged.is_empty() && self.are_keyspaces_settled())
+        {
             let is_voter = |id: &NodeId| membership.voters().contains(*id);
             let replacements = &self.operators[group].replacements;
             let replaced: Vec<usize> = replacements
@@ -278,7 +285,8 @@ impl<C: Consensus> Cluster<C> {
     pub(super) fn change_membership(&mut self, node: usize, random: &mut Random) {
         let group = self.base.env.group_of(node);
         let settled = self.settled_membership(group).filter(|_| self.operators[group].is_done());
-        let Some(settled) = settled else { return };
+        let is_at_risk = self.base.env.swarm.keyspaces > 0 && !self.base.env.damaged.is_empty();
+        let Some(settled) = settled.filter(|_| !is_at_risk) else { return };
         let voters: Vec<NodeId> = settled.voters().nodes().to_vec();
         let size = settled.nodes().len();
         let max_nodes = (MAX_NODES_PER_GROUP * self.operators.len()).min(MAX_NODES);
@@ -327,7 +335,7 @@ impl<C: Consensus> Cluster<C> {
     fn want_removal(&mut self, group: usize, settled: &Membership, random: &mut Random) {
         let voters = settled.voters().nodes();
         let left = voters.len() - 1;
-        if left < 2 || self.base.env.damaged_in(group) > self.max_damaged(left) {
+        if left < 2 || self.base.env.damaged_in(group) > max_damaged(settled, 1) {
             return;
         }
         let leader = self.any_leader_of(group, random).map(node_id).filter(|id| voters.contains(id));
@@ -347,7 +355,9 @@ impl<C: Consensus> Cluster<C> {
         let to = NodeId(voters[random.below(voters.len() as u64) as usize]);
         self.base.env.stats.count(Fault::Transfer);
         log!(self.base.env, "the operator asks node {} to transfer the leadership to {to}", leader + 1);
-        self.base.nodes[leader].step(Input::Transfer(to), &mut self.base.env);
+        let transfer = quorate_protocol::Event::Transfer(to).into();
+        self.base.nodes[leader]
+            .operate(&mut self.base.env, |host, env| host.step(FIRST_GROUP, transfer, env));
         match random.below(4) {
             // The old leader does not learn the result. If the others are a majority without it, another node stays on
             // its side and asks it for read indexes.

@@ -4,15 +4,20 @@
 //! cluster has a bounded time to reach: a leader that all members follow; the membership that the operator wants; a
 //! successful request through every member; the same entry and the same state on all members; watchers that have
 //! received everything; no leases. A protocol that is safe because it never does anything fails here.
+//!
+//! Keyspaces must reach the same, with their replicas where they ought to be. Then they must come to rest, and replace a leader that
+//! dies although nobody asks for anything.
 
-use quorate_protocol::Consensus;
+use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_protocol::{Consensus, NodeId, Role};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, max_damaged};
 use crate::base::event::Event;
 use crate::base::{SimNode, Stall};
 use crate::faults::Faults;
 use crate::load::Load;
-use crate::node::ids::node_id;
+use crate::node::ids::{node_id, place_of};
+use crate::node::replica::Replica;
 use crate::settings::swarm::Timing;
 use crate::story::event::TraceEvent;
 use crate::story::trace::record;
@@ -35,6 +40,10 @@ enum Stage {
     Leases,
     /// The same state on all members again.
     Convergence,
+    /// Keyspaces at rest.
+    Rest,
+    /// New leaders for them after one has died.
+    Failover,
 }
 
 #[derive(Debug, Default)]
@@ -42,7 +51,16 @@ pub struct Recovery {
     pub has_begun: bool,
     pub is_complete: bool,
     deadline: u64,
+    /// When resting replicas must have noticed the death of their leader.
+    wake_by: u64,
     stage: Stage,
+}
+
+impl Recovery {
+    /// Operators do nothing then.
+    pub fn is_in_failover(&self) -> bool {
+        self.stage == Stage::Failover
+    }
 }
 
 impl<C: Consensus> Cluster<C> {
@@ -67,8 +85,9 @@ impl<C: Consensus> Cluster<C> {
         load.stop();
         env.commit_checks.faults_ended(env.now);
         let leases_us = if env.swarm.load.leases { 8_000_000 } else { 0 };
-        // Replacing a node takes an image, two changes of the membership and the time of the operator.
-        let bound_us = 3_000_000 + 30 * env.swarm.election_us() + leases_us;
+        // Replacing a node takes an image, two changes of the membership and the time of the operator. So does a move.
+        let bound_us =
+            3_000_000 + (30 + 10 * env.swarm.keyspaces as u64) * env.swarm.election_us() + leases_us;
         self.recovery = Recovery { has_begun: true, deadline: env.now + bound_us, ..Recovery::default() };
         env.schedule(CHECK_TICKS * env.swarm.tick_us, Event::CheckRecovery);
     }
@@ -76,14 +95,19 @@ impl<C: Consensus> Cluster<C> {
     pub(super) fn check_recovery(&mut self, load: &mut dyn Load) {
         let stage = self.recovery.stage;
         self.base.env.trace.event(51, self.base.env.now, stage as u64, 0);
-        self.compare_logs();
+        // Many logs take long to compare.
+        if self.base.env.swarm.keyspaces == 0 || stage == Stage::Convergence {
+            self.compare_logs();
+        }
         let verdict = self.base.env.commit_checks.check_termination(self.base.env.now);
         self.base.env.checks.check(verdict);
         match stage {
             Stage::Leader if self.all_groups(Self::has_leader) => self.recovery.stage = Stage::Membership,
             Stage::Membership if self.all_groups(Self::has_wanted_membership) => {
                 (0..self.operators.len()).for_each(|group| self.stop_removed(group));
-                self.recovery.stage = Stage::Quiescence;
+                if self.are_keyspaces_settled() {
+                    self.recovery.stage = Stage::Quiescence;
+                }
             }
             Stage::Quiescence if load.requests_in_flight() == 0 && self.has_converged(load) => {
                 self.recovery.stage = Stage::Service;
@@ -94,7 +118,16 @@ impl<C: Consensus> Cluster<C> {
                 self.recovery.deadline += self.revocation_us();
             }
             Stage::Leases if self.lease_count() == 0 => self.recovery.stage = Stage::Convergence,
-            Stage::Convergence => self.recovery.is_complete = self.has_converged(load),
+            Stage::Convergence if self.has_converged(load) => {
+                let swarm = &self.base.env.swarm;
+                self.recovery.is_complete = swarm.keyspaces == 0 || swarm.lease_drift.is_some();
+                self.recovery.stage = Stage::Rest;
+            }
+            Stage::Rest if self.keyspace_replicas().all(|(_, replica)| replica.orderer.is_resting()) => {
+                self.stop_a_leader();
+                self.recovery.stage = Stage::Failover;
+            }
+            Stage::Failover => self.recovery.is_complete = self.has_failed_over(),
             _ => {}
         }
         if self.recovery.is_complete {
@@ -115,7 +148,7 @@ impl<C: Consensus> Cluster<C> {
         let members = self.members(group);
         let mut usable = members.iter().map(|at| &self.base.nodes[*at]).filter(|node| !node.is_lost());
         let leader = members.iter().copied().find(|at| self.base.is_leader(*at)).map(node_id);
-        leader.is_some() && usable.all(|node| node.host().is_some_and(|host| host.leader == leader))
+        leader.is_some() && usable.all(|node| node.host().is_some_and(|host| host.first().leader == leader))
     }
 
     /// Stops the nodes that are no longer members.
@@ -131,7 +164,10 @@ impl<C: Consensus> Cluster<C> {
     fn lease_count(&self) -> usize {
         let members = self.members(0);
         let hosts = members.iter().filter_map(|at| self.base.nodes[*at].host());
-        hosts.map(|host| host.state.leases().count()).sum()
+        hosts
+            .flat_map(|host| host.replicas.values())
+            .map(|replica| replica.service.store().leases().count())
+            .sum()
     }
 
     /// The time that it takes to revoke all leases. If a node accepts one proposal at a time, leases that expire
@@ -142,34 +178,59 @@ impl<C: Consensus> Cluster<C> {
 
     /// Returns true if the members of each group have the same state and the watchers have received all of it.
     fn has_converged(&mut self, load: &mut dyn Load) -> bool {
-        (0..self.operators.len()).all(|group| self.has_one_state(group))
+        self.logs().into_iter().all(|(site, group)| self.has_one_state(site, group))
             && load.lagging_watchers(&mut self.base.env) == 0
     }
 
-    fn has_one_state(&mut self, group: usize) -> bool {
-        let mut applied = Vec::new();
-        let members = self.members(group);
-        for at in &members {
-            let Some(host) = self.base.nodes[*at].host() else { return false };
-            if host.site.as_ref().is_some_and(|site| !site.is_idle()) {
-                return false;
-            }
-            let status = host.replica.status();
-            let index = host.state.meta().applied_index;
+    fn has_one_state(&mut self, site: usize, group: GroupId) -> bool {
+        let members = if group == FIRST_GROUP { self.members(site) } else { self.base.env.serving(group) };
+        let applied = |at: &usize| {
+            let replica = self.base.nodes[*at].host()?.replicas.get(&group)?;
+            let (status, index) = (replica.status(), replica.meta().applied_index);
             // After the last chosen slot an acceptor may keep a value forever that nobody else has accepted.
-            if index != status.commit.0 || index != status.last.index.0 && !C::CAPS.sparse_log {
-                return false;
-            }
-            applied.push(index);
-        }
-        if applied.iter().any(|index| *index != applied[0]) {
+            let is_done = index == status.commit.0 && (index == status.last.index.0 || C::CAPS.sparse_log);
+            (is_done && !replica.service.is_active()).then_some(index)
+        };
+        let first = members.first().and_then(applied);
+        if first.is_none() || members.iter().any(|at| applied(at) != first) {
             return false;
         }
-        for at in &members {
-            let Some(host) = self.base.nodes[*at].host() else { return false };
-            self.base.env.checks.state_hash(host.id().0, applied[0], host.digest());
+        for at in members {
+            self.base.nodes[at]
+                .operate(&mut self.base.env, |host, env| host.with(group, env, Replica::compare_state));
         }
         true
+    }
+
+    fn keyspace_replicas(&self) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
+        self.base.env.directory.iter().flat_map(|(_, listed)| self.replicas(0, listed.id))
+    }
+
+    /// Stops the leader of a keyspace for good, if all can do without it.
+    fn stop_a_leader(&mut self) {
+        let can_spare =
+            self.keyspace_replicas().all(|(_, replica)| max_damaged(&replica.status().membership, 0) > 0);
+        let leader = self.keyspace_replicas().find_map(|(_, replica)| replica.leader);
+        if let Some(leader) = leader.filter(|_| can_spare) {
+            self.base.nodes[place_of(leader)].retire(&mut self.base.env);
+        }
+        // Before the balancer would notice, and wake the keyspaces for a move.
+        self.recovery.wake_by = self.base.env.now + self.base.env.swarm.election_us();
+    }
+
+    fn has_failed_over(&mut self) -> bool {
+        let is_dead = |leader: NodeId| !self.base.nodes[place_of(leader)].is_up();
+        let sleeper = self
+            .keyspace_replicas()
+            .find(|(_, replica)| replica.orderer.is_resting() && replica.leader.is_some_and(is_dead));
+        if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
+            self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
+        }
+        self.base
+            .env
+            .directory
+            .iter()
+            .all(|(_, listed)| self.replicas(0, listed.id).any(|(_, replica)| replica.role == Role::Leader))
     }
 
     fn fail_recovery(&mut self, load: &mut dyn Load) {
@@ -186,12 +247,17 @@ impl<C: Consensus> Cluster<C> {
                 detail.push_str(&format!("\nnode {} is down", node.id()));
                 continue;
             };
-            let applied = host.state.meta().applied_index;
-            detail.push_str(&format!("\nnode {}: applied {applied}, {:?}", node.id(), host.replica.status()));
-            if let Some(site) = &host.site {
-                detail.push_str(&format!("; {}", site.describe_open()));
+            for (group, replica) in &host.replicas {
+                let (id, applied, status) = (node.id(), replica.meta().applied_index, replica.status());
+                let (rests, is_active) = (replica.orderer.is_resting(), replica.service.is_active());
+                detail.push_str(&format!("\nnode {id}, group {group}: applied {applied}, rests {rests}, in transactions {is_active}, {status:?}"));
             }
         }
+        self.base
+            .env
+            .directory
+            .iter()
+            .for_each(|(name, listed)| detail.push_str(&format!("\n{name}: {listed:?}")));
         self.base.env.checks.fail("Liveness", detail);
     }
 }

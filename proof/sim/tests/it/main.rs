@@ -2,6 +2,7 @@
 
 mod chord;
 mod documented;
+mod keyspaces;
 mod live;
 mod planted;
 mod planted_commit;

@@ -86,6 +86,12 @@ const DEPOSED: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,ti
                         timing.disk_max_us=1000,timing.apply_us=200,skew=1,catch_up=1,election_ticks=10,\
                         lease_drift=36,faults.depose=50,faults.every_us=300000";
 
+const KEYSPACES: &str = "keyspaces=3";
+
+/// Keyspaces that nobody uses, on a network that loses messages and keeps its connections.
+const IDLE: &str = "keyspaces=3,faults.loss=150,faults.every_us=0,faults.strike=0,load.clients=0,\
+                    load.move_percent=0,lease_drift=0";
+
 /// The lowest seed from `from` on whose run violates one of these properties. Other violations, such as a cluster
 /// without progress, do not count.
 fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
@@ -171,6 +177,18 @@ finds! {
     watch_repeats: Raft WatchRepeats, WATCHES, 1;
     fragment_unmarked: Raft FragmentUnmarked, WATCHES, 0;
     compaction_cancel_lost: Raft CancelLost, WATCHES, 0;
+
+    watch_position_lost: Raft WatchPositionLost, WATCHES, 0, KEYSPACES;
+    removal_without_transfer: Raft RemovalWithoutTransfer, &["TransferBeforeRemoval"], 1, KEYSPACES;
+    lock_overtaken: Raft LockOvertaken, CLIENTS, 5, KEYSPACES;
+    locked_key_read: Raft LockedKeyRead, &["CommitVisible"], 2, KEYSPACES;
+    right_unchecked: Raft RightUnchecked, &["Rights"], 5, KEYSPACES;
+    quota_outdated: Raft QuotaOutdated, &["Quota"], 0, KEYSPACES;
+    move_settled_early: Raft MoveSettledEarly, &["ReplicaKept"], 3, KEYSPACES;
+    old_directory_followed: Raft OldDirectoryFollowed, &["ReplicaKept"], 5, KEYSPACES;
+    deleted_data_revived: Raft DeletedDataRevived, STATES, 1, KEYSPACES;
+    rests_through_reset: Raft RestsThroughReset, &["Liveness"], 0, KEYSPACES;
+    rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], 2, IDLE;
 
     paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS, 5;
     paxos_promise_any_ballot: Paxos PromiseAnyBallot, LOGS, 1;

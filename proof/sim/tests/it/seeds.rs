@@ -55,6 +55,8 @@ fn seeds_that_found_bugs_pass() {
     let found = [
         // A misdirected seal overwrote the last frame, and then the power failed: no log could have detected this.
         (Protocol::Raft, 500_358),
+        // The newest superblock and the newest segment were both lost: no log could have detected this either.
+        (Protocol::Raft, 92),
         // After a lost checkpoint a late message contained a slot before the beginning of the log, which the log
         // refused.
         (Protocol::Paxos, 500_066),

@@ -28,10 +28,10 @@ use http::{Extensions, HeaderMap};
 use prost::Message;
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_keyspace::request::peek_origin;
 use quorate_kv::{Command, Op, Principal, Range, State};
 use quorate_protocol::ReadId;
 use quorate_storage::Store;
-use quorate_wire::peek_origin;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::Status;
@@ -39,13 +39,14 @@ use tonic::Status;
 use super::counting::CountedReply;
 pub use super::reply::Reply;
 use crate::group::Group;
-use crate::group::requests::{Deadline, Proposed, Waited};
-use crate::group::waiters::{Arrival, Inbox};
+use crate::group::requests::Proposed;
 use crate::node::metrics::rpcs::Rpc;
+use crate::replica::conditions::{Deadline, Waited};
+use crate::replica::waiters::{Arrival, Inbox};
 use crate::services::admission::Service;
 use crate::services::consistency::CONSISTENCY;
 use crate::services::credentials::early_entry;
-use crate::services::operation::{Answer, KvRequest, Operation, Read, written};
+use crate::services::operation::{KvRequest, KvResponse, Operation, Read, written};
 
 /// Bytes of a gRPC message's prefix: compressed or not, and the length.
 pub const PREFIX_BYTES: usize = 5;
@@ -225,8 +226,9 @@ impl<R: Reply> Batch<R> {
 
     /// Submit what has come, and answer what is done. Writes wait while a checkpoint is behind.
     pub fn run(&mut self) {
-        if !self.proposals.is_empty() && !self.group.capacity.is_behind() {
-            self.group.consensus().propose_all(&mut self.proposals);
+        if !self.proposals.is_empty() && !self.group.unsaved.is_behind() {
+            let next = Vec::with_capacity(self.proposals.len());
+            self.group.orderer().propose(std::mem::replace(&mut self.proposals, next));
         }
         if !self.unconfirmed.is_empty() {
             self.confirm();
@@ -242,7 +244,7 @@ impl<R: Reply> Batch<R> {
         match self.group.reads.register_batched(0, &self.confirmed) {
             Some(number) => {
                 self.confirming.insert(number, reads);
-                self.group.consensus().read(ReadId(number));
+                self.group.orderer().read(ReadId(number));
             }
             None => {
                 self.reads -= reads.len();
@@ -399,7 +401,7 @@ async fn answer_apart<R: Reply>(group: Arc<Group>, mut call: Call<R>, read: Read
 }
 
 /// A message with its gRPC prefix.
-fn encode(answer: &Answer) -> Bytes {
+fn encode(answer: &KvResponse) -> Bytes {
     fn framed(message: &impl Message) -> Bytes {
         let length = message.encoded_len();
         let mut out = BytesMut::with_capacity(PREFIX_BYTES + length);
@@ -409,9 +411,9 @@ fn encode(answer: &Answer) -> Bytes {
         out.freeze()
     }
     match answer {
-        Answer::Range(message) => framed(message),
-        Answer::Put(message) => framed(message),
-        Answer::DeleteRange(message) => framed(message),
-        Answer::Txn(message) => framed(message),
+        KvResponse::Range(message) => framed(message),
+        KvResponse::Put(message) => framed(message),
+        KvResponse::DeleteRange(message) => framed(message),
+        KvResponse::Txn(message) => framed(message),
     }
 }

@@ -29,7 +29,7 @@ use super::http::{App, is_grpc, not_found};
 use super::routing::KEYSPACE;
 use super::socket::Socket;
 use super::{console, gateway, websocket};
-use crate::group::keyspaces::RemoteKeyspace;
+use crate::group::routes::RemoteKeyspace;
 use crate::node::NodeContext;
 use crate::services::cluster::AskedHost;
 use crate::services::connection::{CERTIFICATE_NAME, ConnectionInfo};
@@ -39,7 +39,6 @@ const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
 
 /// How long a call waits for a connection to one of the members: this one or they may just have started.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
@@ -93,12 +92,13 @@ impl Relay {
     async fn first_connected(&self, members: &[NodeId]) -> Option<NodeId> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         loop {
+            let changed = self.node.groups.connected.notified();
             let connected = members.iter().copied().find(|member| self.node.peers.is_connected(*member));
             if connected.is_some() || Instant::now() >= deadline {
                 return connected;
             }
             tokio::select! {
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                _ = tokio::time::timeout(deadline - Instant::now(), changed) => {}
                 () = self.node.shutdown.draining() => return None,
             }
         }

@@ -20,7 +20,7 @@ use super::http::{App, app};
 use super::port::Content;
 use super::relay::{Relays, recall_client};
 use crate::group::Group;
-use crate::group::keyspaces::{RemoteKeyspace, Route};
+use crate::group::routes::{RemoteKeyspace, Route};
 use crate::node::groups::GroupId;
 use crate::services::cluster::AskedHost;
 

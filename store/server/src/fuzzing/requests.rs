@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_keyspace::request::{EncodeError, decode_request, encode_request_by, peek_origin};
 use quorate_kv::{Command, DeleteRange, Principal, Put, Range, Txn, validate, validate_range};
 use quorate_protocol::Levels;
-use quorate_wire::{EncodeError, decode_request, encode_request_by, peek_origin};
 
 const COMMAND: u8 = 4;
 

@@ -1,18 +1,19 @@
 //! Leases: the leader keeps their time, and revokes them when it is up.
 //!
-//! Only the leader has the deadlines (see [`Lessor`](quorate_group::Lessor)). The other nodes forward keep-alives and
+//! Only the leader has the deadlines (see [`Lessor`](quorate_keyspace::Lessor)). The other nodes forward keep-alives and
 //! questions to it. The leader revokes expired leases by commands through the log.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::ApiError;
-use quorate_kv::{Command, LeaseId};
+use quorate_keyspace::Input;
+use quorate_kv::LeaseId;
 use quorate_protocol::NodeId;
-use quorate_wire::{PeerRequest, PeerResponse, encode_request_by};
+use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::Group;
-use super::requests::Deadline;
+use crate::replica::conditions::Deadline;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -28,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 impl Group {
     /// The leader's answer to [`PeerRequest::LeaseRenew`].
     pub fn renew_here(&self, id: LeaseId) -> PeerResponse {
-        let mut lessor = self.lessor.lock();
+        let lessor = &mut self.machine.lock().kind.lessor;
         if !lessor.is_leading() {
             return PeerResponse::NotLeader;
         }
@@ -43,7 +44,7 @@ impl Group {
 
     /// The leader's answer to [`PeerRequest::LeaseRemaining`].
     pub fn remaining_here(&self, id: LeaseId) -> PeerResponse {
-        let lessor = self.lessor.lock();
+        let lessor = &self.machine.lock().kind.lessor;
         if !lessor.is_leading() {
             return PeerResponse::NotLeader;
         }
@@ -129,26 +130,10 @@ impl Group {
 pub async fn run_expiry(group: Arc<Group>) {
     let mut interval = tokio::time::interval(EXPIRY_INTERVAL);
     loop {
-        if !group.lessor.lock().has_leases() {
+        if !group.machine.lock().kind.lessor.has_leases() {
             group.leases_due.notified().await;
         }
         interval.tick().await;
-        if group.capacity.is_corrupt() {
-            continue;
-        }
-        // Read first: if another round begins meanwhile, the commands below are dropped. A leader that was suspended finds
-        // leases expired that its successor has renewed since.
-        let round = group.leadership.round();
-        let expired = group.lessor.lock().expired(group.node.now_ms(), MAX_REVOKED);
-        for id in expired {
-            group.node.metrics.leases_expired.inc();
-            let number = group.proposals.skip();
-            let (own, command) = (group.authenticator.own_principal(), Command::LeaseRevoke { id });
-            if let Ok(data) =
-                encode_request_by(group.node.level.get(), &own, group.member(), number, &command)
-            {
-                group.consensus().propose_as_leader(round, vec![data]);
-            }
-        }
+        group.machine.submit(Input::ExpireLeases(MAX_REVOKED));
     }
 }

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_keyspace::request::level_of;
 use quorate_kv::Command;
 use quorate_protocol::{Levels, NodeId, level};
-use quorate_wire::{PeerRequest, PeerResponse, level_of};
+use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::time::Instant;
 
 use super::Group;

@@ -1,33 +1,18 @@
-//! Changes of the members, and what follows from them.
-//!
-//! The members table ([`cluster_view`](super::cluster_view)) is replicated like any data. From it follow
-//!
-//! - which peers there are links to: everyone in the table, and everyone whom the core still needs;
-//! - what the leader asks of its core: the membership that the table lists ([`reconciler`](super::reconciler));
-//! - when a request to change the members is answered: once that membership is in force;
-//! - when this node ends: it has been removed, and either it has applied that or a peer says so.
+//! Changes of the members table, which is replicated like any data. A request is answered once its membership is in force.
 //!
 //! A member that returns after it lost its disk is promoted to a voter as soon as it has caught up.
-//!
-//! A keyspace has no table of its own: the directory, in the first group, says which members should have a replica. Its leader could
-//! lead with an old directory, and ask for members that are gone. So it counts only after a linearizable read of the first group.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
-use quorate_kv::{Command, Member, MemberChange, Members};
-use quorate_protocol::{Index, Membership, NodeId, Status};
-use quorate_wire::{PeerRequest, PeerResponse, Roster};
+use quorate_kv::{Command, Member, MemberChange};
+use quorate_protocol::NodeId;
+use quorate_wire::{PeerRequest, PeerResponse};
 
-use super::cluster_view::Placement;
-use super::{Group, Scope};
+use super::Group;
 use crate::config::{Url, same_urls};
-use crate::node::KeyspacesInput;
-use crate::node::groups::GroupId;
 use crate::node::identity::{member_id, unix_seconds};
-use crate::node::peers::registry::PeerAddresses;
 
 /// How often the leader checks whether returning members have caught up.
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,145 +21,7 @@ const PROMOTION_INTERVAL: Duration = Duration::from_millis(250);
 /// change waits, and etcdctl waits for its answer no longer than that.
 const HEALTHY_AFTER: Duration = Duration::from_secs(4);
 
-/// How long a removed member keeps running so that its last answers get out, as in etcd.
-const REMOVAL_GRACE: Duration = Duration::from_secs(1);
-
-/// How long it keeps running for keyspaces that have not removed it yet, and may need its vote for that.
-const KEYSPACES_GRACE: Duration = Duration::from_secs(5);
-
-/// Between two attempts to confirm the members of the cluster.
-const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
-
 impl Group {
-    /// The table or the membership was applied.
-    pub fn apply_members(self: &Arc<Self>, table: &Arc<Members>, membership: &Membership, applied: Index) {
-        if self.cluster().is_some() {
-            self.view.set_membership(membership);
-            self.on_members_changed();
-            return self.follow_cluster();
-        }
-        self.view.set_applied(table, membership);
-        self.consensus().members_applied(applied);
-        self.on_members_changed();
-        let own = NodeId(self.member());
-        self.node.peers.broadcast_roster(self.roster());
-        self.node.keyspaces.send(KeyspacesInput::Members);
-        self.keyspaces.all().iter().for_each(Group::follow_cluster);
-        if table.is_removed(own.0) && !membership.is_joint() && !membership.contains(own) {
-            self.end_removed();
-        }
-    }
-
-    /// A new leader's first entry is applied: the table is as current as its log was.
-    pub fn leader_applied(self: &Arc<Self>, entry: Index) {
-        match self.cluster() {
-            Some(_) => self.follow_cluster(),
-            None => self.consensus().members_applied(entry),
-        }
-    }
-
-    /// Take over what the directory says, once that is confirmed.
-    pub fn follow_cluster(self: &Arc<Self>) {
-        let group = Arc::clone(self);
-        self.node.runtime.spawn(async move {
-            let Scope::Keyspace { name, cluster, .. } = &group.scope else { return };
-            while !group.is_stopping() {
-                let applied = Index(group.applied.load(Ordering::SeqCst));
-                if cluster.confirm_read().await.is_ok() {
-                    let Some(placement) = cluster.placement_of(name, group.id) else { return };
-                    group.view.set_placement(placement);
-                    group.on_members_changed();
-                    return group.consensus().members_applied(applied);
-                }
-                tokio::time::sleep(CONFIRM_INTERVAL).await;
-            }
-        });
-    }
-
-    /// Where a keyspace should be, as this node has applied it. `None` if it is deleted.
-    fn placement_of(&self, name: &str, id: GroupId) -> Option<Placement> {
-        let state = self.state.read();
-        let meta = state.meta();
-        let keyspace = meta.directory.as_deref()?.get(name).filter(|keyspace| keyspace.id == id)?;
-        let replicas = keyspace.replicas.clone();
-        Some(Placement { at: meta.applied_index, table: Arc::clone(&meta.members), replicas })
-    }
-
-    /// Take over what the consensus core reports.
-    pub fn update_status(&self, status: &Status) {
-        if !self.view.set_status(status) {
-            return;
-        }
-        let membership = &status.membership;
-        let voters: Vec<String> =
-            membership.voters().nodes().iter().map(|node| format!("{:x}", node.0)).collect();
-        let (joint, write_quorum) = (membership.is_joint(), membership.write_quorum());
-        tracing::info!(group = self.id, ?voters, joint, write_quorum, "another membership is in force");
-        self.on_members_changed();
-    }
-
-    fn on_members_changed(&self) {
-        self.update_links();
-        self.view.changed.send_replace(());
-    }
-
-    /// Keep links to the peers that this group needs: to none if the node's replica of a keyspace has ended.
-    pub fn update_links(&self) {
-        let peers = &self.node.peers;
-        peers.follow(self.id, |linked| {
-            if self.cluster().is_some() && self.is_stopping() {
-                return PeerAddresses::new();
-            }
-            let (wanted, removed) = self.view.peers(linked);
-            if self.cluster().is_none() {
-                peers.ban(removed);
-            }
-            wanted
-        });
-    }
-
-    /// This member has been removed from the cluster: end the node, once the last answers are out.
-    pub fn end_removed(&self) {
-        if !self.view.set_removed() {
-            return;
-        }
-        self.view.changed.send_replace(());
-        tracing::warn!("this member has been removed from the cluster; it stops serving");
-        let (node, keyspaces, own) = (Arc::clone(&self.node), self.keyspaces.all(), NodeId(self.member()));
-        self.node.runtime.spawn(async move {
-            let deadline = tokio::time::Instant::now() + KEYSPACES_GRACE;
-            tokio::time::sleep(REMOVAL_GRACE).await;
-            while keyspaces.iter().any(|keyspace| keyspace.view.is_configured(own))
-                && tokio::time::Instant::now() < deadline
-            {
-                tokio::time::sleep(CONFIRM_INTERVAL).await;
-            }
-            node.stop_signal.removed();
-        });
-    }
-
-    pub fn is_learner(&self) -> bool {
-        self.view.is_learner(self.member())
-    }
-
-    pub fn roster(&self) -> Roster {
-        let table = self.view.table();
-        Roster {
-            cluster: self.node.identity.cluster,
-            protocol: self.node.peers.protocol().to_owned(),
-            leader: self.leadership.leader().unwrap_or(0),
-            members: table.iter().cloned().collect(),
-            removed: table.removed().iter().copied().collect(),
-        }
-    }
-
-    /// A peer has sent its roster: it may list members that this node has not heard of yet.
-    pub fn merge_roster(&self, roster: &Roster) {
-        if roster.cluster == self.node.identity.cluster && self.view.add_unconfirmed(roster) {
-            self.update_links();
-        }
-    }
-
     /// Wait until the membership in force is the one that the table lists.
     ///
     /// The core may need a member that is being `added`, as with the second of two, and that member is started only after
@@ -215,15 +62,14 @@ impl Group {
     /// Wait for the voters that have been connected for too short a time: a client that changes members soon after a start need
     /// not try again. Those that are not connected are not waited for.
     pub async fn wait_for_new_connections(&self) {
-        let is_new = |voter: &u64| {
-            let since = self.node.peers.connected_since(NodeId(*voter));
-            since.is_some_and(|since| since.elapsed() < HEALTHY_AFTER)
-        };
-        if self.node.config.strict_reconfig_check {
-            let deadline = self.deadline(Some(HEALTHY_AFTER));
-            // In any case, the checks below decide.
-            let _ =
-                self.wait_until(deadline, || !self.view.table().voters().any(|voter| is_new(&voter))).await;
+        let newest = self
+            .view
+            .table()
+            .voters()
+            .filter_map(|voter| self.node.peers.connected_since(NodeId(voter)))
+            .max();
+        if let Some(since) = newest.filter(|_| self.node.config.strict_reconfig_check) {
+            let _ = tokio::time::timeout_at((since + HEALTHY_AFTER).into(), self.shutdown.draining()).await;
         }
     }
 

@@ -1,5 +1,4 @@
-//! What the services need from a group: replicate a command and wait for its outcome, or confirm that a read is
-//! linearizable.
+//! Replicating a command of a keyspace, and waiting for its outcome.
 //!
 //! A write without an answer in time may still be committed later. The error's text tells the client so, as etcd's does.
 
@@ -10,37 +9,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 use quorate_api::ApiError;
+use quorate_keyspace::request::{EncodeError, encode_request_by};
 use quorate_kv::{Applied, Command, Principal};
-use quorate_wire::{EncodeError, encode_request_by};
-use tokio::time::Instant;
 
-use super::state_machine::StateMachine;
-use super::waiters::{Inbox, Sent};
-use super::{Group, ProposalError, ticks};
+use super::{Group, ProposalError, StateMachine};
+use crate::replica::conditions::{Deadline, Waited, wait_for};
+use crate::replica::waiters::{Inbox, Sent};
 
 /// How long proposals that went to an earlier leader may still arrive after a new leader's first entry.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// Entries committed and not yet applied above which new writes are refused.
 const MAX_UNAPPLIED: u64 = 5_000;
-
-/// When a request is given up.
-#[derive(Clone, Copy, Debug)]
-pub struct Deadline {
-    pub at: Instant,
-    /// The client has set it; otherwise it is the server's own limit.
-    pub is_clients: bool,
-}
-
-/// How waiting for an outcome ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Waited<T> {
-    Done(T),
-    /// The node stops.
-    Stopped,
-    /// The deadline passed.
-    Expired,
-}
 
 /// What a proposal comes to.
 pub type Proposed = Result<Applied, ProposalError>;
@@ -62,21 +42,6 @@ impl Drop for Pending<'_> {
 }
 
 impl Group {
-    /// How long a request may take: as in etcd, five seconds and two election timeouts.
-    pub fn request_timeout(&self) -> Duration {
-        self.node.config.request_timeout + Duration::from_millis(2 * self.node.config.election_timeout_ms)
-    }
-
-    /// The deadline of a request that starts now, whose client waits no longer than `timeout`.
-    pub fn deadline(&self, timeout: Option<Duration>) -> Deadline {
-        let limit = self.request_timeout();
-        let (timeout, is_clients) = match timeout {
-            Some(timeout) if timeout < limit => (timeout, true),
-            _ => (limit, false),
-        };
-        Deadline { at: Instant::now() + timeout, is_clients }
-    }
-
     /// [`propose_by`](Self::propose_by) with the rights of the node: for what no client has asked for.
     pub async fn propose_as_node(&self, command: &Command) -> Result<Applied, ApiError> {
         self.propose_by(&self.authenticator.own_principal(), command, self.deadline(None)).await
@@ -108,19 +73,19 @@ impl Group {
         deadline: Deadline,
     ) -> Result<Applied, ApiError> {
         if growth > 0 {
-            let has_caught_up = self.wait_until(deadline, || !self.capacity.is_behind()).await;
+            let has_caught_up = self.wait_until(deadline, || !self.unsaved.is_behind()).await;
             has_caught_up.inspect_err(|_| _ = self.node.metrics.proposals_failed.inc())?;
         }
         let waiter = self.proposals.register(self.sent(growth)).ok_or(ApiError::TooManyRequests)?;
         let data = self.encode(principal, waiter.number(), command)?;
         let pending = Pending::count(&self.node.metrics.pending);
-        self.consensus().propose(data);
-        let waited = wait_until(deadline, waiter.wait()).await;
+        self.orderer().propose(vec![data]);
+        let waited = wait_for(deadline, waiter.wait()).await;
         drop(pending);
         self.proposal_result(waited, deadline)
     }
 
-    /// Prepare a command for [`ConsensusClient::propose_all`](super::consensus_client::ConsensusClient::propose_all).
+    /// Prepare a command for [`AnyOrderer::propose`](crate::replica::handles::AnyOrderer::propose).
     /// Returns the request's number and its bytes. Its outcome goes to `inbox`, and then to
     /// [`proposal_result`](Self::proposal_result).
     ///
@@ -193,48 +158,6 @@ impl Group {
         });
     }
 
-    /// [`confirm_read_by`](Self::confirm_read_by) for requests of the node itself.
-    pub async fn confirm_read(&self) -> Result<(), ApiError> {
-        self.confirm_read_by(self.deadline(None)).await
-    }
-
-    /// Wait until a read of this node's state is linearizable.
-    ///
-    /// # Errors
-    /// That could not be confirmed.
-    pub async fn confirm_read_by(&self, deadline: Deadline) -> Result<(), ApiError> {
-        let waiter = self.reads.register(0).ok_or(ApiError::TooManyRequests)?;
-        let begun = now_ms();
-        self.consensus().read(quorate_protocol::ReadId(waiter.number()));
-        let waited = wait_until(deadline, waiter.wait()).await;
-        self.read_result(waited, deadline)?;
-        self.current_at.fetch_max(begun + 1, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// Returns true if this node has applied again what it had applied before it started: clients may have seen all of that.
-    pub fn has_caught_up(&self) -> bool {
-        match self.cluster() {
-            None => self.node.readiness.is_set(),
-            Some(_) => self.current_at.load(Ordering::Relaxed) != 0,
-        }
-    }
-
-    /// Wait for [`has_caught_up`](Self::has_caught_up). A keyspace's group begins to find out when its first client asks: there may
-    /// be thousands of them, at rest.
-    ///
-    /// # Errors
-    /// The group has no majority, for example.
-    pub async fn catch_up(&self) -> Result<(), ApiError> {
-        if self.has_caught_up() { Ok(()) } else { self.confirm_read().await }
-    }
-
-    /// How long ago this node's state was last known to be current. `None`: never.
-    pub fn lag(&self) -> Option<Duration> {
-        let current_at = self.current_at.load(Ordering::Relaxed).checked_sub(1)?;
-        Some(Duration::from_millis(now_ms().saturating_sub(current_at)))
-    }
-
     /// Wait until no undecided transaction has locked what is read.
     ///
     /// # Errors
@@ -246,42 +169,6 @@ impl Group {
     ) -> Result<(), ApiError> {
         let is_unlocked = self.wait_until(deadline, || !is_locked(&self.state.read())).await;
         is_unlocked.inspect_err(|_| _ = self.node.metrics.reads_failed.inc())
-    }
-
-    /// What a client is told of the confirmation of its read, which is `true` if it succeeded.
-    ///
-    /// # Errors
-    /// The read could not be confirmed.
-    pub fn read_result(&self, waited: Waited<bool>, deadline: Deadline) -> Result<(), ApiError> {
-        let error = match waited {
-            Waited::Done(true) => return Ok(()),
-            Waited::Stopped => return Err(ApiError::Stopped),
-            Waited::Done(false) => self.timeout_error(),
-            Waited::Expired => self.expiry_error(deadline),
-        };
-        self.node.metrics.reads_failed.inc();
-        Err(error)
-    }
-
-    /// What a client is told when its request takes too long.
-    pub fn expiry_error(&self, deadline: Deadline) -> ApiError {
-        match deadline.is_clients {
-            true => ApiError::DeadlineExceeded,
-            false => self.timeout_error(),
-        }
-    }
-
-    /// etcd's error for a request that took too long, by the likely reason.
-    pub fn timeout_error(&self) -> ApiError {
-        let window_ms = self.request_timeout().as_millis() as u64;
-        let peers = &self.node.peers;
-        if peers.len() > 0 && peers.connected() == 0 {
-            ApiError::TimeoutConnectionLost
-        } else if self.leadership.lost_within(window_ms, self.node.now_ms()) {
-            ApiError::TimeoutLeaderFailure
-        } else {
-            ApiError::Timeout
-        }
     }
 
     /// Refuse a write that would only queue up, or that a limit, the quota or an alarm forbids. Returns what it takes of the quota.
@@ -298,17 +185,5 @@ impl Group {
             return Err(ApiError::TooManyRequests);
         }
         self.capacity.check(command, self.proposals.bytes())
-    }
-}
-
-fn now_ms() -> u64 {
-    ticks::now().as_millis() as u64
-}
-
-async fn wait_until<T>(deadline: Deadline, outcome: impl Future<Output = Option<T>>) -> Waited<T> {
-    match tokio::time::timeout_at(deadline.at, outcome).await {
-        Ok(Some(value)) => Waited::Done(value),
-        Ok(None) => Waited::Stopped,
-        Err(_) => Waited::Expired,
     }
 }

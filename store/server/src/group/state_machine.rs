@@ -1,55 +1,146 @@
-//! The state machine of a group, and what it writes as bytes.
+//! A keyspace as the host of its machine: outputs become answers, events for watchers, and messages to other keyspaces.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use prost::Message;
-use quorate_api::convert::response;
-use quorate_api::proto::etcdserverpb as pb;
-use quorate_keyspace::{Codec, Keyspace};
-use quorate_kv::{Command, Principal, State, Txn, TxnOutcome};
-use quorate_protocol::Levels;
-use quorate_storage::{StorageError, Store};
-use quorate_wire::{Request, decode_request, encode_request};
+use parking_lot::RwLock;
+use quorate_keyspace::request::peek_origin;
+use quorate_keyspace::{Executed, Executor, Output};
+use quorate_kv::{Command, Outcome};
+use quorate_protocol::codec::Reader;
+use quorate_protocol::{DropReason, NodeId};
+use quorate_storage::Store;
+use quorate_wire::{PeerRequest, PeerResponse};
 
-use super::StateFiles;
-use crate::node::groups::GroupId;
+use super::inputs::WatchInput;
+use super::{Group, ProposalError, StateMachine};
+use crate::replica::Replica;
+use crate::replica::apply::{Host, SharedMachine};
 
-pub type StateMachine = Keyspace<Store, Encodings>;
+impl Host for Group {
+    type Kind = Executor<Store>;
 
-pub struct Encodings;
+    fn replica(&self) -> &Arc<Replica> {
+        &self.replica
+    }
 
-impl Codec for Encodings {
-    fn decode_txn(payload: &Bytes) -> Option<Txn> {
-        match decode_request(payload.clone()).ok()?.command {
-            Command::Txn(txn) => Some(*txn),
-            _ => None,
+    fn state(&self) -> &RwLock<StateMachine> {
+        &self.state
+    }
+
+    fn machine(&self) -> &SharedMachine<Self> {
+        &self.machine
+    }
+
+    fn on_applied(&self, state: &StateMachine, outputs: &[Output]) {
+        for output in outputs {
+            match output {
+                Output::Executed(Executed { request, applied }, Some(auth)) => {
+                    if let (Command::Auth(change), Ok(outcome)) = (&request.command, &applied.outcome) {
+                        self.authenticator.follow(change, outcome, auth, self.node.now_ms());
+                    }
+                }
+                Output::Loaded(_) => self.authenticator.replace(state.auth()),
+                _ => {}
+            }
+        }
+        self.capacity.stage(state);
+        self.revision.store(state.revision(), Ordering::SeqCst);
+    }
+
+    fn on_installed(&self, state: &StateMachine) {
+        self.capacity.update(state);
+        self.authenticator.replace(state.auth());
+        self.revision.store(state.revision(), Ordering::SeqCst);
+        self.watches.send(WatchInput::Jump(state.revision()));
+    }
+
+    /// Watchers get a change before its writer is answered.
+    fn carry_out(&self, outputs: Vec<Output>) {
+        let (metrics, own) = (&self.node.metrics, self.member());
+        let (mut answers, mut batches, mut outgoing) =
+            (Vec::new(), Vec::with_capacity(outputs.len()), Vec::new());
+        for output in outputs {
+            match output {
+                Output::Executed(Executed { request, mut applied }, _) => {
+                    match applied.outcome {
+                        Ok(Outcome::LeaseGrant { .. }) => {
+                            metrics.leases_granted.inc();
+                            self.leases_due.notify_one();
+                        }
+                        Ok(Outcome::LeaseRevoke) => _ = metrics.leases_revoked.inc(),
+                        _ => {}
+                    }
+                    if !applied.events.is_empty() {
+                        batches.push((applied.revision, std::mem::take(&mut applied.events)));
+                    }
+                    if request.origin == own {
+                        answers.push((request.request, Ok(applied)));
+                    }
+                }
+                Output::Events(revision, events) => batches.push((revision, events)),
+                Output::Loaded(revision) => {
+                    self.leases_due.notify_one();
+                    self.watches.send(WatchInput::Jump(revision));
+                }
+                Output::LeasesTakenOver => self.leases_due.notify_one(),
+                Output::LeasesExpired(count) => _ = metrics.leases_expired.inc_by(count as u64),
+                Output::Txn(message) => outgoing.push(message),
+            }
+        }
+        metrics.count_applied(&batches);
+        if !batches.is_empty() && self.watch_streams.load(Ordering::SeqCst) > 0 {
+            self.watches.send(WatchInput::Events(batches));
+        }
+        // Before that, what was proposed would count twice; after it, what clients know to be written would not count.
+        self.proposals.complete_after(answers, || self.capacity.count_staged());
+        outgoing.into_iter().for_each(|message| self.send_txn(message));
+    }
+
+    fn on_dropped(&self, proposals: &[Bytes], reason: DropReason) {
+        let error = match reason {
+            DropReason::NoLeader => ProposalError::NoLeader,
+            DropReason::Overloaded => ProposalError::Overloaded,
+        };
+        let own = proposals
+            .iter()
+            .flat_map(|data| peek_origin(data))
+            .filter(|(origin, _)| *origin == self.member());
+        self.proposals.complete(own.map(|(_, request)| (request, Err(error))));
+    }
+
+    fn on_new_leader(self: &Arc<Self>, leader: NodeId) {
+        self.fail_lost_proposals(leader.0);
+    }
+
+    fn answer(&self, request: PeerRequest) -> PeerResponse {
+        match request {
+            PeerRequest::LeaseRenew { id } => self.renew_here(id),
+            PeerRequest::LeaseRemaining { id } => self.remaining_here(id),
+            PeerRequest::Probe => PeerResponse::Version { version: quorate_api::version::VERSION.to_owned() },
+            PeerRequest::Members => PeerResponse::Members(self.roster()),
+            PeerRequest::InSync { id } => self.in_sync_here(id),
+            PeerRequest::ReplaceLost { old, peer_urls } => {
+                self.node.runtime.block_on(self.replace_lost(old, &peer_urls))
+            }
+            PeerRequest::Commit { message, to_leader } => {
+                let received = Reader::whole(message).map(|message| self.receive_txn(message, to_leader));
+                PeerResponse::InSync { ready: received.is_ok() }
+            }
+            PeerRequest::Keyspace => PeerResponse::Keyspace {
+                leader: self.leadership.leader().unwrap_or(0),
+                revision: self.revision(),
+                in_use_bytes: self.capacity.get().in_use,
+                is_full: self.capacity.get().is_full(),
+            },
+            PeerRequest::HashKv { applied, revision } => self.hash_here(applied, revision),
+            PeerRequest::Levels => PeerResponse::Levels(self.levels()),
+            PeerRequest::Rest { .. } | PeerRequest::InGroup { .. } => PeerResponse::Unsupported,
         }
     }
 
-    /// A [`pb::TxnResponse`]. The same on all members, so its header has the revision only.
-    fn encode_result(revision: i64, outcome: TxnOutcome) -> Bytes {
-        let header = pb::ResponseHeader { revision, ..Default::default() };
-        response::txn(header, outcome).encode_to_vec().into()
+    fn on_stop(&self) {
+        self.proposals.close();
     }
-
-    fn decode_command(entry: &Bytes) -> Option<(Principal, Command)> {
-        let Request { principal, command, .. } = decode_request(entry.clone()).ok()?;
-        Some((principal, command))
-    }
-}
-
-/// What [`Encodings::decode_txn`] reads. `None` if it is nested too deep.
-pub fn encode_txn(txn: Txn) -> Option<Bytes> {
-    encode_request(Levels::OWN.min, 0, 0, &Command::Txn(Box::new(txn))).ok()
-}
-
-/// Load a group's state from its store.
-///
-/// # Errors
-/// [`StorageError::Damaged`].
-pub fn restore(id: GroupId, files: &StateFiles, store: Store) -> Result<StateMachine, StorageError> {
-    let damaged = |malformed: quorate_protocol::codec::Malformed| StorageError::Damaged {
-        path: files.directory.clone(),
-        what: malformed.to_string(),
-    };
-    Keyspace::restore(id, State::restore(store)).map_err(damaged)
 }

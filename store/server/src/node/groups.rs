@@ -9,13 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+pub use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_protocol::{NodeId, Seq};
 use quorate_storage::{Image, ImageWriter, StorageError};
-pub use quorate_wal::GroupId;
 use quorate_wire::{PeerRequest, PeerResponse, Roster};
-
-/// The group whose members table says which nodes belong to the cluster. It serves the client API.
-pub const FIRST_GROUP: GroupId = 1;
 
 /// What the log and the peers tell a group.
 pub trait GroupHandle: Send + Sync {
@@ -73,6 +70,8 @@ pub trait GroupHandle: Send + Sync {
 #[derive(Default)]
 pub struct Groups {
     by_id: RwLock<BTreeMap<GroupId, Arc<dyn GroupHandle>>>,
+    /// Signals that a connection to a peer has begun.
+    pub connected: tokio::sync::Notify,
 }
 
 impl Groups {

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use quorate_protocol::{Ballot, Entry, Index, LogId, NodeId, Outbox, Seq, WriteOp};
+use quorate_group::cluster::DELETED;
+use quorate_protocol::{Entry, Outbox, Seq, WriteOp};
 use quorate_wal::{RealDisk, Wal, WalError};
 
 use super::NodeContext;
@@ -34,9 +35,6 @@ const MAX_COMMIT_BYTES: usize = 16 << 20;
 
 /// An idle group may keep this many of the newest segments.
 const MAX_PINNED_SEGMENTS: usize = 4;
-
-/// Where the log of a group stands that has ended for ever. Its id is never used again.
-pub const FORGOTTEN: LogId = LogId { ballot: Ballot { round: 0, node: NodeId(0) }, index: Index(1 << 62) };
 
 #[derive(Default)]
 struct Pending {
@@ -122,7 +120,7 @@ impl LogWriter {
                 let _ = kept.send(promises);
             }
             LogInput::Forget(group) => {
-                self.wal.append(group, &[WriteOp::Reset { id: FORGOTTEN }])?;
+                self.wal.append(group, &[WriteOp::Reset { id: DELETED }])?;
                 self.wal.commit()?;
                 self.pending.remove(&group);
             }

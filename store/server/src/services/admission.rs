@@ -23,11 +23,11 @@ use super::credentials;
 use super::needs::{Need, Protected};
 use crate::config::Config;
 use crate::group::Group;
+use crate::group::StateMachine;
 use crate::group::authenticator::Authenticator;
-use crate::group::keyspaces::Keyspaces;
-use crate::group::leadership::Leadership;
-use crate::group::requests::Deadline;
-use crate::group::state_machine::StateMachine;
+use crate::group::routes::Keyspaces;
+use crate::replica::conditions::Deadline;
+use crate::replica::leadership::Leadership;
 
 /// Longer than any client waits.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);

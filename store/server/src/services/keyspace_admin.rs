@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_keyspace::placement;
+use quorate_group::cluster::placement;
 use quorate_kv::{
     Command, Directory, Keyspace, KeyspaceChange, KeyspaceSettings, Member, NodeSettings, Placed,
 };
@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 use super::admission::{Caller, Service};
 use super::load::{self, LoadStream};
 use crate::group::Group;
-use crate::group::keyspaces::RemoteKeyspace;
+use crate::group::routes::RemoteKeyspace;
 
 /// Between two looks whether a new keyspace has a leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
@@ -47,8 +47,8 @@ impl Condition {
         Condition {
             leader: group.leadership.leader().unwrap_or(0),
             revision: group.revision(),
-            in_use_bytes: group.capacity.in_use(),
-            is_full: group.capacity.is_full(),
+            in_use_bytes: group.capacity.get().in_use,
+            is_full: group.capacity.get().is_full(),
         }
     }
 }

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
 use super::consistency::{Consistency, Served};
-use super::operation::{Answer, KvRequest, Operation, mismatched, written};
+use super::operation::{KvRequest, KvResponse, Operation, mismatched, written};
 
 /// Bytes of records in one message of a streamed range, about.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -31,7 +31,7 @@ impl Caller<'_> {
         }
     }
 
-    async fn execute(&self, operation: Operation) -> Result<Answer, Status> {
+    async fn execute(&self, operation: Operation) -> Result<KvResponse, Status> {
         match operation {
             Operation::Read(read) => {
                 if !read.is_serializable() {
@@ -49,7 +49,7 @@ impl Caller<'_> {
 }
 
 /// An answer, and what it was if the client has asked for a consistency.
-type Answered = (Answer, Option<Served>);
+type Answered = (KvResponse, Option<Served>);
 
 impl Service {
     async fn call<T: KvRequest>(&self, request: Request<T>) -> Result<Answered, Status> {
@@ -71,7 +71,7 @@ impl pb::kv_server::Kv for Service {
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         match self.call(request).await? {
-            (Answer::Range(message), served) => respond(message, served),
+            (KvResponse::Range(message), served) => respond(message, served),
             _ => Err(mismatched()),
         }
     }
@@ -95,7 +95,7 @@ impl pb::kv_server::Kv for Service {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
         match caller.serve(request.operation(caller.as_node())?, consistency).await? {
-            (Answer::Range(answer), served) => {
+            (KvResponse::Range(answer), served) => {
                 let messages: Self::RangeStreamStream =
                     Box::pin(tokio_stream::iter(chunks(answer).into_iter().map(Ok)));
                 respond(messages, served)
@@ -106,7 +106,7 @@ impl pb::kv_server::Kv for Service {
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
         match self.call(request).await? {
-            (Answer::Put(message), served) => respond(message, served),
+            (KvResponse::Put(message), served) => respond(message, served),
             _ => Err(mismatched()),
         }
     }
@@ -116,14 +116,14 @@ impl pb::kv_server::Kv for Service {
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         match self.call(request).await? {
-            (Answer::DeleteRange(message), served) => respond(message, served),
+            (KvResponse::DeleteRange(message), served) => respond(message, served),
             _ => Err(mismatched()),
         }
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         match self.call(request).await? {
-            (Answer::Txn(message), served) => respond(message, served),
+            (KvResponse::Txn(message), served) => respond(message, served),
             _ => Err(mismatched()),
         }
     }

@@ -107,7 +107,7 @@ impl Loading {
     /// Keep the snapshot in a file without a name, which is gone when it is closed.
     fn receive(&self, mut parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<File, Status> {
         let mut file = tempfile::tempfile_in(&self.group.files.directory).map_err(failed)?;
-        let quota = self.group.capacity.quota();
+        let quota = self.group.capacity.get().limit;
         let most = quota.map_or(u64::MAX, |quota| quota.saturating_mul(2).saturating_add(MAX_FREE_BYTES));
         let mut received = 0;
         while let Some(pb::KeyspaceLoadRequest { blob }) = self.next(&mut parts)? {

@@ -49,7 +49,7 @@ impl Caller<'_> {
             db_size_in_use: size,
             is_learner: self.as_node().is_learner(),
             storage_version: STORAGE_VERSION.to_owned(),
-            db_size_quota: self.as_node().capacity.quota().map_or(0, |quota| quota as i64),
+            db_size_quota: self.as_node().capacity.get().limit.map_or(0, |quota| quota as i64),
             downgrade_info: Some(pb::DowngradeInfo {
                 enabled: maintenance.downgrade.is_some(),
                 target_version: maintenance.downgrade.unwrap_or_default(),
@@ -71,7 +71,7 @@ impl Caller<'_> {
         }
         while self.leadership().leader() != Some(target) {
             // Repeated: a core gives up after an election timeout.
-            self.as_node().consensus().transfer_leadership(NodeId(target));
+            self.as_node().orderer().transfer_leadership(NodeId(target));
             self.pause(MOVE_CHECK_INTERVAL).await?;
         }
         Ok(())
@@ -87,8 +87,8 @@ fn alarm_text(alarm: &Alarm) -> String {
 impl Caller<'_> {
     async fn list_alarms(&self, kind: Option<AlarmKind>) -> Result<Vec<pb::AlarmMember>, ApiError> {
         // A client that was refused for space must find the reason.
-        if self.as_node().capacity.is_refusing() {
-            self.as_node().raise_no_space(self.deadline()).await;
+        if self.as_node().capacity.get().needs_alarm() {
+            self.as_node().update_alarm(self.deadline()).await;
         }
         self.confirm_read().await?;
         let maintenance = self.as_node().maintenance();

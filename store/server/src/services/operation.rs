@@ -21,7 +21,7 @@ use tonic::Status;
 
 use super::admission::UnaryRequest;
 use crate::group::Group;
-use crate::group::state_machine::StateMachine;
+use crate::group::StateMachine;
 
 /// A valid operation on the store.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub enum Read {
 }
 
 #[derive(Debug)]
-pub enum Answer {
+pub enum KvResponse {
     Range(pb::RangeResponse),
     Put(pb::PutResponse),
     DeleteRange(pb::DeleteRangeResponse),
@@ -116,14 +116,14 @@ impl Read {
         principal: &Principal,
         group: &Group,
         state: &State<Store>,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<KvResponse, ApiError> {
         let header = group.answering().header(state.revision());
         match self {
             Read::Range(range) => {
                 group.node.metrics.ranges.inc();
-                Ok(Answer::Range(response::range(header, state.range_by(principal, range)?)))
+                Ok(KvResponse::Range(response::range(header, state.range_by(principal, range)?)))
             }
-            Read::Txn(txn) => Ok(Answer::Txn(response::txn(header, state.txn_read_by(principal, txn)?))),
+            Read::Txn(txn) => Ok(KvResponse::Txn(response::txn(header, state.txn_read_by(principal, txn)?))),
         }
     }
 }
@@ -132,14 +132,14 @@ impl Read {
 ///
 /// # Errors
 /// The state machine's own.
-pub fn written(answering: Answering, applied: Applied) -> Result<Answer, Status> {
+pub fn written(answering: Answering, applied: Applied) -> Result<KvResponse, Status> {
     let header = answering.header(applied.revision);
     match applied.outcome.map_err(ApiError::from)? {
-        Outcome::Put(previous) => Ok(Answer::Put(response::put(header, previous))),
+        Outcome::Put(previous) => Ok(KvResponse::Put(response::put(header, previous))),
         Outcome::DeleteRange { deleted, prev_kvs } => {
-            Ok(Answer::DeleteRange(response::delete_range(header, deleted, prev_kvs)))
+            Ok(KvResponse::DeleteRange(response::delete_range(header, deleted, prev_kvs)))
         }
-        Outcome::Txn(outcome) => Ok(Answer::Txn(response::txn(header, outcome))),
+        Outcome::Txn(outcome) => Ok(KvResponse::Txn(response::txn(header, outcome))),
         _ => Err(mismatched()),
     }
 }

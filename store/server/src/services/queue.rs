@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
 use super::admission::{Caller, Service};
-use super::operation::{Answer, Read};
+use super::operation::{KvResponse, Read};
 use crate::group::Group;
 use crate::group::watch_stream::WatchStream;
 
@@ -91,7 +91,7 @@ fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
 }
 
 /// A caller's place in a queue.
-pub struct Place {
+pub struct QueuePosition {
     group: Arc<Group>,
     pub key: Bytes,
     pub lease: LeaseId,
@@ -106,7 +106,7 @@ pub struct Place {
     ends_with_call: bool,
 }
 
-impl Place {
+impl QueuePosition {
     /// The caller has what it waited for.
     pub fn keep(mut self) {
         self.ends_with_call = false;
@@ -125,7 +125,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueuePosition {
     fn drop(&mut self) {
         drop(self.leave());
     }
@@ -141,7 +141,7 @@ impl Service {
         waiters: &KeyRange,
         lease: LeaseId,
         value: Bytes,
-    ) -> Result<Place, ApiError> {
+    ) -> Result<QueuePosition, ApiError> {
         let (service, admission, waiters) = (self.clone(), caller.admission().clone(), waiters.clone());
         let task = tokio::spawn(async move { service.resume(admission).enter(&waiters, lease, value).await });
         task.await.unwrap_or(Err(ApiError::Stopped))
@@ -149,7 +149,12 @@ impl Service {
 }
 
 impl Caller<'_> {
-    async fn enter(&self, waiters: &KeyRange, lease: LeaseId, value: Bytes) -> Result<Place, ApiError> {
+    async fn enter(
+        &self,
+        waiters: &KeyRange,
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<QueuePosition, ApiError> {
         let lease = match lease {
             0 => self.grant(&pb::LeaseGrantRequest { ttl: LEASE_TTL_SECONDS, id: 0 }).await?.id,
             lease => lease,
@@ -166,7 +171,7 @@ impl Caller<'_> {
         let (revision, outcome) = self.transact(txn).await?;
         let before = found(&outcome, 0);
         let create_revision = before.map_or(revision, |kv| kv.create_revision);
-        Ok(Place {
+        Ok(QueuePosition {
             group: Arc::clone(self.as_node()),
             lease,
             create_revision,
@@ -190,7 +195,7 @@ impl Caller<'_> {
         validate_range(&range)?;
         self.confirm_read().await?;
         match Read::Range(range).answer(self.principal()?, self.as_node(), &self.state())? {
-            Answer::Range(found) => {
+            KvResponse::Range(found) => {
                 let revision = found.header.map_or(0, |header| header.revision);
                 Ok((revision, found.kvs.into_iter().next()))
             }
@@ -206,7 +211,11 @@ impl Caller<'_> {
     }
 
     /// Wait until all who came before `place` are gone.
-    pub async fn wait_for_turn(&mut self, waiters: &KeyRange, place: &mut Place) -> Result<(), ApiError> {
+    pub async fn wait_for_turn(
+        &mut self,
+        waiters: &KeyRange,
+        place: &mut QueuePosition,
+    ) -> Result<(), ApiError> {
         place.ends_with_call = true;
         let result = self.wait_until_first(waiters, place.create_revision).await;
         if result.is_err()

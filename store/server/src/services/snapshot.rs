@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::group::Group;
-use crate::group::checkpoint::checkpoint;
+use crate::replica::checkpoint::checkpoint;
 
 pub type SnapshotStream = ReceiverStream<Result<pb::SnapshotResponse, Status>>;
 

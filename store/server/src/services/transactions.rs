@@ -5,21 +5,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message;
 use quorate_api::ApiError;
 use quorate_api::proto::{etcdserverpb, quorate as pb};
-use quorate_commit::{OPERATIONS, PARTICIPANTS, Protocol, Reason, SiteId, Termination, Work};
-use quorate_keyspace::txn_work;
+use quorate_commit::{Age, OPERATIONS, PARTICIPANTS, Protocol, Reason, SiteId, Termination, Work};
+use quorate_keyspace::encode_work;
+use quorate_keyspace::transactions::TxnResult;
 use quorate_kv::{Command, DEFAULT_KEYSPACE, Op, Put, Range, Txn, validate_txn};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
 use crate::group::Group;
-use crate::group::keyspaces::Route;
-use crate::group::state_machine::encode_txn;
-use crate::group::transactions::{TxnResult, age};
+use crate::group::routes::Route;
+use crate::group::transactions::response_of;
 use crate::node::groups::GroupId;
+use crate::replica::ticks::wall_us;
 
 /// Until the next attempt after a conflict; longer each time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
@@ -85,8 +85,8 @@ impl Caller<'_> {
             ));
         }
         let (id, is_led) = self.group_for(&name, &Command::Txn(Box::new(txn.clone()))).await?;
-        let payload = encode_txn(txn.clone()).ok_or(ApiError::TooManyOps)?;
-        Ok(Part { name, site: SiteId(id.into()), is_led, work: txn_work(&txn, payload) })
+        let work = encode_work(txn).ok_or(ApiError::TooManyOps)?;
+        Ok(Part { name, site: SiteId(id.into()), is_led, work })
     }
 
     async fn parts(&self, messages: Vec<pb::TransactionPart>) -> Result<Vec<Part>, Status> {
@@ -113,7 +113,7 @@ impl Caller<'_> {
         is_outcome_enough: bool,
     ) -> Result<(bool, Vec<(SiteId, Bytes)>), Status> {
         let works: Vec<_> = parts.iter().map(|part| (part.site, part.work.clone())).collect();
-        let (age, deadline) = (age(), self.deadline().at);
+        let (age, deadline) = (Age(wall_us()), self.deadline().at);
         // One that is led here saves two messages.
         let coordinator = parts.iter().find(|part| part.is_led).unwrap_or(&parts[0]).site;
         let mut interval = RETRY_INTERVAL;
@@ -143,9 +143,11 @@ impl Caller<'_> {
 
     fn in_doubt(&self, group: &Group) -> Vec<pb::TransactionInDoubt> {
         let state = group.state.read();
+        let doubts = group.machine.lock().kind.in_doubt(&state);
+        drop(state);
         let describe = |doubt: quorate_commit::InDoubt| pb::TransactionInDoubt {
             id: doubt.txn.to_string(),
-            keyspace: self.name_of(state.site().own()),
+            keyspace: self.name_of(SiteId(group.id.into())),
             keyspaces: doubt.participants.iter().map(|site| self.name_of(*site)).collect(),
             protocol: match doubt.protocol {
                 Protocol::Parallel => pb::CommitProtocol::Parallel,
@@ -155,7 +157,7 @@ impl Caller<'_> {
             .into(),
             asked: doubt.asked,
         };
-        state.site().in_doubt().map(describe).collect()
+        doubts.into_iter().map(describe).collect()
     }
 }
 
@@ -180,7 +182,7 @@ impl pb::transactions_server::Transactions for Service {
         let (succeeded, results) = caller.commit(&parts, self::protocol(protocol), outcome_only).await?;
         let result = |part: &Part| {
             let found = results.iter().find(|(site, _)| *site == part.site);
-            let response = found.and_then(|(_, bytes)| etcdserverpb::TxnResponse::decode(bytes.clone()).ok());
+            let response = found.and_then(|(_, bytes)| response_of(bytes));
             pb::TransactionResult { keyspace: part.name.clone(), response }
         };
         let results = parts.iter().map(result).collect();

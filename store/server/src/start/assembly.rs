@@ -15,15 +15,15 @@ use super::bootstrap::{Bootstrap, bootstrap};
 use super::data_dir::{self, Opened};
 use super::error::StartError;
 use super::force_new;
-use super::groups::{RunningGroup, Threads};
-use super::keyspaces::KeyspaceManager;
+use super::groups::{RunningGroup, StartGroup, Threads};
+use super::keyspace_manager::KeyspaceManager;
+use super::kinds;
 use super::ports::{self, Ports};
 use super::running::Node;
 use super::tls;
 use crate::config::{AuthToken, Config};
 use crate::edge::listener::ClientPorts;
 use crate::group::Scope;
-use crate::group::consensus::Core;
 use crate::node::descriptors::Descriptors;
 use crate::node::identity::Identity;
 use crate::node::jwt::Jwt;
@@ -38,9 +38,14 @@ use crate::node::peers::stream::PeerTls;
 use crate::node::readiness::Readiness;
 use crate::node::stop_signal::{StopReason, StopSignal};
 use crate::node::{KeyspacesInput, NodeContext};
+use crate::replica::consensus::Core;
 
 /// Start a node whose groups run this protocol.
 pub fn start<C: Core>(config: Config) -> Result<Node, StartError> {
+    assemble(config, C::NAME, RunningGroup::start::<C>)
+}
+
+fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> Result<Node, StartError> {
     let signer = match &config.auth_token {
         AuthToken::Simple => None,
         AuthToken::Jwt(options) => Some(Arc::new(Jwt::load(options)?)),
@@ -51,32 +56,32 @@ pub fn start<C: Core>(config: Config) -> Result<Node, StartError> {
         false => {
             // Started twice, a member would be said to have lost its disk.
             ports::check(&config)?;
-            Some(bootstrap(&config, C::NAME)?)
+            Some(bootstrap(&config, protocol)?)
         }
     };
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, handshakes } = Ports::bind(&config)?;
-    let found = asked.map_or_else(|| bootstrap(&config, C::NAME), Ok)?;
-    let Opened { identity, wal, groups, promises } = open_data(&config, C::NAME, found)?;
+    let found = asked.map_or_else(|| bootstrap(&config, protocol), Ok)?;
+    let Opened { identity, wal, groups, promises } = open_data(&config, protocol, found)?;
 
     let level = Arc::new(Level::new(wal.level()));
-    let (node, inputs) = context(config, C::NAME, identity, level, signer, peer_tls, runtime.handle());
+    let (node, inputs) = context(config, protocol, identity, level, signer, peer_tls, runtime.handle());
     let mut threads = Threads { list: Vec::new(), member: node.config.name.clone() };
     let mut found = groups.into_iter();
     let first = found.next().expect("the first group is always there");
-    let mut first = RunningGroup::start::<C>(&node, first, Scope::Cluster, false);
-    let cluster = Arc::clone(&first.group);
+    let (replica, store, recovered) = first.into_replica(&node, None);
+    let (cluster, service) = kinds::keyspace(Scope::Cluster, &replica, store)?;
+    let first = start_group(replica, recovered, service, false);
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.update_links();
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
-    first.run_tasks();
     let (ports, opener, edge_threads) = ClientPorts::open(&cluster, runtime.handle(), clients);
     edge_threads.into_iter().for_each(|work| threads.spawn("edge", work));
     let groups = Arc::new(Mutex::new(vec![first]));
-    let keeper = KeyspaceManager::new(&cluster, found, promises, &groups, opener, handshakes);
-    let keeper = std::thread::Builder::new()
+    let manager = KeyspaceManager::new(&cluster, found, promises, &groups, start_group, opener, handshakes);
+    let manager = std::thread::Builder::new()
         .name(format!("keyspaces {}", node.config.name))
-        .spawn(move || keeper.run::<C>(&inputs.keyspaces));
+        .spawn(move || manager.run(&inputs.keyspaces));
     Ok(Node {
         node,
         cluster,
@@ -84,7 +89,7 @@ pub fn start<C: Core>(config: Config) -> Result<Node, StartError> {
         runtime: Some(runtime),
         clients: Some(ports),
         threads: threads.list,
-        keeper: Some(keeper.expect("the system has room for a thread")),
+        manager: Some(manager.expect("the system has room for a thread")),
         stop_reasons: inputs.stop_reasons,
         peer_addresses,
     })

@@ -19,9 +19,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv::{Member, Meta, Storage};
+use quorate_group::cluster::{DELETED, Stored};
+use quorate_group::{applied_id, membership};
+use quorate_kv::{Member, Meta, State, Storage};
 use quorate_protocol::{LogId, Membership, NodeId, Recovered};
 use quorate_snapshot::Revisions;
 use quorate_storage::{StorageError, Store};
@@ -32,14 +35,12 @@ use super::bootstrap::{self, Bootstrap};
 use super::error::{StartError, io};
 use super::moved;
 use crate::config::Config;
-use crate::group::cluster_view::roster_addresses;
-use crate::group::image_meta::{applied_id, membership};
-use crate::group::state_machine::{self, StateMachine};
-use crate::group::{GroupData, StateFiles};
+use crate::node::NodeContext;
 use crate::node::groups::{FIRST_GROUP, GroupId};
 use crate::node::identity::{Identity, InitialCluster, InitialMember};
-use crate::node::log::FORGOTTEN;
 use crate::node::peers::registry::PeerAddresses;
+use crate::replica::cluster_view::roster_addresses;
+use crate::replica::{Replica, StateFiles};
 
 /// How long the last line of the log may take.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
@@ -54,8 +55,25 @@ pub struct Opened {
 }
 
 pub struct OpenedGroup {
-    pub data: GroupData,
+    pub id: GroupId,
+    pub state: State<Store>,
+    pub files: StateFiles,
+    /// Peers that the state does not list yet.
+    unconfirmed_peers: PeerAddresses,
     pub recovered: Recovered,
+}
+
+impl OpenedGroup {
+    /// `first`: the node's replica of the first group, for all others.
+    pub fn into_replica(
+        self,
+        node: &Arc<NodeContext>,
+        first: Option<&Arc<Replica>>,
+    ) -> (Arc<Replica>, State<Store>, Recovered) {
+        let replica =
+            Replica::new(self.id, node, first, self.state.meta(), self.files, self.unconfirmed_peers);
+        (Arc::new(replica), self.state, self.recovered)
+    }
 }
 
 /// Open the log and the states, and check that they belong together.
@@ -63,20 +81,20 @@ pub struct OpenedGroup {
 /// # Errors
 /// They do not, or cannot be read.
 pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Result<Opened, StartError> {
-    let opening = Opening { config, protocol };
+    let data_dir = DataDir { config, protocol };
     if let Bootstrap::Join(..) = bootstrap
         && config.replace_lost_disk
     {
-        opening.move_aside()?;
+        data_dir.move_aside()?;
     }
     make_directory(config)?;
     let opened = match bootstrap {
-        Bootstrap::Restart(identity) => opening.restart(identity),
-        Bootstrap::NewCluster(initial) => opening.create(&initial, None),
-        Bootstrap::Join(identity, roster) => opening.join(identity, &roster),
+        Bootstrap::Restart(identity) => data_dir.restart(identity),
+        Bootstrap::NewCluster(initial) => data_dir.create(&initial, None),
+        Bootstrap::Join(identity, roster) => data_dir.join(identity, &roster),
     }?;
     // After a crash the log may not say yet what the state says.
-    let level = opened.wal.level().max(opened.groups[0].data.state.meta().level);
+    let level = opened.wal.level().max(opened.groups[0].state.meta().level);
     match level > config.max_level {
         true => Err(StartError::Level { directory: config.data_dir.clone(), level, known: config.max_level }),
         false => Ok(opened),
@@ -103,7 +121,7 @@ pub fn restore(
     snapshot: &Snapshot,
 ) -> Result<(), StartError> {
     make_directory(config)?;
-    drop(Opening { config, protocol }.create(initial, Some(snapshot))?);
+    drop(DataDir { config, protocol }.create(initial, Some(snapshot))?);
     Ok(())
 }
 
@@ -117,16 +135,27 @@ pub fn create_keyspace(
     id: GroupId,
     founding: Option<&Membership>,
 ) -> Result<OpenedGroup, StartError> {
-    let opening = Opening { config, protocol: "" };
-    let files = opening.files(id);
+    let data_dir = DataDir { config, protocol: "" };
+    let files = files(config, id);
     remove_state(&files)?;
     let mut store = Store::open(&files.directory, &files.options)?;
     if let Some(membership) = founding {
         store.set_meta(&Meta::founding([], membership.to_bytes()));
         store.checkpoint(true)?;
     }
-    let state = state_machine::restore(id, &files, store)?;
-    Ok(opening.opened(id, state, Recovered::default(), PeerAddresses::new()))
+    let state = State::restore(store);
+    Ok(data_dir.opened(id, state, Recovered::default(), PeerAddresses::new()))
+}
+
+pub fn files(config: &Config, group: GroupId) -> StateFiles {
+    let name = match group {
+        FIRST_GROUP => "state".to_owned(),
+        group => format!("state-{group}"),
+    };
+    StateFiles {
+        directory: config.data_dir.join(name),
+        options: quorate_storage::Options { fatal: exit_unreadable, ..Default::default() },
+    }
 }
 
 /// Remove the files of a keyspace that was deleted.
@@ -150,15 +179,15 @@ fn make_directory(config: &Config) -> Result<(), StartError> {
     made.map_err(io(format!("cannot create the data directory {}", directory.display())))
 }
 
-struct Opening<'a> {
+struct DataDir<'a> {
     config: &'a Config,
     protocol: &'static str,
 }
 
 /// A group's state as a restart finds it, or why it cannot be used.
-type FoundState = Result<StateMachine, String>;
+type LoadedState = Result<State<Store>, String>;
 
-impl Opening<'_> {
+impl DataDir<'_> {
     /// The first state is durable before there is a log: a log without it would lack the initial members. `snapshot`: what the
     /// first group begins with.
     fn create(self, initial: &InitialCluster, snapshot: Option<&Snapshot>) -> Result<Opened, StartError> {
@@ -170,7 +199,7 @@ impl Opening<'_> {
         let voters = Membership::new(initial.members.iter().map(|member| NodeId(member.id)), [])
             .with_write_quorum(initial.write_quorum);
         let founding = Meta::founding(initial.members.iter().map(member), voters.to_bytes());
-        let files = self.files(FIRST_GROUP);
+        let files = files(self.config, FIRST_GROUP);
         self.clear_state(&files)?;
         let mut store = Store::open(&files.directory, &files.options)?;
         let restored = match snapshot {
@@ -186,13 +215,13 @@ impl Opening<'_> {
             ..restored
         });
         store.checkpoint(true)?;
-        let state = state_machine::restore(FIRST_GROUP, &files, store)?;
+        let state = State::restore(store);
         self.open_new(initial.identity, state, PeerAddresses::new())
     }
 
     /// Start with an empty state: a leader will send its own.
     fn join(self, identity: Identity, roster: &Roster) -> Result<Opened, StartError> {
-        let files = self.files(FIRST_GROUP);
+        let files = files(self.config, FIRST_GROUP);
         self.clear_state(&files)?;
         let state = self.load(FIRST_GROUP)?;
         self.open_new(identity, state, roster_addresses(roster))
@@ -202,7 +231,7 @@ impl Opening<'_> {
     fn open_new(
         self,
         identity: Identity,
-        state: StateMachine,
+        state: State<Store>,
         peers: PeerAddresses,
     ) -> Result<Opened, StartError> {
         let (wal, mut recovered) = self.log(identity, &BTreeMap::new())?;
@@ -212,7 +241,7 @@ impl Opening<'_> {
     }
 
     fn restart(self, identity: Identity) -> Result<Opened, StartError> {
-        let mut states: BTreeMap<GroupId, FoundState> = BTreeMap::new();
+        let mut states: BTreeMap<GroupId, LoadedState> = BTreeMap::new();
         for id in self.existing_groups()? {
             let state = match self.load(id) {
                 Ok(state) => Ok(state),
@@ -223,7 +252,7 @@ impl Opening<'_> {
         }
         // Entries that a state contains need not be readable in the log.
         let applied =
-            |state: &FoundState| state.as_ref().map_or(LogId::default(), |state| applied_id(state.meta()));
+            |state: &LoadedState| state.as_ref().map_or(LogId::default(), |state| applied_id(state.meta()));
         let applied: BTreeMap<_, _> = states.iter().map(|(id, state)| (*id, applied(state))).collect();
         let (mut wal, mut recovered) = match self.log(identity, &applied) {
             Err(StartError::Log(error)) if bootstrap::is_damage(&error) && self.config.replace_lost_disk => {
@@ -233,27 +262,24 @@ impl Opening<'_> {
             found => found?,
         };
         // A keyspace that was deleted has left a mark in the log, and perhaps files.
-        let is_forgotten = |id: &GroupId| recovered.get(id).is_some_and(|found| found.base == FORGOTTEN);
+        let is_forgotten = |id: &GroupId| recovered.get(id).is_some_and(|found| found.base == DELETED);
         for (id, _) in states.extract_if(.., |id, _| is_forgotten(id)) {
-            remove_state(&self.files(id))?;
+            remove_state(&files(self.config, id))?;
         }
-        recovered.retain(|_, found| found.base != FORGOTTEN);
+        recovered.retain(|_, found| found.base != DELETED);
         // One that others have now has left its promises.
         let has_left = |id: &GroupId, found: &mut Recovered| {
-            *id != FIRST_GROUP
-                && !states.contains_key(id)
-                && found.base == LogId::default()
-                && found.entries.is_empty()
+            *id != FIRST_GROUP && Stored::of(found, states.contains_key(id)) == Stored::Promises
         };
         let promises: BTreeMap<_, _> = recovered.extract_if(.., has_left).collect();
         for &id in recovered.keys().filter(|id| !applied.contains_key(id)) {
             states.insert(id, Ok(self.load(id)?));
         }
-        let check = |(id, state): (GroupId, FoundState)| {
+        let check = |(id, state): (GroupId, LoadedState)| {
             let recovered = recovered.remove(&id).unwrap_or_default();
             (id, state.and_then(|state| check_continuous(state, &recovered)), recovered)
         };
-        let found: Vec<(GroupId, FoundState, Recovered)> = states.into_iter().map(check).collect();
+        let found: Vec<(GroupId, LoadedState, Recovered)> = states.into_iter().map(check).collect();
         if self.config.replace_lost_disk && found.iter().all(|(_, state, _)| state.is_ok()) {
             return Err(StartError::NotLost { directory: self.config.data_dir.clone() });
         }
@@ -274,10 +300,10 @@ impl Opening<'_> {
     fn find_peers(
         &self,
         identity: Identity,
-        found: &[(GroupId, FoundState, Recovered)],
+        found: &[(GroupId, LoadedState, Recovered)],
     ) -> Result<PeerAddresses, StartError> {
         let has_members =
-            |state: &FoundState| state.as_ref().is_ok_and(|state| state.meta().applied_index > 0);
+            |state: &LoadedState| state.as_ref().is_ok_and(|state| state.meta().applied_index > 0);
         if found.iter().all(|(id, state, _)| *id != FIRST_GROUP || has_members(state)) {
             return Ok(PeerAddresses::new());
         }
@@ -299,7 +325,7 @@ impl Opening<'_> {
         why: &str,
         peers: PeerAddresses,
     ) -> Result<OpenedGroup, StartError> {
-        let files = self.files(id);
+        let files = files(self.config, id);
         let aside = quorate_storage::set_aside(&files.directory)?;
         tracing::warn!(
             ?aside,
@@ -323,13 +349,13 @@ impl Opening<'_> {
     }
 
     /// Load a group's state. One that is not there is empty.
-    fn load(&self, id: GroupId) -> Result<StateMachine, StorageError> {
-        let files = self.files(id);
+    fn load(&self, id: GroupId) -> Result<State<Store>, StorageError> {
+        let files = files(self.config, id);
         let mut store = Store::open(&files.directory, &files.options)?;
         if id == FIRST_GROUP {
             moved::enter(&self.config.moved_members, &mut store)?;
         }
-        state_machine::restore(id, &files, store)
+        Ok(State::restore(store))
     }
 
     /// Open the log. Entries up to `applied` are not needed. Damage is reported.
@@ -388,7 +414,7 @@ impl Opening<'_> {
     fn opened(
         &self,
         id: GroupId,
-        state: StateMachine,
+        state: State<Store>,
         recovered: Recovered,
         unconfirmed_peers: PeerAddresses,
     ) -> OpenedGroup {
@@ -402,18 +428,7 @@ impl Opening<'_> {
             );
         }
         let recovered = Recovered { applied, membership, ..recovered };
-        OpenedGroup { data: GroupData { id, state, files: self.files(id), unconfirmed_peers }, recovered }
-    }
-
-    fn files(&self, group: GroupId) -> StateFiles {
-        let name = match group {
-            FIRST_GROUP => "state".to_owned(),
-            group => format!("state-{group}"),
-        };
-        StateFiles {
-            directory: self.config.data_dir.join(name),
-            options: quorate_storage::Options { fatal: exit_unreadable, ..Default::default() },
-        }
+        OpenedGroup { id, state, files: files(self.config, id), unconfirmed_peers, recovered }
     }
 
     /// The first group, and all others that have a state here.
@@ -463,7 +478,7 @@ impl Opening<'_> {
 }
 
 /// The state, if the log continues it without a gap.
-fn check_continuous(state: StateMachine, log: &Recovered) -> FoundState {
+fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
     let applied = state.meta().applied_index;
     let is_empty = log.base.index.0 == 0 && log.entries.is_empty() && log.held.index.0 == 0;
     match applied >= log.base.index.0 && (applied > 0 || is_empty) {

@@ -7,7 +7,7 @@ use quorate_storage::StorageError;
 use quorate_wal::WalError;
 
 use crate::config::ConfigError;
-use crate::group::entries::UnknownEntry;
+use quorate_group::machine::UnknownEntry;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {

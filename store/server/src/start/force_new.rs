@@ -13,17 +13,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_group::machine::{UnknownEntry, decode};
+use quorate_group::{Machine, Now, Replicated, applied_id};
+use quorate_keyspace::Executor;
 use quorate_kv::{Directory, Member, Members, Meta, Storage};
-use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Recovered, WriteOp};
+use quorate_protocol::{Ballot, Index, Levels, LogId, Membership, NodeId, Recovered, WriteOp};
+use quorate_storage::Store;
 
 use super::data_dir::{Opened, OpenedGroup};
 use super::error::StartError;
 use crate::config::Config;
-use crate::group::GroupData;
-use crate::group::apply::replay;
-use crate::group::entries::UnknownEntry;
-use crate::group::image_meta::applied_id;
-use crate::group::state_machine::StateMachine;
+use crate::group::StateMachine;
 use crate::node::groups::GroupId;
 
 /// Make this member the only one, on disk. The directory is then to be opened again.
@@ -32,14 +32,15 @@ use crate::node::groups::GroupId;
 /// The member has no data yet, or its disk fails.
 pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartError> {
     let Opened { identity, mut wal, groups, .. } = opened;
-    if groups[0].data.state.meta().applied_index == 0 {
+    if groups[0].state.meta().applied_index == 0 {
         return Err(StartError::NothingToKeep { directory: config.data_dir.clone() });
     }
-    let has_data = |group: &OpenedGroup| group.data.state.meta().applied_index > 0;
+    let has_data = |group: &OpenedGroup| group.state.meta().applied_index > 0;
     let here: BTreeSet<GroupId> =
-        groups.iter().filter(|group| has_data(group)).map(|group| group.data.id).collect();
-    for OpenedGroup { data: GroupData { id, mut state, .. }, recovered } in groups {
-        let end = apply_log(&mut state, recovered)?;
+        groups.iter().filter(|group| has_data(group)).map(|group| group.id).collect();
+    for OpenedGroup { id, state, files, recovered, .. } in groups {
+        let mut state: StateMachine = files.restore(state)?;
+        let end = apply_log(id, &mut state, recovered)?;
         state.save();
         let only = Membership::new([NodeId(identity.member)], []);
         let former = state.members().len().saturating_sub(1);
@@ -49,7 +50,7 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
             directory: state.meta().directory.as_deref().map(|found| reduced(found, identity.member, &here)),
             ..state.meta().clone()
         };
-        let store = state.storage_mut();
+        let store = state.store_mut().storage_mut();
         store.set_meta(&meta);
         store.checkpoint(true)?;
         wal.append(id, &[WriteOp::Reset { id: end }])?;
@@ -65,21 +66,27 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
 }
 
 /// Apply what the log holds, and end it with an entry after everything that it has ever held.
-fn apply_log(state: &mut StateMachine, recovered: Recovered) -> Result<LogId, UnknownEntry> {
+fn apply_log(id: GroupId, state: &mut StateMachine, recovered: Recovered) -> Result<LogId, UnknownEntry> {
     let applied = applied_id(state.meta());
     let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);
     let (ballot, last) = ids.fold((Ballot::default(), Index(0)), |(ballot, index), id| {
         (ballot.max(id.ballot), index.max(id.index))
     });
+    let mut machine = Machine::new(Executor::new(quorate_keyspace::Config::new(id, 0)), state);
     for entry in recovered.entries.into_iter().filter(|entry| entry.id.index > applied.index) {
         if entry.id.index.0 != state.meta().applied_index + 1 {
             tracing::warn!(after = state.meta().applied_index, "the log has a hole: what follows is lost");
             break;
         }
-        replay(state, entry)?;
+        machine.apply(
+            state,
+            [decode::<Executor<Store>>(entry, Levels::OWN.max)?],
+            Now::default(),
+            &mut Vec::new(),
+        );
     }
     let end = LogId { ballot, index: last.next() };
-    state.apply_noop(end.index.0, (ballot.round, ballot.node.0));
+    state.store_mut().apply_noop(end.index.0, (ballot.round, ballot.node.0));
     Ok(end)
 }
 

@@ -5,96 +5,103 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
-use quorate_group::{Limits, Replica};
+use quorate_group::cluster::election_priority;
+use quorate_group::orderer::{Limits, Orderer, Resting};
 use quorate_protocol::{self as protocol, NodeId, Random, Recovered};
 use tokio::task::AbortHandle;
 
-use super::data_dir::OpenedGroup;
-use super::publish::publish;
 use crate::config::Config;
-use crate::group::apply::Applier;
-use crate::group::consensus::{self, Core};
-use crate::group::inputs::{ApplyInput, ConsensusInput, WatchInput};
-use crate::group::ticks::TICK;
-use crate::group::watches::Watches;
-use crate::group::{
-    Group, Scope, checkpoint, compaction, consensus_handle, corruption, leases, levels, members, quota,
-};
-use crate::node::NodeContext;
-use crate::node::combiner::Combiner;
-use crate::node::mailbox::mailbox;
+use crate::replica::consensus::{self, ConsensusInput, Core};
+use crate::replica::handles::{AnyMachine, ApplyInput};
+use crate::replica::ticks::TICK;
+use crate::replica::{Replica, checkpoint, consensus_handle};
 
-/// A group, and what runs for it.
+/// Time without requests after which a leader lets its group rest.
+const IDLE_MS: u64 = 2_000;
+
+pub type Task = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
+type Job = Box<dyn FnOnce() + Send>;
+
+/// What a kind of group adds to a replica.
+pub struct Service {
+    pub machine: Arc<dyn AnyMachine>,
+    /// Each with its name.
+    pub threads: Vec<(&'static str, Job)>,
+    pub tasks: Vec<Task>,
+    /// From now on, clients may find it.
+    pub on_start: Job,
+    /// Tells its threads to end.
+    pub on_stop: Box<dyn Fn() + Send>,
+}
+
+impl Service {
+    pub fn new(machine: Arc<dyn AnyMachine>) -> Self {
+        Service {
+            machine,
+            threads: Vec::new(),
+            tasks: Vec::new(),
+            on_start: Box::new(|| {}),
+            on_stop: Box::new(|| {}),
+        }
+    }
+}
+
+/// A replica, and what runs for it.
 pub struct RunningGroup {
-    pub group: Arc<Group>,
+    pub replica: Arc<Replica>,
     /// Tells its threads to end.
     stop: Box<dyn Fn() + Send>,
     threads: Vec<JoinHandle<()>>,
     tasks: Vec<AbortHandle>,
 }
 
+/// [`RunningGroup::start`] for the node's protocol.
+pub type StartGroup = fn(Arc<Replica>, Recovered, Service, bool) -> RunningGroup;
+
 /// The groups of a node; the first comes first.
 pub type RunningGroups = Arc<Mutex<Vec<RunningGroup>>>;
 
 impl RunningGroup {
-    /// Start the threads of a group. `begins`: this node should be the group's first leader.
-    pub fn start<C: Core>(node: &Arc<NodeContext>, opened: OpenedGroup, scope: Scope, begins: bool) -> Self {
-        let OpenedGroup { data, recovered } = opened;
-        let seed = entropy();
-        let core = C::recover(core_config(node, &recovered), recovered, Random::new(seed));
-        let replica = Replica::new(core, limits(&node.config, begins));
-        let (watches, watch_inputs) = mailbox();
-        let group = Arc::new(Group::new(data, scope, Arc::clone(node), watches, seed | 1));
+    /// `begins`: this node should be the group's first leader.
+    pub fn start<C: Core>(
+        replica: Arc<Replica>,
+        recovered: Recovered,
+        service: Service,
+        begins: bool,
+    ) -> Self {
+        let Service { machine, threads: own_threads, tasks, on_start, on_stop } = service;
+        let (node, is_first) = (&replica.node, replica.is_first());
+        let core = C::recover(core_config(&replica, &recovered), recovered, Random::new(entropy()));
+        let core = consensus_handle::connect(
+            &replica,
+            Orderer::new(core, limits(&node.config, is_first, begins)),
+            &machine,
+        );
 
-        let apply = Arc::new(Combiner::new(Applier::new(Arc::clone(&group))));
-        let weak = Arc::downgrade(&apply);
-        group.set_apply(Box::new(move |input| {
-            if let Some(apply) = weak.upgrade() {
-                apply.submit(input);
-            }
-        }));
-        let core = consensus_handle::connect::<C>(&group, replica, &apply);
         let mut threads = Threads { list: Vec::new(), member: node.config.name.clone() };
-        let applier = Arc::clone(&apply);
-        threads.spawn("apply", move || while applier.run_until(None) {});
-        let watches = Watches::new(Arc::clone(&group), watch_inputs);
-        threads.spawn("watch", move || watches.run());
-        let checkpointed = Arc::clone(&group);
-        threads.spawn("checkpoint", move || checkpoint::run(&checkpointed));
-        let (clocked, has_clock) = (Arc::clone(&core), group.cluster().is_some());
-        threads.spawn("consensus", move || consensus::run(&clocked, has_clock));
+        let applier = Arc::clone(&machine);
+        threads.spawn("apply", move || applier.run());
+        own_threads.into_iter().for_each(|(name, work)| threads.spawn(name, work));
+        let (saved, state) = (Arc::clone(&replica), Arc::clone(&machine));
+        threads.spawn("checkpoint", move || checkpoint::run(&saved, &state));
+        let clocked = Arc::clone(&core);
+        threads.spawn("consensus", move || consensus::run(&clocked, !is_first));
+        let tasks = tasks.into_iter().map(|task| node.runtime.spawn(task).abort_handle()).collect();
+        on_start();
 
-        let stopped = Arc::clone(&group);
         let stop = Box::new(move || {
             core.submit(ConsensusInput::Stop);
-            apply.submit(ApplyInput::Stop);
-            stopped.watches.send(WatchInput::Stop);
-            stopped.checkpointer.wake();
+            machine.submit(ApplyInput::Stop);
+            on_stop();
         });
-        RunningGroup { group, stop, threads: threads.list, tasks: Vec::new() }
-    }
-
-    /// Start its periodic tasks.
-    pub fn run_tasks(&mut self) {
-        let (group, runtime) = (&self.group, &self.group.node.runtime);
-        let mut tasks = vec![
-            runtime.spawn(leases::run_expiry(Arc::clone(group))),
-            runtime.spawn(compaction::run(Arc::clone(group))),
-            runtime.spawn(quota::run(Arc::clone(group))),
-        ];
-        if group.cluster().is_none() {
-            tasks.push(runtime.spawn(members::run_promotions(Arc::clone(group))));
-            tasks.push(runtime.spawn(publish(Arc::clone(group))));
-            tasks.push(runtime.spawn(corruption::run(Arc::clone(group))));
-            tasks.push(runtime.spawn(levels::run(Arc::clone(group))));
-        }
-        self.tasks = tasks.iter().map(tokio::task::JoinHandle::abort_handle).collect();
+        RunningGroup { replica, stop, threads: threads.list, tasks }
     }
 
     /// Tell its threads and tasks to end.
     pub fn stop(&self) {
         self.tasks.iter().for_each(AbortHandle::abort);
         (self.stop)();
+        self.replica.checkpointer.wake();
     }
 
     /// Wait for its threads.
@@ -114,21 +121,22 @@ pub struct Threads {
 
 impl Threads {
     pub fn spawn(&mut self, name: &str, work: impl FnOnce() + Send + 'static) {
+        let work: Job = Box::new(work);
         let name = format!("{name} {}", self.member);
         let thread = std::thread::Builder::new().name(name).spawn(work);
         self.list.push(thread.expect("the system has room for a thread"));
     }
 }
 
-fn core_config(node: &NodeContext, recovered: &Recovered) -> protocol::Config {
+fn core_config(replica: &Replica, recovered: &Recovered) -> protocol::Config {
     let voters = recovered.membership.voters().nodes().to_vec();
-    let config = &node.config;
+    let config = &replica.node.config;
     protocol::Config {
         election_ticks: ticks(config.election_timeout_ms),
         heartbeat_ticks: ticks(config.heartbeat_interval_ms),
-        priority: config.election_priority,
+        priority: election_priority(replica.id, config.election_priority),
         lease_drift_percent: config.read_lease_drift_percent,
-        ..protocol::Config::new(NodeId(node.identity.member), voters)
+        ..protocol::Config::new(NodeId(replica.member()), voters)
     }
 }
 
@@ -137,20 +145,22 @@ fn ticks(ms: u64) -> u32 {
 }
 
 /// `--snapshot-count` is the number of applied entries kept for followers that fall behind.
-fn limits(config: &Config, begins: bool) -> Limits {
+fn limits(config: &Config, is_first: bool, begins: bool) -> Limits {
     let retain_entries = usize::try_from(config.snapshot_count).unwrap_or(usize::MAX);
     let election_ticks = ticks(config.election_timeout_ms);
+    let resting = Resting { idle_ticks: ticks(IDLE_MS).into(), answer_ticks: (election_ticks / 2).into() };
     Limits {
         retain_entries,
         single_voter_ticks: 4 * election_ticks,
         // The longest election timeout: it campaigns with its first tick.
         first_leader_ticks: if begins { 2 * election_ticks } else { 0 },
+        resting: (!is_first && config.read_lease_drift_percent.is_none()).then_some(resting),
         ..Limits::default()
     }
 }
 
 /// A random number, to randomize timeouts and to name requests. It differs between the lives of a node.
-fn entropy() -> u64 {
+pub fn entropy() -> u64 {
     // The standard library seeds its hashers from the operating system.
     std::collections::hash_map::RandomState::new().build_hasher().finish()
 }
@@ -161,7 +171,7 @@ mod tests {
 
     #[test]
     fn snapshot_count_limits_the_entries_kept_and_not_their_bytes() {
-        let limits = limits(&Config { snapshot_count: 7, ..Config::default() }, false);
+        let limits = limits(&Config { snapshot_count: 7, ..Config::default() }, true, false);
         assert_eq!((limits.retain_entries, limits.retain_bytes), (7, Limits::default().retain_bytes));
     }
 }

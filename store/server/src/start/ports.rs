@@ -100,33 +100,33 @@ fn runtime() -> std::io::Result<Runtime> {
 
 /// Where a client port is bound.
 #[derive(PartialEq, Eq)]
-enum Place<'a> {
+enum ListenAddress<'a> {
     Tcp(SocketAddr),
     Unix(&'a Path),
 }
 
-impl Place<'_> {
-    fn of(url: &Url) -> Place<'_> {
+impl ListenAddress<'_> {
+    fn of(url: &Url) -> ListenAddress<'_> {
         match url.socket_path() {
-            Some(path) => Place::Unix(path),
-            None => Place::Tcp(url.bind_address().expect("a valid configuration binds")),
+            Some(path) => ListenAddress::Unix(path),
+            None => ListenAddress::Tcp(url.bind_address().expect("a valid configuration binds")),
         }
     }
 
     /// Returns true if the system gives each listener there a port of its own.
     fn is_any(&self) -> bool {
-        matches!(self, Place::Tcp(address) if address.port() == 0)
+        matches!(self, ListenAddress::Tcp(address) if address.port() == 0)
     }
 
     fn bind(&self, config: &Config, content: Content, acceptor: Acceptor) -> io::Result<Port> {
         match self {
-            Place::Tcp(address) => {
+            ListenAddress::Tcp(address) => {
                 let socket = bind(*address, config)?;
                 socket.listen(BACKLOG)?;
                 socket.set_nonblocking(true)?;
                 Ok(Port::tcp(tokio::net::TcpListener::from_std(socket.into())?, content, acceptor))
             }
-            Place::Unix(path) => {
+            ListenAddress::Unix(path) => {
                 remove_left_over(path)?;
                 let listener = UnixListener::bind(path)?;
                 SockRef::from(&listener).listen(BACKLOG)?;
@@ -185,13 +185,13 @@ fn bind_urls(
     handshakes: Option<&Arc<Handshakes>>,
     ports: &mut Vec<Port>,
 ) -> Result<(), StartError> {
-    let mut bound: Vec<Place<'_>> = Vec::new();
+    let mut bound: Vec<ListenAddress<'_>> = Vec::new();
     for url in urls {
-        let place = Place::of(url);
+        let place = ListenAddress::of(url);
         if !place.is_any() && bound.contains(&place) {
             continue;
         }
-        let same = || urls.iter().filter(|other| Place::of(other) == place);
+        let same = || urls.iter().filter(|other| ListenAddress::of(other) == place);
         let takes_plain =
             if place.is_any() { !url.is_secure() } else { same().any(|other| !other.is_secure()) };
         let takes_tls = if place.is_any() { url.is_secure() } else { same().any(Url::is_secure) };
@@ -229,7 +229,7 @@ mod tests {
         let _entered = runtime.enter();
         let free =
             TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
-        let _port = Place::Tcp(free)
+        let _port = ListenAddress::Tcp(free)
             .bind(&Config::default(), Content::Clients, Acceptor::plain())
             .expect("it is free");
         // Nobody accepts them yet. What the system drops is tried again after a second.

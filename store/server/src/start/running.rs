@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::Receiver;
 use quorate_api::ApiError;
-use quorate_keyspace::placement;
+use quorate_group::cluster::placement;
 use quorate_kv::{Command, KeyspaceChange, KeyspaceSettings};
 use quorate_protocol::NodeId;
 use tokio::runtime::Runtime;
@@ -17,10 +17,11 @@ use super::protocols;
 use crate::config::{Config, Url};
 use crate::edge::listener::ClientPorts;
 use crate::group::Group;
-use crate::group::checkpoint::checkpoint;
 use crate::node::log_input::LogInput;
 use crate::node::stop_signal::StopReason;
 use crate::node::{KeyspacesInput, NodeContext};
+use crate::replica::Replica;
+use crate::replica::checkpoint::checkpoint;
 
 /// How many election timeouts a leader that stops waits for another one. A transfer takes one at most; then another member
 /// may be asked.
@@ -43,7 +44,7 @@ pub struct Node {
     pub(super) runtime: Option<Runtime>,
     pub(super) threads: Vec<JoinHandle<()>>,
     /// Starts and ends the groups of keyspaces.
-    pub(super) keeper: Option<JoinHandle<()>>,
+    pub(super) manager: Option<JoinHandle<()>>,
     pub(super) stop_reasons: Receiver<StopReason>,
     pub(super) clients: Option<ClientPorts>,
     pub(super) peer_addresses: Vec<std::net::SocketAddr>,
@@ -114,14 +115,13 @@ impl Node {
         &self.stop_reasons
     }
 
-    fn all_groups(&self) -> Vec<Arc<Group>> {
-        self.groups.lock().iter().map(|running| Arc::clone(&running.group)).collect()
+    fn all_groups(&self) -> Vec<Arc<Replica>> {
+        self.groups.lock().iter().map(|running| Arc::clone(&running.replica)).collect()
     }
 
     /// Transfer the leadership of all groups: they would otherwise have no leader for an election timeout. Returns when that
     /// was done, if this node led any.
     fn transfer_leadership(&self) -> Option<Instant> {
-        let own = NodeId(self.id());
         let election = Duration::from_millis(self.node.config.election_timeout_ms);
         let deadline = Instant::now() + TRANSFER_ELECTIONS * election;
         let groups = self.all_groups();
@@ -130,13 +130,13 @@ impl Node {
             let mut is_pending = false;
             for (group, asked) in groups.iter().zip(&mut targets) {
                 let is_leader = group.leadership.is_leader();
-                let Some(target) = group.view.transfer_target(own).filter(|_| is_leader) else { continue };
+                let Some(target) = group.view.successor().filter(|_| is_leader) else { continue };
                 is_pending = true;
                 if asked.replace(target) != Some(target) {
                     tracing::info!("transferring the leadership to member {:x}", target.0);
                 }
                 // Repeated: a core gives up after an election timeout.
-                group.consensus().transfer_leadership(target);
+                group.orderer().transfer_leadership(target);
             }
             if !is_pending || Instant::now() >= deadline {
                 return targets.iter().any(Option::is_some).then(Instant::now);
@@ -167,8 +167,8 @@ impl Node {
     /// Stop in order: transfer the leadership, finish what is in progress, and make everything durable.
     pub fn shutdown(mut self) {
         self.node.keyspaces.send(KeyspacesInput::Stop);
-        if let Some(keeper) = self.keeper.take() {
-            let _ = keeper.join();
+        if let Some(manager) = self.manager.take() {
+            let _ = manager.join();
         }
         let transferred = self.transfer_leadership();
         self.drain_clients();
@@ -189,14 +189,15 @@ impl Node {
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
-        for RunningGroup { group, .. } in &groups {
+        for RunningGroup { replica, .. } in &groups {
             if !self.node.stop_signal.has_failed()
-                && let Err(error) = checkpoint(group)
+                && let Err(error) = checkpoint(replica)
             {
                 tracing::warn!("the last checkpoint failed; the log is replayed at the next start: {error}");
             }
-            group.keyspaces.clear();
         }
+        self.cluster.keyspaces.clear();
+        self.cluster.others.write().clear();
         self.node.groups.clear();
         tracing::info!("stopped");
     }

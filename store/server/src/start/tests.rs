@@ -1,13 +1,14 @@
 //! Tests that need a running node and look inside it.
 
 mod admission;
+pub mod another_kind;
 mod auth;
 mod batch;
 mod client_ports;
 mod corruption;
 mod entries;
-mod keyspaces;
 mod levels;
+mod shared_log;
 mod waiting;
 
 use std::net::TcpListener;

@@ -102,7 +102,7 @@ fn store(group: &Group) -> Vec<Family> {
     let (keys, auth_revision) = (state.key_count(), state.auth().revision());
     drop(state);
     // Alerts divide by the quota: without one it is very large, not 0.
-    let quota = group.capacity.quota().map_or(i64::MAX, |quota| quota as i64);
+    let quota = group.capacity.get().limit.map_or(i64::MAX, |quota| quota as i64);
     let watch_streams = group.watch_streams.load(Ordering::Relaxed) as i64;
     vec![
         one(Gauge, "etcd_server_quota_backend_bytes", "Quota of the store", quota),

@@ -40,7 +40,9 @@ pub fn families(cluster: &Group) -> Vec<Family> {
         family("quorate_keyspace_applied_entries", "Entries applied", &|group| {
             group.applied.load(Ordering::Relaxed) as i64
         }),
-        family("quorate_keyspace_in_use_bytes", "Size of the data", &|group| group.capacity.in_use() as i64),
+        family("quorate_keyspace_in_use_bytes", "Size of the data", &|group| {
+            group.capacity.get().in_use as i64
+        }),
         family("quorate_keyspace_watchers", "Watchers", &|group| group.watchers.load(Ordering::Relaxed)),
         family("quorate_keyspace_is_leader", "Whether this member leads", &|group| {
             group.leadership.is_leader().into()

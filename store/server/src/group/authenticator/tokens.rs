@@ -34,7 +34,7 @@ const MAX_SIGNED_MS: u64 = 300_000;
 
 pub struct Tokens {
     kind: Kind,
-    known: RwLock<Known>,
+    known: RwLock<IssuedToken>,
 }
 
 enum Kind {
@@ -46,7 +46,7 @@ enum Kind {
 }
 
 #[derive(Default)]
-struct Known {
+struct IssuedToken {
     tokens: HashMap<Bytes, Token>,
     /// The number of tokens at which expired ones are removed.
     sweep_at: usize,
@@ -59,7 +59,7 @@ struct Token {
     expires_ms: AtomicU64,
 }
 
-impl Known {
+impl IssuedToken {
     fn insert(&mut self, token: Bytes, known: Token, now_ms: u64) {
         if self.tokens.len() >= self.sweep_at.max(MIN_SWEEP) {
             self.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now_ms);

@@ -90,6 +90,7 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
                 let socket = Arc::new(socket);
                 link.connect(&socket, seal);
                 send_roster(peers, link);
+                peers.groups.connected.notify_waiters();
                 report_reset();
                 let error = serve(peers, to, link, &socket).expect_err("a connection ends with a reason");
                 link.disconnect();

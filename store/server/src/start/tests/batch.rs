@@ -280,7 +280,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     let group = node.first();
     let mut client = Client::new(group);
     let message: Bytes = put("a", 1).encode_to_vec().into();
-    group.capacity.set_unsaved(1 << 40);
+    group.unsaved.set(1 << 40);
     client.call(0, Method::Put, &HeaderMap::new(), message.clone());
     client.call(1, Method::Range, &HeaderMap::new(), range("a", "").encode_to_vec().into());
     assert_eq!(client.answer().0, 1, "reads go on");
@@ -290,7 +290,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     client.batch.run();
     assert!(client.answers.try_recv().is_err() && !served.is_finished());
     // As after a snapshot: it brings a state that is on the disk.
-    group.capacity.update(&group.state.read());
+    group.unsaved.set(0);
     assert_eq!(client.answer().0, 0);
     assert!(node.node.runtime.block_on(served).expect("it ends").is_ok());
     drop(client);

@@ -44,7 +44,7 @@ fn cluster(directory: &Path, is_damaged: bool, adapt: impl Fn(Config) -> Config)
 fn damage(config: &Config) {
     let found = bootstrap(config, "raft").expect("it has run");
     let mut opened = data_dir::open(config, "raft", found).expect("a directory");
-    let store = opened.groups[0].data.state.storage_mut();
+    let store = opened.groups[0].state.storage_mut();
     let mut records = Vec::new();
     store.scan(Revision { main: 5, sub: 0 }, &mut |revision, record| {
         records.push((revision, record));

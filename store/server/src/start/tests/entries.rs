@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commit::{Age, Record, SiteId, Timestamp, TxnId, Work};
 use quorate_kv::Command;
-use quorate_protocol::codec::{Encode, Writer};
 use quorate_protocol::{Entry, EntryKind, Recovered, WriteOp};
 
 use super::{config, free_ports};
@@ -20,7 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A command as a later release might write it: its tag, after the version and two numbers, is unknown.
 fn unknown_command() -> Bytes {
-    let known = quorate_wire::encode_request(3, 1, 1, &Command::Compact { revision: 1 }).expect("a command");
+    let known = quorate_keyspace::request::encode_request(3, 1, 1, &Command::Compact { revision: 1 })
+        .expect("a command");
     let mut bytes = known.to_vec();
     bytes[17] = 200;
     bytes.into()
@@ -30,9 +30,7 @@ fn unknown_command() -> Bytes {
 fn unknown_operations() -> Bytes {
     let txn = TxnId { epoch: 1, coordinator: SiteId(1), number: 1 };
     let work = Work { payload: unknown_command(), ..Work::default() };
-    let mut out = Writer::new();
-    Record::Local { txn, age: Age(1), work, ts: Timestamp(1) }.encode(&mut out);
-    quorate_wire::encode_record(&out.into_bytes())
+    quorate_group::commits::encode_record(&Record::Local { txn, age: Age(1), work, ts: Timestamp(1) })
 }
 
 /// Append an entry to the log of a node that does not run: as its only member, it will find it committed.

@@ -11,7 +11,7 @@ use quorate_kv::{AuthChange, Command, Principal, Put, Storage};
 use super::{config, free_ports};
 use crate::config::Config;
 use crate::group::Group;
-use crate::group::requests::Deadline;
+use crate::replica::conditions::Deadline;
 use crate::services;
 use crate::start::running::Node;
 

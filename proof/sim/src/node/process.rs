@@ -1,0 +1,340 @@
+//! What all replicas of a node share: the clock, the connections, and the log, which is written in frames and synced one at a time.
+//!
+//! After an error of the log the process may neither do nor send anything more: [`Process::failed`] is set, and the node ends it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use quorate_group::{FIRST_GROUP, GroupId, Now};
+use quorate_keyspace::transactions::Outgoing;
+use quorate_kv::Command;
+use quorate_protocol::codec::Encode;
+use quorate_protocol::{Entry, NodeId, ReadId, Seq, WriteOp};
+use quorate_wal::{Injection, MemoryDisk, Wal, WalError};
+use quorate_wire::{PeerRequest, encode_message};
+
+use super::disk_faults::DiskFaults;
+use super::durable::Durable;
+use super::ids::{NOTICES, node_id, place_of};
+use super::journal::Journal;
+use crate::base::env::Env;
+use crate::base::event::NodeEvent;
+use crate::base::network::PacketState;
+use crate::plant::Plant;
+use crate::story::trace::log;
+
+/// The probability per tick that a part of the log is scrubbed.
+const SCRUB_PERCENT: u64 = 2;
+
+/// The node's own linearizable read of the first group.
+pub const DIRECTORY_READ: ReadId = ReadId(u64::MAX);
+
+/// From one part of a process to another, about a group. It is delivered before the next event.
+pub enum Mail {
+    Durable(Seq),
+    Propose(Vec<Bytes>),
+    ProposeAsNode(Command),
+    Read(ReadId),
+    LeaderCommands {
+        round: u64,
+        commands: Vec<Bytes>,
+    },
+    NeedsTarget,
+    /// The members or the directory have changed.
+    ClusterChanged,
+    /// [`DIRECTORY_READ`] has ended.
+    ReadDone {
+        is_confirmed: bool,
+    },
+    Txn(Outgoing),
+}
+
+pub struct Process {
+    pub place: usize,
+    pub life: u64,
+    pub ticks: u64,
+    tick_us: u64,
+    started_us: u64,
+    numbers: u64,
+    pub mail: VecDeque<(GroupId, Mail)>,
+    /// The peers that it believes to be connected, with their lives. Kept only in worlds with keyspaces.
+    connections: BTreeMap<usize, u64>,
+    pub durable: Durable,
+    pub wal: Wal<MemoryDisk>,
+    /// Of the replicas that run.
+    pub journals: BTreeMap<GroupId, Journal>,
+    /// While a frame is being synced: where the log ended before it.
+    in_flight: Option<(u64, u64)>,
+    disk_faults: DiskFaults,
+    pub failed: bool,
+    /// After a silent disk fault, the frames that must become durable before the process may crash.
+    pub unconfirmed_frames: u8,
+}
+
+pub fn frame(group: GroupId, message: &impl Encode) -> Bytes {
+    encode_message(group, message).expect("a message fits into a frame").concat().into()
+}
+
+impl Process {
+    pub fn new(
+        place: usize,
+        life: u64,
+        durable: Durable,
+        wal: Wal<MemoryDisk>,
+        disk_faults: DiskFaults,
+        env: &Env,
+    ) -> Self {
+        Process {
+            place,
+            life,
+            ticks: 0,
+            tick_us: env.swarm.tick_us,
+            started_us: env.now,
+            numbers: life << 32,
+            mail: VecDeque::new(),
+            connections: BTreeMap::new(),
+            durable,
+            wal,
+            journals: BTreeMap::new(),
+            in_flight: None,
+            disk_faults,
+            failed: false,
+            unconfirmed_frames: 0,
+        }
+    }
+
+    pub fn end(mut self) -> Durable {
+        while let Some(&group) = self.journals.keys().next() {
+            self.end_group(group);
+        }
+        self.durable
+    }
+
+    pub fn end_group(&mut self, group: GroupId) {
+        self.mail.retain(|(of, _)| *of != group);
+        if let Some(journal) = self.journals.remove(&group) {
+            journal.pending.crashed(self.durable.logs.entry(group).or_default());
+        }
+    }
+
+    pub fn id(&self) -> NodeId {
+        node_id(self.place)
+    }
+
+    /// By the node's own clock.
+    pub fn now(&self) -> Now {
+        let us = self.ticks * self.tick_us;
+        Now { monotonic_ms: us / 1000, wall_us: self.started_us + us }
+    }
+
+    /// Unique across lives: an entry or a chunk of one life may arrive in the next.
+    pub fn next_number(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    /// Schedules an event for the present replica of a group.
+    pub fn schedule(&self, delay_us: u64, group: GroupId, event: NodeEvent, env: &mut Env) {
+        let event = match group {
+            FIRST_GROUP => event,
+            _ => NodeEvent::InGroup {
+                group,
+                replica: Some(self.journals[&group].replica),
+                event: Box::new(event),
+            },
+        };
+        env.schedule_node(delay_us, self.place, self.life, event);
+    }
+
+    pub fn notify(&self, to: NodeId, group: GroupId, notice: PeerRequest, env: &mut Env) {
+        if !self.failed {
+            env.transmit(self.place, place_of(to), frame(NOTICES, &(group, notice)), PacketState::Intact);
+        }
+    }
+
+    pub fn is_connected(&self, peer: NodeId) -> bool {
+        self.connections.contains_key(&place_of(peer))
+    }
+
+    /// Stands for pings. Returns the peers whose connections have begun or ended.
+    pub fn update_connections(&mut self, env: &Env) -> Vec<usize> {
+        let own = self.place;
+        let has_changed = |&peer: &usize| {
+            let life = env
+                .lives
+                .get(&peer)
+                .filter(|_| !env.network.is_cut(own, peer) && !env.network.is_cut(peer, own));
+            match life {
+                Some(&life) => self.connections.insert(peer, life) != Some(life),
+                None => self.connections.remove(&peer).is_some(),
+            }
+        };
+        (0..env.node_count).filter(|peer| *peer != own).filter(has_changed).collect()
+    }
+}
+
+/// The log.
+impl Process {
+    pub fn journal(&mut self, group: GroupId) -> &mut Journal {
+        self.journals.get_mut(&group).expect("the replica runs")
+    }
+
+    pub fn append(&mut self, group: GroupId, seq: Seq, ops: &[WriteOp], env: &mut Env) {
+        let appended = self.wal.append(group, ops);
+        self.check_log(appended, env);
+        let journal = self.journal(group);
+        if ops.iter().any(|op| matches!(op, WriteOp::Meta { .. })) {
+            journal.promise = Some(seq);
+        }
+        journal.appended = seq;
+        journal.pending.written(seq, ops);
+    }
+
+    /// Returns true while a frame is being synced.
+    pub fn is_writing(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    /// The periodic work on the log: seals it when it is idle, prepares the next segment, scrubs a part.
+    pub fn maintain_log(&mut self, env: &mut Env) {
+        if self.failed {
+            return;
+        }
+        let sealed = if self.wal.is_idle() { self.wal.seal() } else { Ok(()) };
+        let prepared = if self.wal.wants_next() && env.random.host.percent(30) {
+            self.wal.prepare_next()
+        } else {
+            Ok(())
+        };
+        // Nothing depends on a seal that was lost. But a misdirected seal may have overwritten the last frame.
+        if let Some(Injection::Misdirect(_)) = self.disk_faults.take_silent() {
+            self.unconfirmed_frames = self.unconfirmed_frames.max(1);
+        }
+        self.check_log(sealed.and(prepared), env);
+        if !self.failed && env.random.host.percent(SCRUB_PERCENT) {
+            self.scrub(env);
+        }
+    }
+
+    /// Scrubs a part of the log. All damage that it finds must be known. The operator may restart the node because of
+    /// it.
+    fn scrub(&mut self, env: &mut Env) {
+        let bytes = env.random.host.between(1, env.swarm.segment_bytes);
+        let found = match self.wal.scrub(bytes) {
+            Ok(found) => found,
+            Err(error) => return self.check_log(Err(error), env),
+        };
+        for damage in &found {
+            log!(env, "node {} finds damage while scrubbing: {damage}", self.id());
+            if !env.damaged.contains_key(&self.place) {
+                env.checks.fail("ScrubTrue", format!("node {}: {damage}", self.id()));
+            }
+        }
+        self.failed |= !found.is_empty() && self.unconfirmed_frames == 0 && env.random.host.percent(50);
+    }
+
+    /// The log says from now on that it may hold what has the cluster's level.
+    pub fn raise_level(&mut self, level: u32, env: &mut Env) {
+        if level > self.wal.level() {
+            let raised = self.wal.raise_level(level);
+            self.check_log(raised, env);
+        }
+    }
+
+    /// An error of the log ends the process. There must be a disk fault that has caused it.
+    fn check_log(&mut self, result: Result<(), WalError>, env: &mut Env) {
+        if let Err(error) = result {
+            self.failed = true;
+            if !self.disk_faults.has_failed() {
+                env.checks.fail("LogWorks", format!("node {}: {error}", self.id()));
+            }
+        }
+    }
+
+    /// Writes what has been appended, unless a frame is being synced.
+    pub fn write(&mut self, env: &mut Env) {
+        if self.failed || self.is_writing() || self.wal.buffered_bytes() == 0 {
+            return;
+        }
+        if self.begin_frame(Wal::write, env).is_some() {
+            let delay = env.fsync_us(self.place);
+            env.schedule_node(delay, self.place, self.life, NodeEvent::Synced);
+        }
+    }
+
+    /// The fsync in progress has finished.
+    pub fn synced(&mut self, env: &mut Env) {
+        let synced = self.wal.sync();
+        self.check_log(synced, env);
+        self.end_frame(env);
+    }
+
+    /// Lets the log write and sync at once, with everything that has been appended. Only between two frames.
+    pub fn commit<T>(
+        &mut self,
+        commit: impl FnOnce(&mut Wal<MemoryDisk>) -> Result<T, WalError>,
+        env: &mut Env,
+    ) -> Option<T> {
+        let result = self.begin_frame(commit, env);
+        self.end_frame(env);
+        result
+    }
+
+    /// Writes the entries of an idle group again, so that it keeps no old segments.
+    pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>, env: &mut Env) {
+        let before = self.wal.position();
+        let rewrite = |wal: &mut Wal<MemoryDisk>| match wal.rewrite(group, entries) {
+            Err(WalError::Refused { .. }) => Ok(()),
+            result => result,
+        };
+        self.begin_frame(rewrite, env);
+        self.in_flight.take_if(|_| self.wal.position() == before);
+        self.end_frame(env);
+    }
+
+    fn begin_frame<T>(
+        &mut self,
+        write: impl FnOnce(&mut Wal<MemoryDisk>) -> Result<T, WalError>,
+        env: &mut Env,
+    ) -> Option<T> {
+        if self.failed {
+            return None;
+        }
+        let before = self.wal.position();
+        let result = write(&mut self.wal).map_err(|error| self.check_log(Err(error), env)).ok()?;
+        if self.disk_faults.take_silent().is_some() {
+            self.unconfirmed_frames = 2;
+        }
+        self.in_flight = Some((before.segment, before.offset));
+        for (&group, journal) in
+            self.journals.iter_mut().filter(|(_, journal)| journal.appended > journal.written)
+        {
+            journal.written = journal.appended;
+            if env.plant == Some(Plant::AckBeforeFsync) {
+                self.mail.push_back((group, Mail::Durable(journal.written)));
+            }
+        }
+        Some(result)
+    }
+
+    fn end_frame(&mut self, env: &mut Env) {
+        let Some(last_frame) = self.in_flight.take().filter(|_| !self.failed) else { return };
+        self.durable.last_frame = last_frame;
+        self.unconfirmed_frames = self.unconfirmed_frames.saturating_sub(1);
+        if self.unconfirmed_frames == 0 {
+            self.disk_faults.confirm();
+        }
+        for (&group, journal) in
+            self.journals.iter_mut().filter(|(_, journal)| journal.written > journal.synced)
+        {
+            journal.synced = journal.written;
+            journal.pending.durable(journal.synced, self.durable.logs.entry(group).or_default());
+            env.checks.durable(env.checks.replica(self.place, group), journal.synced);
+            match env.plant {
+                Some(Plant::AckBeforeFsync) => {}
+                Some(Plant::SyncCoversLater) => self.mail.push_back((group, Mail::Durable(journal.appended))),
+                _ => self.mail.push_back((group, Mail::Durable(journal.synced))),
+            }
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Runs with keyspaces: `--set keyspaces=3`.
+//!
+//! They have every fault of a run with one group. They are storms of some dozen election timeouts, on enough nodes for replicas to move.
+
+use quorate_protocol::Random;
+
+use super::swarm::Swarm;
+use crate::faults::FaultClass;
+
+const DAMAGE: [FaultClass; 6] = [
+    FaultClass::LostWrite,
+    FaultClass::Misdirected,
+    FaultClass::BitFlip,
+    FaultClass::Wipe,
+    FaultClass::StateLoss,
+    FaultClass::Change,
+];
+
+impl Swarm {
+    /// `nodes` overrides the number of nodes.
+    pub fn with_keyspaces(mut random: Random, keyspaces: usize, nodes: Option<usize>) -> Self {
+        let nodes = nodes.unwrap_or(random.between(4, 7) as usize);
+        let mut drawn = std::iter::repeat_with(|| Swarm::draw(random.fork(), Some(nodes)));
+        let mut swarm = drawn
+            .find(|swarm| swarm.stretch() == 1 && swarm.election_ticks <= 10)
+            .expect("many runs are such");
+        swarm.keyspaces = keyspaces;
+        swarm.chaos_us = 500_000 + random.between(12, 24) * swarm.election_us();
+        swarm.load.clients += 2;
+        swarm.load.think_us = swarm.load.think_us.max(30_000);
+        swarm.load.move_percent = 100;
+        // Every group triggers these.
+        for class in [
+            FaultClass::Strike,
+            FaultClass::CrashAfterPromise,
+            FaultClass::CrashAfterSync,
+            FaultClass::CrashAfterReadIndex,
+        ] {
+            swarm.faults.set(class, swarm.faults.level(class).div_ceil(keyspaces as u64 + 1));
+        }
+        // Data may be destroyed only while nothing moves, so some runs have much of the one and little of the other.
+        if random.percent(30) {
+            DAMAGE.into_iter().for_each(|class| swarm.faults.set(class, random.below(16)));
+            (swarm.faults.every_us, swarm.load.move_percent) = (swarm.election_us(), 20);
+        }
+        swarm
+    }
+}

@@ -1,0 +1,104 @@
+//! Property **Rights**: a user's request is carried out if and only if the user has the permissions for it at that point of the log.
+//!
+//! The model is as naive as can be: one restricted user, and the set of keys that its role may read and write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_checker::Violation;
+use quorate_keyspace::Executed;
+use quorate_kv::{AuthChange, Command, Error, KeyRange, Op};
+
+/// Users, each with a role of the same name.
+pub const ROOT: &str = "root";
+pub const GUEST: &str = "guest";
+
+#[derive(Clone, Debug, Default)]
+struct Model {
+    is_enabled: bool,
+    has_role: bool,
+    keys: BTreeSet<Bytes>,
+}
+
+/// The observer of one keyspace.
+#[derive(Default)]
+pub struct Rights {
+    /// By the index from which each holds.
+    models: BTreeMap<u64, Model>,
+    /// Origin and number of the guest's proposals.
+    of_guest: BTreeSet<(u64, u64)>,
+}
+
+impl Rights {
+    pub fn proposed(&mut self, user: &str, origin: u64, number: u64) {
+        if user == GUEST {
+            self.of_guest.insert((origin, number));
+        }
+    }
+
+    pub fn executed(
+        &mut self,
+        index: u64,
+        Executed { request, applied }: &Executed,
+    ) -> Result<(), Violation> {
+        let keys = match &request.command {
+            Command::Put(put) => vec![&put.key],
+            Command::DeleteRange(delete) => vec![&delete.range.key],
+            Command::Txn(txn) => txn
+                .success
+                .iter()
+                .filter_map(|op| if let Op::Put(put) = op { Some(&put.key) } else { None })
+                .collect(),
+            Command::Auth(change) if applied.outcome.is_ok() => {
+                self.change(index, change);
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        let user = if self.of_guest.contains(&(request.origin, request.request)) { GUEST } else { ROOT };
+        self.check(user, index, &keys, applied.outcome.as_ref().err())
+    }
+
+    /// A replica that has applied the log up to `index` serves a read. The beginning of a range is no key that is ever granted.
+    pub fn read(
+        &self,
+        user: &str,
+        index: u64,
+        range: &KeyRange,
+        error: Option<&Error>,
+    ) -> Result<(), Violation> {
+        self.check(user, index, &[&range.key], error)
+    }
+
+    fn change(&mut self, index: u64, change: &AuthChange) {
+        let mut model = self.models.values().next_back().cloned().unwrap_or_default();
+        match change {
+            AuthChange::Enable => model.is_enabled = true,
+            AuthChange::Disable => model.is_enabled = false,
+            AuthChange::UserGrantRole { user, .. } if user == GUEST => model.has_role = true,
+            AuthChange::UserRevokeRole { .. } => model.has_role = false,
+            AuthChange::RoleGrantPermission { permission, .. } => {
+                _ = model.keys.insert(permission.range.key.clone())
+            }
+            AuthChange::RoleRevokePermission { range, .. } => _ = model.keys.remove(&range.key),
+            _ => {}
+        }
+        self.models.insert(index, model);
+    }
+
+    fn check(&self, user: &str, index: u64, keys: &[&Bytes], error: Option<&Error>) -> Result<(), Violation> {
+        let model =
+            self.models.range(..=index).next_back().map(|(_, model)| model).filter(|model| model.is_enabled);
+        let may = user == ROOT
+            || model.is_none_or(|model| model.has_role && keys.iter().all(|key| model.keys.contains(*key)));
+        let wrong = match error {
+            None if !may => "is served",
+            Some(Error::PermissionDenied) if may => "is denied",
+            _ => return Ok(()),
+        };
+        Err(Violation::new(
+            "Rights",
+            format!("at index {index}, {user} asks for {keys:?} and {wrong}: {model:?}"),
+        ))
+    }
+}

@@ -1,0 +1,190 @@
+//! The observers of keyspaces: what clients saw is compared with the changes that the first replica to apply each entry made.
+//! StateHash and CommittedStable ensure that all others made the same.
+//!
+//! Beside the properties of `quorate-checker`:
+//!
+//! | property | |
+//! |---|---|
+//! | LeaseNotEarly | no lease is revoked before it expires on the fastest clock |
+//! | Quota | a replica proposes no put while its state has an alarm `NOSPACE`, or no room for it |
+//! | Atomicity | a transaction across keyspaces writes in all of them or in none; in all, if its client was told so |
+//! | CommitVisible | whoever asks for one of its keys after that finds it carried out |
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_checker::events::{self, Change, Event};
+use quorate_checker::history::{Call, Completion, Operation};
+use quorate_checker::watch::{self, Stream};
+use quorate_checker::{Violation, acknowledged, linearizable, replay, revision_order};
+use quorate_group::GroupId;
+use quorate_keyspace::Output;
+use quorate_kv::{Command, LeaseId, MemoryStorage, Record, State, Storage};
+
+use super::checks::Checks;
+use super::rights::Rights;
+use crate::settings::swarm::FASTEST_PERMILLE;
+
+/// Of one keyspace.
+#[derive(Default)]
+pub struct History {
+    /// On keys that only clients change.
+    pub operations: Vec<Operation>,
+    /// On keys that are deleted with a lease.
+    pub leased: Vec<Operation>,
+    pub streams: Vec<Stream>,
+    pub rights: Rights,
+    events: Vec<Event>,
+    /// The earliest time at which each lease may end.
+    leases: BTreeMap<LeaseId, u64>,
+}
+
+/// A transaction that puts one value under one key of several keyspaces.
+pub struct Transaction {
+    pub groups: Vec<GroupId>,
+    pub key: Bytes,
+    pub value: Bytes,
+    /// When its client was told that it has written.
+    pub told: Option<u64>,
+}
+
+/// A change as the checker sees it.
+pub fn recorded_event(event: &quorate_kv::Event) -> Event {
+    let change = match &event.record {
+        Record::Put(kv) => Change::Put {
+            value: kv.value.clone(),
+            create_revision: kv.create_revision as u64,
+            version: kv.version as u64,
+        },
+        Record::Tombstone { .. } => Change::Delete,
+    };
+    Event { revision: event.revision.main as u64, key: event.record.key().clone(), change }
+}
+
+impl History {
+    /// The newest revision.
+    pub fn revision(&self) -> u64 {
+        self.events.last().map_or(1, |event| event.revision)
+    }
+
+    fn lease_command(&mut self, command: &Command, now: u64, clock_us: u64) -> Result<(), Violation> {
+        if let Command::LeaseGrant { id, ttl } = command {
+            let ttl_us = (*ttl).max(0) as u64 * 1000 * FASTEST_PERMILLE;
+            self.leases.insert(*id, now + ttl_us.saturating_sub(clock_us));
+        }
+        if let Command::LeaseRevoke { id } = command
+            && let Some(due) = self.leases.remove(id).filter(|due| *due > now)
+        {
+            return Err(Violation::new(
+                "LeaseNotEarly",
+                format!("lease {id} was revoked {} us before it expired", due - now),
+            ));
+        }
+        Ok(())
+    }
+
+    fn check(&mut self) -> Result<(), Violation> {
+        // A read without a reply has no effect.
+        self.operations.retain(|operation| {
+            !matches!(operation.call, Call::Get { .. }) || operation.outcome != Completion::Ambiguous
+        });
+        let all: Vec<Operation> = self.operations.iter().chain(&self.leased).cloned().collect();
+        events::check(&self.events)?;
+        revision_order::check(&self.operations)?;
+        acknowledged::check(&all, &self.events)?;
+        replay::check(&self.operations, &self.events)?;
+        linearizable::check(&self.operations)?;
+        self.streams.iter().try_for_each(|stream| watch::check(stream, &self.events))
+    }
+}
+
+impl Transaction {
+    fn check(&self, stores: &BTreeMap<GroupId, History>) -> Result<(), Violation> {
+        let Transaction { groups, key, value, told } = self;
+        let has_value =
+            |event: &&Event| matches!(&event.change, Change::Put { value: put, .. } if put == value);
+        let revision = |group| Some((group, stores[group].events.iter().find(has_value)?.revision));
+        let written: Vec<(&GroupId, u64)> = groups.iter().filter_map(revision).collect();
+        if written.len() < groups.len() && (told.is_some() || !written.is_empty()) {
+            let detail = format!(
+                "{value:?} was for the groups {groups:?}; those that have it, with revisions: {written:?}"
+            );
+            return Err(Violation::new("Atomicity", detail));
+        }
+        for (group, revision) in written {
+            let is_later = |operation: &&Operation| {
+                told.is_some_and(|told| operation.invoked > told) && operation.call.key() == key
+            };
+            let misses = |operation: &&Operation| {
+                operation.answer().is_some_and(|answer| answer.revision() < revision)
+            };
+            if let Some(operation) = stores[group].operations.iter().filter(is_later).find(misses) {
+                let detail = format!(
+                    "group {group}: {value:?}, of revision {revision}, was acknowledged before {operation}"
+                );
+                return Err(Violation::new("CommitVisible", detail));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Checks {
+    pub fn store(&mut self, group: GroupId) -> &mut History {
+        self.stores.entry(group).or_default()
+    }
+
+    /// A client sends a request. Returns the indexes of its operations in the history.
+    pub fn invoke(&mut self, group: GroupId, client: u64, calls: Vec<Call>) -> Vec<usize> {
+        let invoked = self.next_timestamp();
+        let operations = &mut self.store(group).operations;
+        let first = operations.len();
+        operations.extend(calls.into_iter().map(|call| Operation {
+            client,
+            invoked,
+            answered: u64::MAX,
+            call,
+            outcome: Completion::Ambiguous,
+        }));
+        (first..operations.len()).collect()
+    }
+
+    /// A replica with this state and this quota proposes a client's command.
+    pub fn admitted(&mut self, state: &State<MemoryStorage>, quota: Option<u64>, command: &Command) {
+        let Command::Put(put) = command else { return };
+        let bytes = state.storage().size().in_use + (put.key.len() + put.value.len()) as u64;
+        let alarms = &state.meta().maintenance;
+        if alarms.is_some() || quota.is_some_and(|quota| bytes > quota) {
+            self.fail(
+                "Quota",
+                format!(
+                    "a put is admitted that makes {bytes} bytes of {quota:?}, with the alarms {alarms:?}"
+                ),
+            );
+        }
+    }
+
+    /// An output of the first replica that applies an entry.
+    pub fn first_output(&mut self, group: GroupId, index: u64, output: &Output, now: u64) {
+        let (clock_us, history) = (self.clock_us, self.store(group));
+        match output {
+            Output::Executed(executed, _) => {
+                history.events.extend(executed.applied.events.iter().map(recorded_event));
+                let leases =
+                    clock_us.map_or(Ok(()), |us| history.lease_command(&executed.request.command, now, us));
+                let verdict = leases.and(history.rights.executed(index, executed));
+                self.check(verdict);
+            }
+            Output::Events(_, events) => history.events.extend(events.iter().map(recorded_event)),
+            _ => {}
+        }
+    }
+
+    /// Checks the histories at the end of a run.
+    pub fn check_history(&mut self) {
+        let verdict = self.stores.values_mut().try_for_each(History::check);
+        self.check(
+            verdict.and_then(|()| self.transactions.iter().try_for_each(|txn| txn.check(&self.stores))),
+        );
+    }
+}

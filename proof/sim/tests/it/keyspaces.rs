@@ -1,0 +1,45 @@
+//! Worlds with keyspaces: several groups on each node, which come, move, rest and go.
+
+use quorate_sim::{Options, Plan, Protocol, explore, run};
+
+fn options(protocol: Protocol, seed: u64) -> Options {
+    let mut plan = Plan::default();
+    plan.set("keyspaces=3").expect("a valid setting");
+    Options { protocol, seed, plan, ..Options::default() }
+}
+
+#[test]
+fn no_property_is_violated_and_everything_occurs() {
+    for protocol in Protocol::CONSENSUS {
+        let mut failures = Vec::new();
+        let stats = explore(0..24, 2, options(protocol, 0), |report| {
+            failures.extend(report.failure.clone());
+            true
+        });
+        assert!(failures.is_empty(), "{}", failures[0]);
+        let counts = [stats.moves, stats.rests, stats.blocked, stats.denied, stats.over_quota];
+        assert!(!counts.contains(&0), "{}\n{stats}", protocol.name());
+    }
+}
+
+#[test]
+fn the_same_seed_is_the_same_run() {
+    let options = options(Protocol::Raft, 1);
+    assert_eq!(run(&options, None), run(&options, None));
+}
+
+/// Each of these runs has failed once, because of a bug that is fixed.
+#[test]
+fn seeds_that_found_bugs_pass() {
+    let found = [
+        // A node of higher priority and the balancer took the leadership of a keyspace from each other for ever.
+        (Protocol::Raft, 0),
+        // A node whose directory was behind removed a replica that had become a voter again.
+        (Protocol::Raft, 5),
+        // The operator let a removed node run on.
+        (Protocol::Paxos, 262),
+    ];
+    for (protocol, seed) in found {
+        assert_eq!(run(&options(protocol, seed), None).failure, None);
+    }
+}

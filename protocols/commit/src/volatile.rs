@@ -1,0 +1,123 @@
+//! The volatile state of a site: what its driver holds beyond the durable state, and reads that wait. All of it can be
+//! lost at any moment.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::ids::{Age, Ballot, ReadId, Seniority, SiteId, Timestamp, TxnId};
+use crate::locks::Locks;
+use crate::proposals::Proposals;
+use crate::record::{Decision, Protocol, Record};
+use crate::work::Work;
+
+/// The driver's state. See [`Event::Drive`](crate::Event::Drive).
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Volatile {
+    pub(crate) proposals: Proposals,
+    pub(crate) coordinating: BTreeMap<TxnId, Coordination>,
+    pub(crate) notifying: BTreeMap<TxnId, Notification>,
+    /// Records that wait for locks, the oldest transaction first.
+    pub(crate) waiting: BTreeMap<Seniority, Record>,
+    /// The locks they need.
+    pub(crate) wanted: Locks,
+    /// The locks of proposed records.
+    pub(crate) intents: Locks,
+    pub(crate) doubts: BTreeMap<TxnId, Doubt>,
+    /// Locks have changed since the waiting records were last checked.
+    pub(crate) locks_changed: bool,
+}
+
+impl Volatile {
+    /// Returns true if something may have to be sent or proposed again.
+    pub(crate) fn is_active(&self) -> bool {
+        self.proposals.len() > 0
+            || !self.coordinating.is_empty()
+            || !self.notifying.is_empty()
+            || !self.doubts.is_empty()
+    }
+}
+
+/// A Yes: its timestamp, whether the comparisons hold, and the results of reads.
+pub(crate) type Yes = (Timestamp, bool, Bytes);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Preparing,
+    /// The record of the decision is proposed or, in three phases, the record that it is ready.
+    Deciding,
+    /// Three phases: it is ready, and acknowledgements of the pre-commit are missing.
+    PreCommitting,
+    /// Parallel commit: it queries participants whose votes are missing.
+    Asking,
+}
+
+/// An undecided transaction at its coordinator.
+#[derive(Clone, Debug)]
+pub(crate) struct Coordination {
+    pub(crate) age: Age,
+    pub(crate) protocol: Protocol,
+    /// The work of each site; empty for a transaction taken over from an earlier driver.
+    pub(crate) works: BTreeMap<SiteId, Work>,
+    pub(crate) ts: Timestamp,
+    pub(crate) votes: BTreeMap<SiteId, Yes>,
+    pub(crate) acks: BTreeSet<SiteId>,
+    pub(crate) stage: Stage,
+    /// A client waits for the outcome here.
+    pub(crate) client: bool,
+    /// The client has been told; in a parallel commit that happens before the decision is durable.
+    pub(crate) told: bool,
+    pub(crate) at: u64,
+    pub(crate) tries: u64,
+    pub(crate) deadline: u64,
+}
+
+impl Coordination {
+    /// Returns true if this site is the only participant, so that no messages are needed.
+    pub(crate) fn is_local(&self, own: SiteId) -> bool {
+        self.works.len() == 1 && self.works.contains_key(&own)
+    }
+}
+
+/// A committed transaction with participants that have not acknowledged it.
+#[derive(Clone, Debug)]
+pub(crate) struct Notification {
+    pub(crate) left: BTreeSet<SiteId>,
+    pub(crate) results: Vec<(SiteId, Bytes)>,
+    pub(crate) client: bool,
+    pub(crate) at: u64,
+    pub(crate) tries: u64,
+}
+
+/// A transaction in doubt: prepared, and not decided.
+#[derive(Clone, Debug)]
+pub(crate) struct Doubt {
+    /// The tick of the next enquiry or attempt.
+    pub(crate) at: u64,
+    /// The number of enquiries and attempts.
+    pub(crate) asked: u64,
+    /// This replica has driven since the transaction prepared, so the site has not failed meanwhile.
+    pub(crate) steady: bool,
+    pub(crate) attempt: Option<Attempt>,
+}
+
+/// A participant's state: its latest attempt, and whether it has failed since it voted.
+pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
+
+/// An attempt to terminate a transaction, led by this site.
+#[derive(Clone, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) ballot: Ballot,
+    pub(crate) told: BTreeMap<SiteId, Told>,
+    /// The decision it aims at, once determined.
+    pub(crate) goal: Option<Decision>,
+    pub(crate) acks: BTreeSet<SiteId>,
+}
+
+/// Reads that wait until their timestamp is closed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reads {
+    pub(crate) waiting: BTreeMap<(Timestamp, ReadId), (Bytes, u64)>,
+    pub(crate) close_at: u64,
+}

@@ -1,0 +1,94 @@
+//! Where the replicas of keyspaces ought to be, and which of them ought to lead: the ring's choice, with bounded loads
+//! (`quorate-ring`).
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use quorate_kv::{Directory, Keyspace, Member, Members, NodeSettings, Placed};
+use quorate_protocol::NodeId;
+use quorate_ring::{self as ring, Factor, Key, Node, Ring};
+
+/// Points of each node on the ring.
+const RING_POINTS: u32 = 64;
+
+/// No member has more than this percentage of its fair share, of replicas and of leaders.
+const MAX_LOAD_PERCENT: u32 = 110;
+
+/// The replicas of dead members are replaced only while at least this many members are alive.
+const MIN_ALIVE: usize = 3;
+
+fn key(id: u32) -> Key {
+    Key::of(&id.to_le_bytes())
+}
+
+fn factor() -> Factor {
+    Factor::percent(MAX_LOAD_PERCENT)
+}
+
+fn group(keyspace: &Keyspace) -> ring::Group {
+    ring::Group {
+        key: key(keyspace.id),
+        wanted: keyspace.settings.wanted_replicas(),
+        replicas: keyspace.replicas.iter().map(|id| NodeId(*id)).collect(),
+    }
+}
+
+/// The voters that may have replicas.
+fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Ring {
+    let settings = |id: u64| directory.nodes().get(&id).cloned().unwrap_or_default();
+    let zones: BTreeSet<&str> = directory.nodes().values().map(|node| &*node.zone).collect();
+    let zone =
+        |settings: &NodeSettings| zones.iter().position(|zone| *zone == settings.zone).unwrap_or(0) as u32;
+    // One that has just been added gets its replicas once it has started.
+    let with_replicas: BTreeSet<u64> =
+        directory.iter().flat_map(|(_, keyspace)| keyspace.replicas.iter().copied()).collect();
+    let is_ready = |member: &Member| {
+        !settings(member.id).is_drained && (member.is_started() || with_replicas.contains(&member.id))
+    };
+    let voters = || members.iter().filter(|member| !member.is_learner);
+    let alive = voters().filter(|member| is_ready(member) && !is_dead(member.id)).count();
+    let nodes = voters().map(|member| {
+        let may_have_replicas = is_ready(member) && (alive < MIN_ALIVE || !is_dead(member.id));
+        Node::new(member.id).at(zone(&settings(member.id))).weighing(u32::from(may_have_replicas))
+    });
+    Ring::of(RING_POINTS, &nodes.collect::<Vec<_>>()).expect("the members are distinct")
+}
+
+/// The members on which a keyspace begins. Empty if none is ready: then all voters should have it.
+pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u64> {
+    let mut groups: Vec<ring::Group> = directory.iter().map(|(_, keyspace)| group(keyspace)).collect();
+    let key = key(directory.last_id().wrapping_add(1));
+    groups.push(ring::Group { key, wanted, replicas: Vec::new() });
+    ring::rebalance(&ring_of(members, directory, |_| false), factor(), &mut groups);
+    groups.pop().into_iter().flat_map(|group| group.replicas).map(|node| node.0).collect()
+}
+
+/// The moves that are needed, of keyspaces that are not moving already.
+pub fn plan(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Vec<Placed> {
+    let mut groups: Vec<ring::Group> = directory.iter().map(|(_, keyspace)| group(keyspace)).collect();
+    ring::rebalance(&ring_of(members, directory, is_dead), factor(), &mut groups);
+    let planned = directory.iter().zip(groups).filter_map(|((_, keyspace), group)| {
+        let replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
+        let is_move = keyspace.is_settled() && replicas != keyspace.replicas && !replicas.is_empty();
+        is_move.then_some(Placed { id: keyspace.id, replicas })
+    });
+    planned.collect()
+}
+
+/// Who should lead each keyspace, of the members that can be reached and have all data.
+pub fn leaders(
+    members: &Members,
+    directory: &Directory,
+    is_up: impl Fn(u64) -> bool,
+) -> BTreeMap<u32, NodeId> {
+    let nodes: Vec<Node> = members.voters().filter(|id| is_up(*id)).map(Node::new).collect();
+    let ring = Ring::of(RING_POINTS, &nodes).expect("the members are distinct");
+    let replicas = |keyspace: &Keyspace| keyspace.serving().map(NodeId).collect();
+    let groups: Vec<ring::Group> = directory
+        .iter()
+        .map(|(_, keyspace)| ring::Group { replicas: replicas(keyspace), ..group(keyspace) })
+        .collect();
+    let leaders = ring::leaders(&ring, factor(), &groups);
+    let leader = |(_, keyspace): (&str, &Keyspace)| Some((keyspace.id, *leaders.get(&key(keyspace.id))?));
+    directory.iter().filter_map(leader).collect()
+}

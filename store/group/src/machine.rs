@@ -1,0 +1,258 @@
+//! Applies committed entries to the state of a [`Kind`], and says what follows from them.
+//!
+//! The state is not inside, so that a host can share it with readers. [`decode`] does not need it, [`Machine::step`] reads it, and
+//! only [`Machine::apply`] writes it.
+//!
+//! An entry that this member cannot read is not left out: its data would differ from the others' from then on. So the member ends.
+//! A client cannot bring that about, because whoever proposes encodes what it has understood.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+
+use bytes::Bytes;
+use quorate_kv::{Directory, Members};
+use quorate_protocol::codec::Malformed;
+use quorate_protocol::{Entry, EntryKind, Index, LogId, Membership, NodeId, ReadId, Role};
+
+use crate::kind::{Context, Kind, Now, Replicated};
+use crate::meta::{membership, position};
+
+#[derive(Debug)]
+pub struct Decoded<C> {
+    pub id: LogId,
+    pub content: Content<C>,
+}
+
+#[derive(Debug)]
+pub enum Content<C> {
+    /// A new leader's first entry.
+    Noop,
+    /// A membership of the core, kept with the state.
+    Config(Bytes),
+    Command(C),
+}
+
+/// A committed entry that this release does not know.
+#[derive(Debug)]
+pub struct UnknownEntry {
+    index: Index,
+    why: Malformed,
+}
+
+impl fmt::Display for UnknownEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let UnknownEntry { index, why } = self;
+        write!(
+            f,
+            "cannot carry out the committed entry {index} ({why}), which another release has written: start this member with the \
+             release that the others run, or with a newer one; its data are intact"
+        )
+    }
+}
+
+impl core::error::Error for UnknownEntry {}
+
+/// # Errors
+/// Neither this entry nor a later one may be applied.
+pub fn decode<K: Kind>(entry: Entry, max_level: u32) -> Result<Decoded<K::Command>, UnknownEntry> {
+    let Entry { id, kind, data } = entry;
+    let content = match kind {
+        EntryKind::Noop => Ok(Content::Noop),
+        EntryKind::Config => Membership::from_bytes(data.clone()).map(|_| Content::Config(data)),
+        EntryKind::Command => K::decode(data, max_level).map(Content::Command),
+    };
+    Ok(Decoded { id, content: content.map_err(|why| UnknownEntry { index: id.index, why })? })
+}
+
+#[derive(Debug)]
+pub enum Input<I> {
+    /// Needed only while the machine [is active](Machine::is_active).
+    Tick,
+    /// In the orderer's order: after the entries that were committed before.
+    Role {
+        role: Role,
+        round: u64,
+    },
+    ReadsConfirmed {
+        ids: Vec<ReadId>,
+        index: Index,
+    },
+    /// The orderer has refused these proposals.
+    Dropped(Vec<Bytes>),
+    /// The state is that of a checkpoint, at the start, or of an image.
+    Restored,
+    Kind(I),
+}
+
+#[derive(Debug)]
+pub enum Output<O> {
+    Kind(Vec<O>),
+    /// For the orderer.
+    LeaderCommands {
+        round: u64,
+        commands: Vec<Bytes>,
+    },
+    /// The state is now recent enough for these linearizable reads.
+    ReadsReady(Vec<ReadId>),
+    /// The members table or the membership has changed.
+    Members {
+        table: Arc<Members>,
+        membership: Membership,
+    },
+    /// The orderer needs its [`Target`](crate::Target) anew.
+    NeedsTarget,
+    /// This leader's first entry is applied, and so is everything that its predecessors have committed.
+    NewLeader(NodeId),
+    /// The directory has changed.
+    Directory,
+    /// The cluster's level has risen.
+    Level(u32),
+}
+
+type Outputs<K> = Vec<Output<<K as Kind>::Output>>;
+
+/// See the [module](self).
+#[derive(Debug)]
+pub struct Machine<K: Kind> {
+    pub kind: K,
+    /// The round in which this replica leads.
+    round: Option<u64>,
+    is_established: bool,
+    /// Reads that wait for entries up to the index.
+    reads: Vec<(Index, Vec<ReadId>)>,
+    /// This and the following: as last reported.
+    members: (Arc<Members>, Bytes),
+    directory: Option<Arc<Directory>>,
+    level: u32,
+}
+
+impl<K: Kind> Machine<K> {
+    /// Its first input is [`Input::Restored`].
+    pub fn new(kind: K, state: &K::State) -> Self {
+        let meta = state.store().meta();
+        let members = (Arc::clone(&meta.members), meta.membership.clone());
+        Machine {
+            kind,
+            round: None,
+            is_established: false,
+            reads: Vec::new(),
+            members,
+            directory: None,
+            level: 0,
+        }
+    }
+
+    pub fn is_active(&self, state: &K::State) -> bool {
+        self.kind.is_active(state)
+    }
+
+    /// Entries that the state contains already are passed over.
+    pub fn apply(
+        &mut self,
+        state: &mut K::State,
+        entries: impl IntoIterator<Item = Decoded<K::Command>>,
+        now: Now,
+        out: &mut Outputs<K>,
+    ) {
+        let (mut context, mut new_leader) = (self.context(now), None);
+        let (entries, applied) = (entries.into_iter(), state.store().meta().applied_index);
+        context.outputs.reserve(entries.size_hint().0);
+        for Decoded { id, content } in entries.filter(|entry| entry.id.index.0 > applied) {
+            let (index, ballot) = position(id);
+            match content {
+                Content::Config(membership) => {
+                    state.store_mut().apply_config(index, ballot, &membership);
+                    continue;
+                }
+                Content::Noop => new_leader = Some(id.ballot.node),
+                Content::Command(command) => self.kind.apply(state, index, command, &mut context),
+            }
+            state.store_mut().apply_noop(index, ballot);
+        }
+        if self.is_established != self.has_applied_own(state) {
+            self.on_role(state, &mut context);
+        }
+        // First, so that a client that has changed the members finds them changed.
+        self.report_changes(state, new_leader.is_some(), out);
+        self.finish(context, out);
+        out.extend(new_leader.map(Output::NewLeader));
+        self.release_reads(state, out);
+    }
+
+    pub fn step(&mut self, state: &K::State, input: Input<K::Input>, now: Now, out: &mut Outputs<K>) {
+        let mut context = self.context(now);
+        match input {
+            Input::Tick => self.kind.tick(state, &mut context),
+            Input::Role { role, round } => {
+                self.round = (role == Role::Leader).then_some(round);
+                self.on_role(state, &mut context);
+            }
+            Input::ReadsConfirmed { ids, index } => {
+                self.reads.push((index, ids));
+                self.release_reads(state, out);
+            }
+            Input::Dropped(proposals) => {
+                proposals.into_iter().for_each(|proposal| self.kind.on_dropped(state, proposal))
+            }
+            Input::Restored => {
+                self.report_changes(state, false, out);
+                self.release_reads(state, out);
+            }
+            Input::Kind(input) => self.kind.step(state, input, &mut context),
+        }
+        self.finish(context, out);
+    }
+
+    fn context(&self, now: Now) -> Context<K::Output> {
+        let (is_leader, is_established) = (self.round.is_some(), self.is_established);
+        Context { now, is_leader, is_established, proposals: Vec::new(), outputs: Vec::new() }
+    }
+
+    fn finish(&self, Context { proposals, outputs, .. }: Context<K::Output>, out: &mut Outputs<K>) {
+        if !outputs.is_empty() {
+            out.push(Output::Kind(outputs));
+        }
+        if let Some(round) = self.round.filter(|_| !proposals.is_empty()) {
+            out.push(Output::LeaderCommands { round, commands: proposals });
+        }
+    }
+
+    fn has_applied_own(&self, state: &K::State) -> bool {
+        self.round == Some(state.store().meta().applied_ballot.0)
+    }
+
+    fn on_role(&mut self, state: &K::State, context: &mut Context<K::Output>) {
+        self.is_established = self.has_applied_own(state);
+        (context.is_leader, context.is_established) = (self.round.is_some(), self.is_established);
+        self.kind.on_role(state, context);
+    }
+
+    fn report_changes(&mut self, state: &K::State, has_new_leader: bool, out: &mut Outputs<K>) {
+        let meta = state.store().meta();
+        let has_new_members =
+            !Arc::ptr_eq(&meta.members, &self.members.0) || meta.membership != self.members.1;
+        if has_new_members {
+            self.members = (Arc::clone(&meta.members), meta.membership.clone());
+            out.push(Output::Members { table: Arc::clone(&meta.members), membership: membership(meta) });
+        }
+        if has_new_members || has_new_leader {
+            out.push(Output::NeedsTarget);
+        }
+        if meta.directory.as_ref().map(Arc::as_ptr) != self.directory.as_ref().map(Arc::as_ptr) {
+            self.directory.clone_from(&meta.directory);
+            out.push(Output::Directory);
+        }
+        if meta.level > self.level {
+            self.level = meta.level;
+            out.push(Output::Level(meta.level));
+        }
+    }
+
+    fn release_reads(&mut self, state: &K::State, out: &mut Outputs<K>) {
+        let applied = Index(state.store().meta().applied_index);
+        out.extend(
+            self.reads.extract_if(.., |(index, _)| *index <= applied).map(|(_, ids)| Output::ReadsReady(ids)),
+        );
+    }
+}

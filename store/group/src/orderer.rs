@@ -1,0 +1,368 @@
+//! A consensus core with what every host needs around it.
+//!
+//! Proposals wait while no leader is known instead of being lost. Reads are grouped, and retried when a leadership ends. Committed
+//! entries come out ready to be applied, and a bounded part of the log is retained for followers that were away for a moment. A
+//! leader changes the membership to its target, and lets an idle group rest.
+//!
+//! # Invariants
+//!
+//! 1. Entries come out in order, each once in a life of the replica, beginning after what the state machine held at the start.
+//! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was requested.
+//! 3. Waiting proposals and reads are bounded in number and in time.
+
+mod contract;
+mod quiescence;
+mod reads;
+mod reconciler;
+mod retention;
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::{Consensus, DropReason, Effect, Event, Index, NodeId, ReadId, Role, Seq, Status};
+
+pub use contract::{Input, Limits, Output};
+pub use quiescence::Resting;
+use quiescence::{Quiescence, may_follow, may_rest};
+use reads::Reads;
+use reconciler::{Action, Reconciler};
+use retention::Retention;
+
+/// The read by which the reconciler confirms the leadership.
+const OWN_READ: ReadId = ReadId(0);
+
+type Outputs<C> = Vec<Output<<C as Consensus>::Message>>;
+
+/// See the [module](self).
+#[derive(Debug)]
+pub struct Orderer<C: Consensus> {
+    core: C,
+    limits: Limits,
+    /// Ticks that the core has had.
+    now: u64,
+    role: Role,
+    round: u64,
+    leader: Option<NodeId>,
+    /// Proposals that found no leader, each with the tick at which it fails.
+    proposals: VecDeque<(Bytes, u64)>,
+    reads: Reads,
+    retention: Retention,
+    /// Entries up to here have been returned to be applied.
+    applied: Index,
+    checkpointed: Index,
+    written: Seq,
+    durable: Seq,
+    reconciler: Reconciler,
+    reconcile_at: u64,
+    quiescence: Quiescence,
+    is_machine_active: bool,
+    is_suspended: bool,
+    /// Kept for its capacity.
+    effects: Vec<Effect<C::Message>>,
+}
+
+impl<C: Consensus> Orderer<C> {
+    pub fn new(core: C, limits: Limits) -> Self {
+        Orderer {
+            applied: core.status().commit,
+            core,
+            limits,
+            now: 0,
+            role: Role::Follower,
+            round: 0,
+            leader: None,
+            proposals: VecDeque::new(),
+            reads: Reads::default(),
+            retention: Retention::new(limits.retain_entries, limits.retain_bytes),
+            checkpointed: Index(0),
+            written: Seq(0),
+            durable: Seq(0),
+            reconciler: Reconciler::default(),
+            reconcile_at: 0,
+            quiescence: Quiescence::new(limits.resting),
+            is_machine_active: false,
+            is_suspended: false,
+            effects: Vec::new(),
+        }
+    }
+
+    pub fn core(&self) -> &C {
+        &self.core
+    }
+
+    /// The last write that is known to be durable.
+    pub fn durable(&self) -> Seq {
+        self.durable
+    }
+
+    pub fn is_leader_of(&self, round: u64) -> bool {
+        self.reconciler.round() == Some(round)
+    }
+
+    pub fn is_writing(&self) -> bool {
+        self.written > self.durable
+    }
+
+    /// Returns true if a group of reads is in flight.
+    pub fn is_reading(&self) -> bool {
+        self.reads.in_flight()
+    }
+
+    pub fn is_resting(&self) -> bool {
+        self.quiescence.is_resting()
+    }
+
+    /// Returns false if ticks make no difference before the next other input.
+    pub fn needs_ticks(&self) -> bool {
+        !self.quiescence.is_silent()
+    }
+
+    /// The [version](crate::Target::version) of the target, if this replica leads and has completed the move to it.
+    pub fn settled(&self) -> Option<u64> {
+        self.reconciler.settled()
+    }
+
+    pub fn step(&mut self, input: Input<C::Message>, out: &mut Outputs<C>) {
+        match input {
+            Input::Suspend(is_suspended) => {
+                self.is_suspended = is_suspended;
+                self.quiescence.wake();
+            }
+            Input::Core(Event::Receive { .. }) if self.is_suspended => {}
+            Input::Core(event) => self.on_event(event, out),
+            Input::Reads(ids) => self.read(ids, out),
+            Input::LeaderCommands { round, commands } if self.is_leader_of(round) => {
+                self.propose(commands, out)
+            }
+            Input::Target { target, at } => {
+                self.reconciler.set_target(target, at);
+                self.reconcile_at = self.now;
+            }
+            Input::Rest { leader, round, last } if round == self.round => {
+                match !self.is_busy() && may_follow(&self.core.status(), leader, last) {
+                    true => self.quiescence.rest(),
+                    false => self.quiescence.wake(),
+                }
+            }
+            Input::MachineActive(is_active) if is_active != self.is_machine_active => {
+                self.is_machine_active = is_active;
+                self.quiescence.wake();
+            }
+            Input::LeaderCommands { .. } | Input::Rest { .. } | Input::MachineActive(_) => {}
+        }
+        self.start_reads(out);
+    }
+
+    /// Call this after each batch of inputs. When it is due, a leader takes the next step towards the target, or lets the group
+    /// rest; and the status before that is returned, for the host to publish.
+    pub fn reconcile(
+        &mut self,
+        is_connected: impl Fn(NodeId) -> bool,
+        out: &mut Outputs<C>,
+    ) -> Option<Status> {
+        if self.now < self.reconcile_at {
+            return None;
+        }
+        let status = self.core.status();
+        let action = self.reconciler.reconcile(&status, self.now, self.limits.transfer_ticks);
+        self.reconcile_at = self.now + if action.is_some() { 1 } else { self.limits.reconcile_ticks };
+        match action {
+            Some(Action::Change(next)) => self.step(Event::Change(next).into(), out),
+            Some(Action::Transfer(to)) => self.step(Event::Transfer(to).into(), out),
+            Some(Action::Confirm) => self.step(Event::Read(OWN_READ).into(), out),
+            None if self.quiescence.is_idle() && self.reconciler.is_done() && !self.is_busy() => {
+                if let Some(followers) = may_rest(&status, is_connected) {
+                    let (round, last) = (self.round, status.commit);
+                    out.extend(followers.into_iter().map(|to| Output::Rest { to, round, last }));
+                    self.quiescence.rest();
+                }
+            }
+            None => {}
+        }
+        Some(status)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.is_writing() || self.reads.len() > 0 || !self.proposals.is_empty() || self.is_machine_active
+    }
+
+    fn on_event(&mut self, event: Event<C::Message>, out: &mut Outputs<C>) {
+        match event {
+            Event::Tick => return self.tick(out),
+            Event::Propose(proposals) => return self.propose(proposals, out),
+            Event::Read(id) => return self.read([id], out),
+            Event::Compact(index) => {
+                self.checkpointed = self.checkpointed.max(index);
+                return self.step_core(Event::Compact(self.checkpointed.min(self.retention.floor())), out);
+            }
+            Event::Durable(seq) => self.durable = seq,
+            Event::Receive { .. } if self.quiescence.is_silent() => self.quiescence.wake(),
+            Event::LinkReset(_) | Event::Change(_) | Event::Transfer(_) => self.quiescence.wake(),
+            Event::Receive { .. } | Event::SnapshotReady { .. } | Event::SnapshotSent { .. } => {}
+        }
+        self.step_core(event, out);
+    }
+
+    fn tick(&mut self, out: &mut Outputs<C>) {
+        self.quiescence.tick();
+        if self.is_resting() {
+            return;
+        }
+        self.now += 1;
+        let due = self.proposals.iter().take_while(|(_, deadline)| *deadline <= self.now).count();
+        if due > 0 {
+            let proposals = self.proposals.drain(..due).map(|(data, _)| data).collect();
+            out.push(Output::Core(Effect::Dropped { proposals, reason: DropReason::NoLeader }));
+        }
+        self.reads.expired(self.now).into_iter().for_each(|id| self.fail_read(id, out));
+        self.step_core(Event::Tick, out);
+        if self.now == 1 {
+            self.campaign_if_only_voter(out);
+        }
+        self.campaign_first(out);
+    }
+
+    /// See [`Limits::single_voter_ticks`].
+    fn campaign_if_only_voter(&mut self, out: &mut Outputs<C>) {
+        let Status { id, membership, .. } = self.core.status();
+        let alone = membership.voters().nodes() == [id] && membership.outgoing().nodes().is_empty();
+        for _ in 0..self.limits.single_voter_ticks {
+            if !alone || self.role != Role::Follower {
+                return;
+            }
+            self.step_core(Event::Tick, out);
+        }
+    }
+
+    /// See [`Limits::first_leader_ticks`]. A campaign needs several round trips and writes, and one more would end it: so each
+    /// pause is twice as long as the one before.
+    fn campaign_first(&mut self, out: &mut Outputs<C>) {
+        if self.leader.is_some() {
+            self.limits.first_leader_ticks = 0;
+        }
+        let before = out.len();
+        let has_begun = |out: &[Output<C::Message>]| {
+            out[before..]
+                .iter()
+                .any(|output| matches!(output, Output::Core(Effect::Send { .. } | Effect::Role { .. })))
+        };
+        for _ in 0..self.limits.first_leader_ticks {
+            if !self.now.is_power_of_two() || has_begun(out) {
+                return;
+            }
+            self.step_core(Event::Tick, out);
+        }
+    }
+
+    fn propose(&mut self, proposals: Vec<Bytes>, out: &mut Outputs<C>) {
+        self.quiescence.wake();
+        match self.leader {
+            Some(_) => self.step_core(Event::Propose(proposals), out),
+            None => self.queue(proposals, out),
+        }
+    }
+
+    /// Queues proposals until a leader is known.
+    fn queue(&mut self, mut proposals: Vec<Bytes>, out: &mut Outputs<C>) {
+        let room = self.limits.max_proposals.saturating_sub(self.proposals.len());
+        if proposals.len() > room {
+            let proposals = proposals.split_off(room);
+            out.push(Output::Core(Effect::Dropped { proposals, reason: DropReason::Overloaded }));
+        }
+        let deadline = self.now + self.limits.request_ticks;
+        self.proposals.extend(proposals.into_iter().map(|data| (data, deadline)));
+    }
+
+    fn read(&mut self, ids: impl IntoIterator<Item = ReadId>, out: &mut Outputs<C>) {
+        self.quiescence.wake();
+        for id in ids {
+            match self.reads.len() < self.limits.max_reads {
+                true => self.reads.push(id, self.now + self.limits.request_ticks),
+                false => self.fail_read(id, out),
+            }
+        }
+    }
+
+    fn fail_read(&mut self, id: ReadId, out: &mut Outputs<C>) {
+        match id {
+            OWN_READ => self.reconciler.confirmed(false),
+            id => out.push(Output::Core(Effect::ReadFailed(id))),
+        }
+    }
+
+    fn confirm_reads(&mut self, group: ReadId, index: Index, out: &mut Outputs<C>) {
+        let mut ids = self.reads.answered(group);
+        if let Some(at) = ids.iter().position(|id| *id == OWN_READ) {
+            ids.remove(at);
+            self.reconciler.confirmed(true);
+            self.reconcile_at = self.now;
+        }
+        if !ids.is_empty() {
+            out.push(Output::ReadsConfirmed { ids, index });
+        }
+    }
+
+    /// Reads the next group, if none is in flight.
+    fn start_reads(&mut self, out: &mut Outputs<C>) {
+        while self.leader.is_some()
+            && let Some(group) = self.reads.next_group(self.now)
+        {
+            self.step_core(Event::Read(group), out);
+        }
+    }
+
+    /// Steps the core and translates its effects.
+    fn step_core(&mut self, event: Event<C::Message>, out: &mut Outputs<C>) {
+        let mut effects = core::mem::take(&mut self.effects);
+        self.core.step(event, &mut effects);
+        let mut found_leader = false;
+        for effect in effects.drain(..) {
+            found_leader |= self.translate(effect, out);
+        }
+        self.effects = effects;
+        if found_leader && !self.proposals.is_empty() {
+            let waited = self.proposals.drain(..).map(|(data, _)| data).collect();
+            self.step_core(Event::Propose(waited), out);
+        }
+    }
+
+    /// Returns true if a leader has just become known, which may be the same one in a later round.
+    fn translate(&mut self, effect: Effect<C::Message>, out: &mut Outputs<C>) -> bool {
+        let found_leader = matches!(effect, Effect::Role { leader: Some(_), .. });
+        // A leader that is awake sends heartbeats without anything to do.
+        if !matches!(effect, Effect::Send { .. }) || self.is_resting() {
+            self.quiescence.wake();
+        }
+        match effect {
+            Effect::Write { seq, .. } => self.written = seq,
+            Effect::InstallSnapshot(id) => self.applied = id.index,
+            Effect::Role { role, round, leader } => {
+                (self.role, self.round, self.leader, self.reconcile_at) = (role, round, leader, self.now);
+                self.reconciler
+                    .set_round((role == Role::Leader).then_some(round), || self.core.status().last.index);
+            }
+            _ => {}
+        }
+        match effect {
+            Effect::Commit(upto) => self.apply(upto, out),
+            Effect::ReadReady { id, index } => self.confirm_reads(id, index, out),
+            Effect::ReadFailed(id) => self.reads.failed(id, self.now + self.limits.retry_ticks),
+            Effect::Dropped { proposals, reason: DropReason::NoLeader } => self.queue(proposals, out),
+            effect => out.push(Output::Core(effect)),
+        }
+        found_leader
+    }
+
+    fn apply(&mut self, upto: Index, out: &mut Outputs<C>) {
+        // An install in the same step may have covered what was committed before it.
+        if upto <= self.applied {
+            return;
+        }
+        let entries = self.core.entries(self.applied.next(), upto);
+        assert_eq!(entries.len() as u64, upto - self.applied, "committed entries are in the log");
+        self.applied = upto;
+        entries.iter().for_each(|entry| self.retention.applied(entry));
+        out.push(Output::Apply(entries));
+    }
+}

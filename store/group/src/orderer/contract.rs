@@ -1,0 +1,92 @@
+//! The limits, inputs and outputs of an [`Orderer`](super::Orderer).
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::{Effect, Entry, Event, Index, NodeId, ReadId};
+
+use super::quiescence::Resting;
+use crate::target::Target;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Ticks after which a proposal or read that finds no leader fails.
+    pub request_ticks: u64,
+    /// Ticks between two attempts at a read.
+    pub retry_ticks: u64,
+    /// A single voter waits for no other leader when it starts: with its first tick it gets up to this many more, until
+    /// it campaigns. Must exceed the election timeout; 0 to wait like others.
+    pub single_voter_ticks: u32,
+    /// This replica should lead a new group first: with its first tick it gets up to this many more, until it campaigns, and
+    /// so again after ever longer pauses, until it has known a leader. Must exceed the election timeout; 0 to wait like others.
+    pub first_leader_ticks: u32,
+    /// Proposals waiting for a leader.
+    pub max_proposals: usize,
+    pub max_reads: usize,
+    /// Applied entries retained for followers.
+    pub retain_entries: usize,
+    pub retain_bytes: usize,
+    /// Ticks between two comparisons of the membership with its target.
+    pub reconcile_ticks: u64,
+    /// Ticks for which a leader that is being removed tries to transfer its leadership.
+    pub transfer_ticks: u64,
+    /// `None` if the group never rests, as it must not with leases for reads.
+    pub resting: Option<Resting>,
+}
+
+impl Default for Limits {
+    /// For ticks of 10 ms: 7 s for a request, as etcd's default; half a heartbeat between attempts.
+    fn default() -> Self {
+        Limits {
+            request_ticks: 700,
+            retry_ticks: 5,
+            single_voter_ticks: 0,
+            first_leader_ticks: 0,
+            max_proposals: 5_000,
+            max_reads: 100_000,
+            retain_entries: 5_000,
+            retain_bytes: 16 << 20,
+            reconcile_ticks: 10,
+            transfer_ticks: 300,
+            resting: None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub enum Input<M> {
+    /// An event for the core. Proposals and reads wait for a leader. `Compact` says how far the durable checkpoint goes; less of the
+    /// log is dropped.
+    Core(Event<M>),
+    /// Reads that arrive together. Their ids are not 0.
+    Reads(Vec<ReadId>),
+    /// Commands that count only while this replica is the leader of this round.
+    LeaderCommands { round: u64, commands: Vec<Bytes> },
+    /// The members that the group ought to have, determined after everything up to `at` was applied.
+    Target { target: Target, at: Index },
+    /// The leader of this round lets the group rest after this entry.
+    Rest { leader: NodeId, round: u64, last: Index },
+    /// The state machine begins or ceases to need ticks. The group does not rest while it does.
+    MachineActive(bool),
+    /// While it is [suspended](crate::cluster::Action::Suspend), a replica ignores its peers.
+    Suspend(bool),
+}
+
+impl<M> From<Event<M>> for Input<M> {
+    fn from(event: Event<M>) -> Self {
+        Input::Core(event)
+    }
+}
+
+/// To be carried out by the host, in order.
+#[derive(Debug)]
+pub enum Output<M> {
+    /// An effect of the core, but never `Commit` or `ReadReady`. `Dropped` and `ReadFailed` are final.
+    Core(Effect<M>),
+    /// Apply these, in order.
+    Apply(Vec<Entry>),
+    /// These reads may be served once the state machine has applied up to `index`.
+    ReadsConfirmed { ids: Vec<ReadId>, index: Index },
+    /// Give this follower an [`Input::Rest`].
+    Rest { to: NodeId, round: u64, last: Index },
+}

@@ -1,0 +1,160 @@
+//! Changes the membership of a leader's core towards the [`Target`], one change at a time.
+//!
+//! 1. A target counts only if it was determined after everything was applied that the log held when this leadership began. An older
+//!    one could restore former members, which may be switched off. An applied entry of the leader's own ballot proves nothing:
+//!    Multi-Paxos proposes old entries anew under it.
+//! 2. A leader that is to lose its vote first transfers its leadership, or the group would have no leader for an election timeout.
+//!    If no voter takes over in time, the change is made all the same.
+//! 3. A move is *settled*, and the former members remove their replicas, only when the target is in force and committed, and a quorum
+//!    has confirmed the leadership since. A deposed leader may have the right members because it has missed a change.
+
+use quorate_protocol::{Index, Membership, NodeId, Status};
+
+use crate::target::Target;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    /// A core may ignore this or a transfer: both are repeated.
+    Change(Membership),
+    Transfer(NodeId),
+    /// Confirm the leadership by a read, then call [`Reconciler::confirmed`].
+    Confirm,
+}
+
+#[derive(Debug, Default)]
+pub struct Reconciler {
+    target: Target,
+    /// The group had applied this much before the target was determined.
+    at: Index,
+    leadership: Option<Leadership>,
+    /// The round and the target's version for which a read is in flight.
+    confirming: Option<(u64, u64)>,
+}
+
+#[derive(Debug, Default)]
+struct Leadership {
+    round: u64,
+    /// The last index of the log when it began.
+    first: Index,
+    /// The last index of the log when the target was found to be in force.
+    reached: Option<Index>,
+    /// The tick of the first attempt at a transfer.
+    transfer_since: Option<u64>,
+    /// The version of the last target that has settled.
+    settled: Option<u64>,
+}
+
+impl Reconciler {
+    pub fn set_target(&mut self, target: Target, at: Index) {
+        self.at = self.at.max(at);
+        if target.version >= self.target.version {
+            self.target = target;
+        }
+    }
+
+    /// The round in which this replica leads.
+    pub fn round(&self) -> Option<u64> {
+        self.leadership.as_ref().map(|leadership| leadership.round)
+    }
+
+    /// `last`: the last index of the log.
+    pub fn set_round(&mut self, round: Option<u64>, last: impl FnOnce() -> Index) {
+        if round != self.round() {
+            self.leadership = round.map(|round| Leadership { round, first: last(), ..Leadership::default() });
+        }
+    }
+
+    /// Returns true if this replica leads and has nothing to change or to confirm.
+    pub fn is_done(&self) -> bool {
+        let has_reached = self.leadership.as_ref().is_some_and(|leadership| leadership.reached.is_some());
+        has_reached && (!self.target.is_moving || self.settled().is_some())
+    }
+
+    /// The version of the target, if its move has settled.
+    pub fn settled(&self) -> Option<u64> {
+        self.leadership.as_ref()?.settled.filter(|version| *version == self.target.version)
+    }
+
+    pub fn confirmed(&mut self, is_confirmed: bool) {
+        if let Some((round, version)) = self.confirming.take().filter(|_| is_confirmed)
+            && let Some(leadership) = self.leadership.as_mut().filter(|leadership| leadership.round == round)
+        {
+            leadership.settled = Some(version);
+        }
+    }
+
+    pub fn reconcile(&mut self, status: &Status, now: u64, transfer_ticks: u64) -> Option<Action> {
+        let needs_read = self.target.is_moving && self.settled().is_none() && self.confirming.is_none();
+        let leadership = self.leadership.as_mut().filter(|leadership| self.at >= leadership.first)?;
+        let present = &status.membership;
+        if self.target.is_reached(present) {
+            leadership.transfer_since = None;
+            let is_committed = status.commit >= *leadership.reached.get_or_insert(status.last.index);
+            return (is_committed && needs_read).then(|| {
+                self.confirming = Some((leadership.round, self.target.version));
+                Action::Confirm
+            });
+        }
+        leadership.reached = None;
+        let next = self.target.next_membership(status);
+        if next == *present || next.voters().is_empty() || present.is_joint() {
+            return None;
+        }
+        if !next.is_voter(status.id)
+            && let Some(successor) = self.target.successor(present, &status.peers)
+            && now < *leadership.transfer_since.get_or_insert(now) + transfer_ticks
+        {
+            return Some(Action::Transfer(successor));
+        }
+        Some(Action::Change(next))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::target::tests::{leader, members, target};
+
+    fn leading(target: Target) -> Reconciler {
+        let mut reconciler = Reconciler::default();
+        reconciler.set_round(Some(1), || Index(7));
+        reconciler.set_target(target, Index(7));
+        reconciler
+    }
+
+    #[test]
+    fn a_target_that_is_empty_or_overtaken_changes_nothing() {
+        let status = leader(&[], &[500, 500]);
+        assert_eq!(leading(target(&[])).reconcile(&status, 0, 30), None);
+        let mut later = target(&[1, 2]);
+        later.version = 9;
+        let mut reconciler = leading(later);
+        reconciler.set_target(target(&[1, 3]), Index(6));
+        assert_eq!(reconciler.reconcile(&status, 0, 30), Some(Action::Change(members(&[1, 2], &[]))));
+    }
+
+    #[test]
+    fn a_removed_leader_transfers_its_leadership_first() {
+        let (mut reconciler, change) =
+            (leading(target(&[2, 3])), Some(Action::Change(members(&[2, 3], &[]))));
+        assert_eq!(reconciler.reconcile(&leader(&[], &[]), 0, 30), change, "nobody answers");
+        let status = leader(&[], &[499, 500]);
+        assert_eq!(reconciler.reconcile(&status, 40, 30), Some(Action::Transfer(NodeId(3))));
+        assert_eq!(reconciler.reconcile(&status, 70, 30), change, "not for ever");
+    }
+
+    #[test]
+    fn a_move_settles_once_it_is_committed_and_the_leadership_is_confirmed() {
+        let mut moving = target(&[1, 2, 3]);
+        (moving.is_moving, moving.version) = (true, 9);
+        let (mut reconciler, status) = (leading(moving), leader(&[], &[500, 500]));
+        assert_eq!(reconciler.reconcile(&Status { commit: Index(499), ..status.clone() }, 0, 30), None);
+        for (is_confirmed, settled) in [(false, None), (true, Some(9))] {
+            assert_eq!(reconciler.reconcile(&status, 0, 30), Some(Action::Confirm));
+            reconciler.confirmed(is_confirmed);
+            assert_eq!(reconciler.settled(), settled);
+        }
+        reconciler.set_round(Some(2), || Index(500));
+        assert_eq!(reconciler.settled(), None);
+    }
+}

@@ -1,0 +1,151 @@
+//! The members that a group ought to have.
+//!
+//! They are replicated apart from the consensus core's membership: in the members table for the first group, in the directory for
+//! all others. A core knows ids and quorums, not names, URLs and reasons to refuse a change; and its steps may have to wait, or be
+//! continued by the next leader. While the two differ, only the membership says what a quorum is.
+
+use alloc::vec::Vec;
+
+use quorate_kv::{Members, Meta};
+use quorate_protocol::{Membership, NodeId, PeerStatus, Status};
+
+use crate::GroupId;
+
+/// Entries that a learner may lack when it is to become a voter.
+const MAX_LAG: u64 = 100;
+
+/// The default asks for nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    members: Membership,
+    /// New voters are learners until they have caught up. In the first group, that is the operator's choice.
+    learners_first: bool,
+    /// The directory waits to be told that the target is reached.
+    pub(crate) is_moving: bool,
+    /// The applied index of the first group when the directory said so. Targets can arrive out of order.
+    pub version: u64,
+}
+
+impl Target {
+    /// Of the first group.
+    pub fn of_members(table: &Members) -> Self {
+        let members = Membership::new(table.voters().map(NodeId), table.learners().map(NodeId));
+        Target { members, ..Target::default() }
+    }
+
+    /// Of another group, from the first group's state; `None` if it is deleted. Call this after a linearizable read of the first
+    /// group: an old directory could ask for members that have removed their replicas.
+    pub fn of_directory(first: &Meta, group: GroupId) -> Option<Self> {
+        let (_, listed) = first.directory.as_deref()?.iter().find(|(_, listed)| listed.id == group)?;
+        Some(Target {
+            members: Membership::new(listed.replicas.iter().copied().map(NodeId), []),
+            learners_first: true,
+            is_moving: !listed.is_settled(),
+            version: first.applied_index,
+        })
+    }
+
+    /// The final membership. The write quorum stays as at `present`, or becomes all voters where there are no longer as many.
+    pub fn membership(&self, present: &Membership) -> Membership {
+        with_quorum_of(self.members.clone(), present)
+    }
+
+    pub fn is_reached(&self, present: &Membership) -> bool {
+        self.membership(present) == *present
+    }
+
+    /// A leader's next step. New voters learn until all of them have caught up, so a group never waits for a voter without data.
+    pub(crate) fn next_membership(&self, status: &Status) -> Membership {
+        let present = &status.membership;
+        let is_new = |node: &NodeId| self.learners_first && !present.is_voter(*node);
+        let new: Vec<NodeId> = self.members.voters().nodes().iter().copied().filter(is_new).collect();
+        let has_caught_up = |node: &NodeId| {
+            let enough = |peer: &PeerStatus| peer.active && peer.matched.0 + MAX_LAG >= status.last.index.0;
+            present.learners().contains(node)
+                && status.peers.iter().any(|peer| peer.node == *node && peer.matched.0 > 0 && enough(peer))
+        };
+        match new.iter().all(has_caught_up) {
+            true => self.membership(present),
+            false => with_quorum_of(Membership::new(present.voters().nodes().iter().copied(), new), present),
+        }
+    }
+
+    /// The peer to which a leader that goes transfers its leadership: of the voters that answer and stay, the one with the longest log.
+    pub fn successor(&self, present: &Membership, peers: &[PeerStatus]) -> Option<NodeId> {
+        let stays = |peer: &&PeerStatus| {
+            peer.active && self.members.is_voter(peer.node) && present.is_voter(peer.node)
+        };
+        peers.iter().filter(stays).max_by_key(|peer| peer.matched).map(|peer| peer.node)
+    }
+}
+
+fn with_quorum_of(membership: Membership, present: &Membership) -> Membership {
+    let voters = u32::try_from(membership.voters().nodes().len()).unwrap_or(u32::MAX);
+    membership.with_write_quorum(present.write_quorum().min(voters))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use quorate_protocol::{Ballot, Index, LogId, Role};
+
+    use super::*;
+
+    pub fn members(voters: &[u64], learners: &[u64]) -> Membership {
+        Membership::new(voters.iter().copied().map(NodeId), learners.iter().copied().map(NodeId))
+    }
+
+    pub fn target(voters: &[u64]) -> Target {
+        Target { members: members(voters, &[]), learners_first: true, ..Target::default() }
+    }
+
+    /// Node 1 leads the voters 1 to 3, and has committed all its 500 entries. `matched`: of its peers, from node 2 on.
+    pub fn leader(learners: &[u64], matched: &[u64]) -> Status {
+        let peer = |(id, &matched)| PeerStatus {
+            node: NodeId(id),
+            matched: Index(matched),
+            next: Index(matched + 1),
+            active: true,
+        };
+        Status {
+            id: NodeId(1),
+            role: Role::Leader,
+            promised: Ballot::default(),
+            leader: Some(NodeId(1)),
+            base: LogId::default(),
+            last: LogId { index: Index(500), ..LogId::default() },
+            commit: Index(500),
+            membership: members(&[1, 2, 3], learners),
+            held: LogId::default(),
+            repairing: false,
+            peers: (2..).zip(matched).map(peer).collect(),
+            timer: (0, 0),
+        }
+    }
+
+    #[test]
+    fn new_voters_learn_first() {
+        let next =
+            |learners, matched| target(&[2, 3, 4]).next_membership(&leader(learners, &[500, 500, matched]));
+        let learning = members(&[1, 2, 3], &[4]);
+        assert_eq!(next(&[], 0), learning);
+        assert_eq!(next(&[4], 0), learning);
+        assert_eq!(next(&[4], 399), learning, "too far behind");
+        assert_eq!(next(&[4], 400), members(&[2, 3, 4], &[]));
+        assert_eq!(
+            target(&[2, 3]).next_membership(&leader(&[4], &[])),
+            members(&[2, 3], &[]),
+            "nobody has to learn"
+        );
+    }
+
+    #[test]
+    fn the_write_quorum_is_kept_while_there_are_enough_voters() {
+        let all = [1, 2, 3, 4, 5];
+        let present = members(&all, &[]).with_write_quorum(4);
+        assert_eq!(
+            [5, 4, 3].map(|count| target(&all[..count]).membership(&present).write_quorum()),
+            [4, 4, 3]
+        );
+        assert_eq!(target(&all).membership(&members(&[1], &[])).write_quorum(), 0);
+    }
+}

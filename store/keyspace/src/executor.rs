@@ -1,0 +1,209 @@
+//! Carries out the commands of a keyspace, and the leader's own work: it lets leases expire and drives transactions.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+
+use bytes::Bytes;
+use quorate_commit::{InDoubt, Record, SiteId};
+use quorate_group::commits::decode_record;
+use quorate_group::{Context, GroupId, Kind};
+use quorate_kv::{AlarmKind, Auth, Command, Error, Event, Load, Outcome, Principal, Storage};
+use quorate_protocol::codec::Malformed;
+use quorate_protocol::{Levels, Violation};
+
+use crate::lessor::Lessor;
+use crate::quota::has_alarm;
+use crate::request::{Request, decode_request, encode_request_by, level_of};
+use crate::resource::decode_txn;
+use crate::state::{Executed, Keyspace};
+use crate::transactions::{Outgoing, Transactions, TxnMessage};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    pub commit: quorate_commit::Config,
+    /// A new leader adds this to every lease, for the time without a leader.
+    pub lease_grace_ms: u64,
+}
+
+impl Config {
+    /// For ticks of 10 ms.
+    pub fn new(group: GroupId, lease_grace_ms: u64) -> Self {
+        let commit =
+            quorate_commit::Config { close_ticks: 0, ..quorate_commit::Config::new(SiteId(group.into())) };
+        Config { commit, lease_grace_ms }
+    }
+}
+
+/// The content of an entry.
+#[derive(Debug)]
+pub enum Proposal {
+    /// With its bytes, for a command that has to wait.
+    Request(Request, Bytes),
+    /// Of a transaction across keyspaces.
+    Record(Record),
+}
+
+#[derive(Debug)]
+pub enum Input {
+    /// Revoke at most this many expired leases. Leases expire in a keyspace that rests, too, so this does not come with ticks.
+    ExpireLeases(usize),
+    Txn(TxnMessage),
+}
+
+#[derive(Debug)]
+pub enum Output {
+    /// After a command about users or roles, with those that there are then.
+    Executed(Executed, Option<Arc<Auth>>),
+    /// The changes of a transaction across keyspaces, and their revision.
+    Events(i64, Vec<Event>),
+    /// The store has the content of a snapshot at this revision, which came without events.
+    Loaded(i64),
+    /// This replica leads, and has leases that may expire.
+    LeasesTakenOver,
+    /// The revocation of this many leases is proposed.
+    LeasesExpired(usize),
+    Txn(Outgoing),
+}
+
+impl From<Outgoing> for Output {
+    fn from(outgoing: Outgoing) -> Self {
+        Output::Txn(outgoing)
+    }
+}
+
+/// See the [module](self).
+pub struct Executor<S> {
+    pub lessor: Lessor,
+    lease_grace_ms: u64,
+    transactions: Transactions,
+    storage: PhantomData<fn(S)>,
+}
+
+impl<S: Storage> Executor<S> {
+    pub fn new(Config { commit, lease_grace_ms }: Config) -> Self {
+        Executor {
+            lessor: Lessor::new(),
+            lease_grace_ms,
+            transactions: Transactions::new(commit),
+            storage: PhantomData,
+        }
+    }
+
+    pub fn in_doubt(&self, state: &Keyspace<S>) -> Vec<InDoubt> {
+        self.transactions.commits.driver().in_doubt(&state.site).collect()
+    }
+
+    /// # Errors
+    /// An invariant of atomic commit is broken.
+    pub fn check(&self, state: &Keyspace<S>) -> Result<(), Violation> {
+        self.transactions.commits.driver().check(&state.site)
+    }
+
+    fn report(&mut self, state: &Keyspace<S>, executed: Executed, context: &mut Context<Output>) {
+        let (now_ms, mut auth) = (context.now.monotonic_ms, None);
+        match (&executed.request.command, &executed.applied.outcome) {
+            (_, Ok(Outcome::LeaseGrant { id, ttl })) => self.lessor.granted(*id, *ttl, now_ms),
+            (Command::LeaseRevoke { id }, Ok(_) | Err(Error::LeaseNotFound)) => self.lessor.revoked(*id),
+            (Command::Auth(_), Ok(_)) => auth = Some(Arc::clone(state.auth())),
+            (Command::Load(load), Ok(_)) if matches!(**load, Load::Finish(_)) => {
+                state.leases().for_each(|(id, ttl)| self.lessor.granted(id, ttl, now_ms));
+                context.outputs.push(Output::Loaded(state.revision()));
+            }
+            _ => {}
+        }
+        context.outputs.push(Output::Executed(executed, auth));
+    }
+
+    /// As the leader's own commands: one that was suspended finds leases expired that its successor has renewed since.
+    fn expire_leases(&mut self, state: &Keyspace<S>, max: usize, context: &mut Context<Output>) {
+        if has_alarm(state.meta(), AlarmKind::Corrupt) {
+            return;
+        }
+        let expired = self.lessor.expired(context.now.monotonic_ms, max);
+        if expired.is_empty() {
+            return;
+        }
+        context.outputs.push(Output::LeasesExpired(expired.len()));
+        let principal = if state.auth().is_enabled() { Principal::Node } else { Principal::Anonymous };
+        // No member waits for them.
+        let revoke = |id| encode_request_by(Levels::OWN.min, &principal, 0, 0, &Command::LeaseRevoke { id });
+        context.proposals.extend(expired.into_iter().flat_map(revoke));
+    }
+}
+
+impl<S: Storage> Kind for Executor<S> {
+    type State = Keyspace<S>;
+    type Command = Proposal;
+    type Input = Input;
+    type Output = Output;
+
+    fn decode(entry: Bytes, max_level: u32) -> Result<Proposal, Malformed> {
+        match decode_record(&entry).transpose()? {
+            Some(Record::Prepare { work, .. } | Record::Local { work, .. })
+                if decode_txn(&work.payload).is_none() =>
+            {
+                Err(Malformed("transaction across keyspaces: unknown operations"))
+            }
+            Some(record) => Ok(Proposal::Record(record)),
+            None => match decode_request(entry.clone())? {
+                request if level_of(&request.command) > max_level => Err(Malformed("command: unknown kind")),
+                request => Ok(Proposal::Request(request, entry)),
+            },
+        }
+    }
+
+    fn apply(
+        &mut self,
+        state: &mut Keyspace<S>,
+        index: u64,
+        proposal: Proposal,
+        context: &mut Context<Output>,
+    ) {
+        match proposal {
+            Proposal::Request(request, entry) => {
+                if let Some(executed) = state.execute(index, request, entry) {
+                    self.report(state, executed, context);
+                }
+            }
+            Proposal::Record(record) => {
+                self.transactions.apply(&mut state.site, record, context);
+                let events = core::mem::take(&mut state.site.resource_mut().events);
+                if !events.is_empty() {
+                    context.outputs.push(Output::Events(state.revision(), events));
+                }
+                while let Some(executed) = state.unblock(index) {
+                    self.report(state, executed, context);
+                }
+            }
+        }
+    }
+
+    fn step(&mut self, state: &Keyspace<S>, input: Input, context: &mut Context<Output>) {
+        match input {
+            Input::ExpireLeases(max) => self.expire_leases(state, max, context),
+            Input::Txn(message) => self.transactions.receive(&state.site, message, context),
+        }
+    }
+
+    fn on_role(&mut self, state: &Keyspace<S>, context: &mut Context<Output>) {
+        match context.is_leader {
+            true => self.lessor.lead(state.leases(), context.now.monotonic_ms, self.lease_grace_ms),
+            false => self.lessor.stop(),
+        }
+        context.outputs.extend(self.lessor.has_leases().then_some(Output::LeasesTakenOver));
+        self.transactions.on_role(&state.site, context);
+    }
+
+    fn on_dropped(&mut self, state: &Keyspace<S>, proposal: Bytes) {
+        self.transactions.commits.on_dropped(&state.site, &proposal);
+    }
+
+    fn tick(&mut self, state: &Keyspace<S>, context: &mut Context<Output>) {
+        self.transactions.tick(&state.site, context);
+    }
+
+    fn is_active(&self, state: &Keyspace<S>) -> bool {
+        self.transactions.is_active(&state.site)
+    }
+}

@@ -1,0 +1,223 @@
+//! Whether a write may be proposed: the quota of the store, and the alarms (`docs/etcd.md`, Maintenance).
+//!
+//! What counts against the quota is the size of the store after the last entry applied, and what this member has proposed
+//! since. Other members' proposals count once they are applied.
+//!
+//! A member whose quota is reached raises the alarm `NOSPACE`, and clears it once there is room again. The alarm is replicated: the
+//! whole group stops growing, and operators see why. That of a member which has no replica any more is cleared by the others.
+
+use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn};
+use quorate_protocol::NodeId;
+
+/// The size of a record beside its key and value, and that of a lease, about.
+const OVERHEAD_BYTES: u64 = 64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    NoSpace,
+    Corrupt,
+}
+
+/// All sizes are in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Quota {
+    pub limit: Option<u64>,
+    /// The size of the store as applied.
+    pub in_use: u64,
+    /// Some member has raised `NOSPACE`.
+    is_full: bool,
+    /// Some member has raised `CORRUPT`.
+    is_corrupt: bool,
+    /// The largest request that was refused since the last alarm has ended.
+    refused: u64,
+}
+
+pub fn has_alarm(meta: &Meta, kind: AlarmKind) -> bool {
+    meta.maintenance.as_ref().is_some_and(|all| all.alarms.keys().any(|alarm| alarm.kind == kind))
+}
+
+impl Quota {
+    pub fn set_alarms(&mut self, meta: &Meta) {
+        let is_full = has_alarm(meta, AlarmKind::NoSpace);
+        if self.is_full && !is_full {
+            self.refused = 0;
+        }
+        (self.is_full, self.is_corrupt) = (is_full, has_alarm(meta, AlarmKind::Corrupt));
+    }
+
+    /// Check that a command may be proposed. Returns what it will take of the quota. `proposed`: the same of what is proposed already.
+    ///
+    /// # Errors
+    /// It may not.
+    pub fn admit(&mut self, command: &Command, proposed: u64) -> Result<u64, Refusal> {
+        if self.is_corrupt && changes_data(command) {
+            return Err(Refusal::Corrupt);
+        }
+        let bytes = growth(command);
+        if bytes == 0 || !self.is_full && self.fits(proposed + bytes) {
+            return Ok(bytes);
+        }
+        // Whatever is deleted, a larger one has no room: an alarm would stop all others for nothing.
+        if self.limit.is_none_or(|limit| bytes <= limit) {
+            self.refused = self.refused.max(bytes);
+        }
+        Err(Refusal::NoSpace)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Returns true if the quota is reached or something was refused, and no alarm says so yet.
+    pub fn needs_alarm(&self) -> bool {
+        !self.is_full && (self.refused > 0 || !self.fits(1))
+    }
+
+    /// The change of the alarms that this member should propose now. Ask from time to time while there is an alarm: space becomes free
+    /// without a command.
+    pub fn alarm_change(&self, meta: &Meta, own: NodeId, max_request_bytes: u64) -> Option<AlarmChange> {
+        if self.needs_alarm() {
+            return Some(AlarmChange {
+                alarm: Alarm { kind: AlarmKind::NoSpace, member: own.0 },
+                raise: true,
+                automatic: true,
+            });
+        }
+        let alarms = &meta.maintenance.as_ref().filter(|_| self.has_room(max_request_bytes))?.alarms;
+        let replicas = quorate_group::membership(meta);
+        let may_clear = |member| member == own || !replicas.contains(member);
+        let (&alarm, _) = alarms.iter().find(|&(alarm, &automatic)| {
+            automatic && alarm.kind == AlarmKind::NoSpace && may_clear(NodeId(alarm.member))
+        })?;
+        Some(AlarmChange { alarm, raise: false, automatic: true })
+    }
+
+    fn fits(&self, bytes: u64) -> bool {
+        self.limit.is_none_or(|limit| self.in_use.saturating_add(bytes) <= limit)
+    }
+
+    /// Returns true if there is room for everything that was refused; and for the largest request, or a tenth of a small quota.
+    fn has_room(&self, max_request_bytes: u64) -> bool {
+        let margin = max_request_bytes.min(self.limit.unwrap_or(0) / 10);
+        self.fits(margin.max(self.refused).max(1))
+    }
+}
+
+/// By how much a command can make the store larger, about; 0 if it cannot.
+fn growth(command: &Command) -> u64 {
+    match command {
+        Command::Put(put) => OVERHEAD_BYTES + (put.key.len() + put.value.len()) as u64,
+        Command::LeaseGrant { .. } => OVERHEAD_BYTES,
+        Command::Txn(txn) => txn_growth(txn),
+        Command::Load(load) => load_growth(load),
+        _ => 0,
+    }
+}
+
+fn load_growth(load: &Load) -> u64 {
+    let of = |record: &Record| match record {
+        Record::Put(kv) => OVERHEAD_BYTES + (kv.key.len() + kv.value.len()) as u64,
+        Record::Tombstone { key } => OVERHEAD_BYTES + key.len() as u64,
+    };
+    match load {
+        Load::Records { records, .. } => records.iter().map(|(_, record)| of(record)).sum(),
+        Load::Finish(loaded) => OVERHEAD_BYTES * loaded.leases.len() as u64,
+    }
+}
+
+fn txn_growth(txn: &Txn) -> u64 {
+    let of = |op: &Op| match op {
+        Op::Put(put) => OVERHEAD_BYTES + (put.key.len() + put.value.len()) as u64,
+        Op::Txn(txn) => txn_growth(txn),
+        _ => 0,
+    };
+    let sum = |ops: &[Op]| ops.iter().map(of).sum::<u64>();
+    sum(&txn.success).max(sum(&txn.failure))
+}
+
+/// Returns true for what the alarm `CORRUPT` forbids.
+fn changes_data(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Put(_)
+            | Command::DeleteRange(_)
+            | Command::Txn(_)
+            | Command::Compact { .. }
+            | Command::LeaseGrant { .. }
+            | Command::LeaseRevoke { .. }
+            | Command::Load(_)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::boxed::Box;
+    use alloc::vec;
+
+    use quorate_kv::{MemoryStorage, Put, State};
+    use quorate_protocol::Membership;
+
+    use super::*;
+
+    fn put(bytes: usize) -> Command {
+        Command::Put(Put { key: "k".into(), value: vec![0; bytes].into(), ..Put::default() })
+    }
+
+    #[test]
+    fn what_is_proposed_counts_and_alarms_refuse() {
+        let mut quota = Quota { limit: Some(1000), ..Quota::default() };
+        let taken = quota.admit(&put(600), 0).expect("room");
+        assert_eq!(taken, OVERHEAD_BYTES + 601);
+        assert_eq!(quota.admit(&put(1000), 0), Err(Refusal::NoSpace));
+        assert!(!quota.needs_alarm(), "it has no room in an empty store");
+        assert_eq!(quota.admit(&put(600), taken), Err(Refusal::NoSpace));
+        assert!(quota.needs_alarm());
+        assert!(quota.admit(&put(200), taken).is_ok(), "a smaller one has room");
+        let delete = Command::DeleteRange(Default::default());
+        quota.is_full = true;
+        assert_eq!((quota.admit(&put(1), 0), quota.admit(&delete, 0)), (Err(Refusal::NoSpace), Ok(0)));
+        quota.is_corrupt = true;
+        assert_eq!(quota.admit(&delete, 0), Err(Refusal::Corrupt));
+        assert_eq!(quota.admit(&Command::Downgrade(None), 0), Ok(0));
+    }
+
+    #[test]
+    fn an_alarm_stays_until_what_was_refused_has_room() {
+        let mut quota = Quota { limit: Some(5120), in_use: 4400, ..Quota::default() };
+        assert!(quota.has_room(1 << 20), "nothing was refused");
+        assert_eq!(quota.admit(&put(1024), 0), Err(Refusal::NoSpace));
+        assert!(quota.needs_alarm() && !quota.has_room(1 << 20));
+        (quota.is_full, quota.in_use) = (true, 3100);
+        assert!(quota.has_room(1 << 20));
+        assert_eq!(quota.admit(&put(2048), 0), Err(Refusal::NoSpace));
+        assert!(!quota.needs_alarm() && !quota.has_room(1 << 20), "it counts during an alarm, too");
+    }
+
+    #[test]
+    fn an_alarm_is_cleared_by_its_member_or_after_that_has_left() {
+        let cleared = [1, 2, 3].map(|member| {
+            let mut state = State::found(
+                MemoryStorage::new(),
+                [],
+                Membership::new([NodeId(1), NodeId(2)], []).to_bytes(),
+            );
+            let alarm = Alarm { kind: AlarmKind::NoSpace, member };
+            state.apply(2, (1, 1), &Command::Alarm(AlarmChange { alarm, raise: true, automatic: true }));
+            Quota::default().alarm_change(state.meta(), NodeId(1), 0)
+                == Some(AlarmChange { alarm, raise: false, automatic: true })
+        });
+        assert_eq!(cleared, [true, false, true]);
+    }
+
+    #[test]
+    fn the_larger_branch_of_a_transaction_counts() {
+        let op = |bytes| match put(bytes) {
+            Command::Put(put) => Op::Put(put),
+            _ => Op::Empty,
+        };
+        let nested = Txn { failure: vec![op(10), op(20)], ..Txn::default() };
+        let txn = Txn { success: vec![op(1), Op::Txn(nested)], failure: vec![op(5)], ..Txn::default() };
+        let expected = 3 * (OVERHEAD_BYTES + 1) + 31;
+        assert_eq!(growth(&Command::Txn(Box::new(txn))), expected);
+    }
+}

@@ -1,0 +1,106 @@
+//! The store as the resource of atomic commit.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_commit::{Evaluation, Resource, Timestamp, TxnId, Work};
+use quorate_kv::{Command, Event, Outcome, Principal, State, Storage, Txn, TxnOutcome};
+use quorate_protocol::Levels;
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+
+use crate::request::{decode_request, encode_request};
+use crate::spans::txn_work;
+
+/// The first byte of a result. The states of earlier releases have protobuf messages there, which never begin with it.
+const RESULT_TAG: u8 = 0;
+
+pub struct Data<S> {
+    pub store: State<S>,
+    /// In the order of the log.
+    pub blocked: Vec<BlockedCommand>,
+    /// The changes of the transaction that was just committed.
+    pub events: Vec<Event>,
+}
+
+/// An entry whose command waits for locks.
+pub struct BlockedCommand {
+    pub entry: Bytes,
+    pub work: Work,
+}
+
+/// A transaction's work in one keyspace; `None` if it is nested too deep.
+pub fn encode_work(txn: Txn) -> Option<Work> {
+    let work = txn_work(&txn);
+    Some(Work { payload: encode_request(Levels::OWN.min, 0, 0, &Command::Txn(Box::new(txn))).ok()?, ..work })
+}
+
+pub fn decode_txn(payload: &Bytes) -> Option<Txn> {
+    match decode_request(payload.clone()).ok()?.command {
+        Command::Txn(txn) => Some(*txn),
+        _ => None,
+    }
+}
+
+/// The revision and the outcome of a transaction in one keyspace; `None` if the bytes have another layout.
+pub fn decode_result(result: &Bytes) -> Option<(i64, TxnOutcome)> {
+    (result.first() == Some(&RESULT_TAG)).then(|| Reader::whole(result.slice(1..)).ok())?
+}
+
+impl<S: Storage> Resource for Data<S> {
+    fn evaluate(&self, payload: &Bytes) -> Evaluation {
+        let compared = decode_txn(payload).map(|txn| Txn { compare: txn.compare, ..Txn::default() });
+        // Without operations there is nothing to refuse.
+        let holds = compared.is_some_and(|txn| self.store.txn_read(&txn).is_ok_and(|found| found.succeeded));
+        Evaluation { holds, answer: Bytes::new() }
+    }
+
+    fn commit(&mut self, _: TxnId, _: Timestamp, payload: &Bytes, first: bool) -> Bytes {
+        let Some(txn) = decode_txn(payload) else { return Bytes::new() };
+        // All keyspaces take the same branch, whatever the comparisons here say.
+        let branch = Txn { success: if first { txn.success } else { txn.failure }, ..Txn::default() };
+        // Who may do this was decided before it began.
+        let applied = self.store.execute_by(&Principal::Node, 0, &Command::Txn(Box::new(branch)));
+        self.events = applied.events;
+        let responses = match applied.outcome {
+            Ok(Outcome::Txn(outcome)) => outcome.responses,
+            // The host lets no operations in that can be refused.
+            _ => Vec::new(),
+        };
+        let mut out = Writer::new();
+        out.u8(RESULT_TAG);
+        (applied.revision, TxnOutcome { succeeded: first, responses }).encode(&mut out);
+        out.into_bytes()
+    }
+
+    /// Reads as of a timestamp are not offered: revisions have none.
+    fn read(&self, _: Timestamp, _: &Bytes) -> Bytes {
+        Bytes::new()
+    }
+
+    /// The store has files of its own.
+    fn encode(&self, out: &mut Writer) {
+        out.list(&self.blocked);
+    }
+
+    fn decode(_: &mut Reader) -> Result<Self, Malformed> {
+        Err(Malformed("a keyspace is restored from its store"))
+    }
+}
+
+/// Not the work itself, whose size is limited.
+impl Encode for BlockedCommand {
+    fn encode(&self, out: &mut Writer) {
+        out.bytes(&self.entry);
+        out.list(&self.work.reads);
+        out.list(&self.work.writes);
+    }
+}
+
+impl Decode for BlockedCommand {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let (entry, reads, writes) = (input.bytes()?, input.list()?, input.list()?);
+        decode_request(entry.clone()).map_err(|_| Malformed("a waiting command"))?;
+        Ok(BlockedCommand { entry, work: Work { reads, writes, payload: Bytes::new() } })
+    }
+}

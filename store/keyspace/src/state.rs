@@ -1,0 +1,133 @@
+//! The replicated state of a keyspace.
+//!
+//! A prepared transaction has locked what it reads and writes, until the decision. Commands that touch any of that wait, in the
+//! order of the log, and are carried out with the entry that brings the decision: on every replica alike. They are not refused,
+//! since etcd's clients know no such error. Reads are the host's to hold back ([`Keyspace::is_locked_for`]). A keyspace without
+//! such transactions pays a comparison for each command.
+//!
+//! # Invariants
+//!
+//! 1. The same entries give the same state, to the byte, also on a replica that began with an image.
+//! 2. No command changes what a prepared transaction has locked, nor overtakes a waiting one that touches the same keys.
+//! 3. Each command is carried out once.
+
+use alloc::vec::Vec;
+use core::ops::Deref;
+
+use bytes::Bytes;
+use quorate_commit::{Paper, Span, Work};
+use quorate_group::Replicated;
+use quorate_kv::{Applied, Range, State, Storage, Txn};
+use quorate_protocol::codec::{Malformed, Reader, Writer};
+
+use crate::request::{Request, decode_request};
+use crate::resource::{BlockedCommand, Data};
+use crate::spans::{span, txn_work, work};
+
+/// A command that was carried out, or that the store has refused.
+#[derive(Debug)]
+pub struct Executed {
+    pub request: Request,
+    pub applied: Applied,
+}
+
+/// See the [module](self).
+pub struct Keyspace<S> {
+    pub(crate) site: quorate_commit::State<Data<S>>,
+}
+
+impl<S: Storage> Keyspace<S> {
+    /// Returns `None` if the command has to wait: then it comes out of [`Keyspace::unblock`].
+    pub(crate) fn execute(&mut self, index: u64, request: Request, entry: Bytes) -> Option<Executed> {
+        let blocked = &self.site.resource().blocked;
+        if self.site.has_locks() || !blocked.is_empty() {
+            let work = work(&request.command, self);
+            if self.must_wait(&work, blocked) {
+                self.site.resource_mut().blocked.push(BlockedCommand { entry, work });
+                return None;
+            }
+        }
+        Some(self.run(index, request))
+    }
+
+    /// Carry out the first command that need not wait any more.
+    pub(crate) fn unblock(&mut self, index: u64) -> Option<Executed> {
+        let blocked = &self.site.resource().blocked;
+        let free = (0..blocked.len()).find(|&at| !self.must_wait(&blocked[at].work, &blocked[..at]))?;
+        let entry = self.site.resource_mut().blocked.remove(free).entry;
+        let request =
+            decode_request(entry).expect("it was decoded when it came, or when the state was restored");
+        Some(self.run(index, request))
+    }
+
+    fn run(&mut self, index: u64, request: Request) -> Executed {
+        let applied = self.store_mut().execute_by(&request.principal, index, &request.command);
+        Executed { request, applied }
+    }
+
+    fn must_wait(&self, work: &Work, ahead: &[BlockedCommand]) -> bool {
+        let touches =
+            |one: &[Span], two: &[Span]| one.iter().any(|span| two.iter().any(|other| span.overlaps(other)));
+        let conflicts = |BlockedCommand { work: before, .. }: &BlockedCommand| {
+            touches(&before.writes, &work.writes)
+                || touches(&before.writes, &work.reads)
+                || touches(&before.reads, &work.writes)
+        };
+        self.site.conflicts(work) || ahead.iter().any(conflicts)
+    }
+
+    /// The number of commands that wait for locks.
+    pub fn blocked_commands(&self) -> usize {
+        self.site.resource().blocked.len()
+    }
+
+    /// Returns true if a prepared transaction may still change what is read: the reader has to wait for the decision.
+    pub fn is_locked_for(&self, range: &Range) -> bool {
+        self.site.has_locks()
+            && self.site.conflicts(&Work { reads: Vec::from([span(&range.range)]), ..Work::default() })
+    }
+
+    /// The same for all that a transaction reads.
+    pub fn is_locked_for_txn(&self, txn: &Txn) -> bool {
+        self.site.has_locks() && self.site.conflicts(&txn_work(txn))
+    }
+}
+
+impl<S: Storage> Replicated for Keyspace<S> {
+    type Storage = S;
+
+    fn restore(store: State<S>) -> Result<Self, Malformed> {
+        let mut saved = Reader::new(store.meta().transactions.clone());
+        let mut data = Data { store, blocked: Vec::new(), events: Vec::new() };
+        if saved.remaining() == 0 {
+            return Ok(Keyspace { site: quorate_commit::State::new(data) });
+        }
+        data.blocked = saved.list()?;
+        Ok(Keyspace { site: quorate_commit::State::decode_with::<Paper>(data, &mut saved)? })
+    }
+
+    fn store(&self) -> &State<S> {
+        &self.site.resource().store
+    }
+
+    fn store_mut(&mut self) -> &mut State<S> {
+        &mut self.site.resource_mut().store
+    }
+
+    /// Doing this with each entry would cost stores without transactions, too.
+    fn save(&mut self) {
+        if !self.site.is_blank() {
+            let mut out = Writer::new();
+            self.site.encode(&mut out);
+            self.store_mut().set_transactions(out.into_bytes());
+        }
+    }
+}
+
+impl<S: Storage> Deref for Keyspace<S> {
+    type Target = State<S>;
+
+    fn deref(&self) -> &State<S> {
+        self.store()
+    }
+}

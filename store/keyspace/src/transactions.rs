@@ -1,0 +1,230 @@
+//! Transactions across keyspaces. The protocols are in `quorate-commit`; here are the messages between members, and the
+//! clients that a coordinator answers.
+//!
+//! ```text
+//!  client ──▶ any member ── Begin ──▶ leader of one keyspace ────────┬── Message ──▶ leaders of the others
+//!                 ◀──────── Outcome ─────────┘   its log: records    └─ their logs: records
+//! ```
+//!
+//! The leader of a group drives its part, once it has applied an entry of its own. What goes between leaders may be lost: the
+//! protocol sends it again, and the member that the client has asked repeats the request, under the same id, to whoever leads.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_commit::{
+    Age, Config, Effect, Effects, Event, Message, Outcome, Protocol, Reason, Record, Refusal, Resource,
+    SiteId, State, TxnId, Work,
+};
+use quorate_group::commits::Commits;
+use quorate_group::{Context, GroupId};
+use quorate_protocol::{NodeId, layout};
+
+/// The length of an epoch. Transactions are remembered by it.
+const EPOCH_US: u64 = 10_000_000;
+
+/// Epochs for which a decision is remembered.
+const KEPT_EPOCHS: u64 = 6;
+
+/// How long the client of a committed transaction waits for its results. They are lost if the leader has changed.
+const RESULTS_TICKS: u64 = 50;
+
+/// The epoch of a transaction that begins at this time.
+pub fn epoch(wall_us: u64) -> u64 {
+    wall_us / EPOCH_US
+}
+
+pub fn group_of(site: SiteId) -> GroupId {
+    GroupId::try_from(site.0).unwrap_or(0)
+}
+
+/// A message between members, addressed to a group.
+#[derive(Clone, Debug)]
+pub enum TxnMessage {
+    /// Between the sites of a transaction.
+    Message(SiteId, Message),
+    /// A client's transaction, to its coordinator.
+    Begin(Begin),
+    /// Its outcome, to the member that the client has asked.
+    Outcome(TxnId, TxnResult),
+}
+
+#[derive(Clone, Debug)]
+pub struct Begin {
+    pub txn: TxnId,
+    pub age: Age,
+    pub protocol: Protocol,
+    pub works: Vec<(SiteId, Work)>,
+    /// The member that waits for the outcome.
+    pub client: NodeId,
+    /// It needs no results.
+    pub is_outcome_enough: bool,
+}
+
+/// The answer to a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TxnResult {
+    Committed {
+        /// All comparisons held.
+        first: bool,
+        /// Of each keyspace, if they are known.
+        results: Vec<(SiteId, Bytes)>,
+    },
+    /// Nothing was done.
+    Aborted(Reason),
+}
+
+/// For the host to deliver. It may be lost.
+#[derive(Debug)]
+pub enum Outgoing {
+    /// To the leader of a group.
+    Message(GroupId, TxnMessage),
+    /// To the member that the client has asked.
+    Outcome(NodeId, TxnId, TxnResult),
+}
+
+/// A keyspace's driver, with the clients of the transactions that it coordinates.
+pub(crate) struct Transactions {
+    pub commits: Commits,
+    clients: BTreeMap<TxnId, Client>,
+    ticks: u64,
+}
+
+struct Client {
+    member: NodeId,
+    is_outcome_enough: bool,
+    /// Which branch was taken, once the transaction is committed, and the tick at which that became known.
+    committed: Option<(bool, u64)>,
+}
+
+impl Transactions {
+    pub fn new(config: Config) -> Self {
+        Transactions { commits: Commits::new(config), clients: BTreeMap::new(), ticks: 0 }
+    }
+
+    pub fn is_active(&self, site: &State<impl Resource>) -> bool {
+        self.commits.driver().is_active(site) || !self.clients.is_empty()
+    }
+
+    pub fn on_role(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
+        if !context.is_established {
+            // They will ask the next leader.
+            self.clients.clear();
+        }
+        let effects = self.commits.on_role(site, context);
+        self.carry_out(effects, context);
+    }
+
+    pub fn apply(
+        &mut self,
+        site: &mut State<impl Resource>,
+        record: Record,
+        context: &mut Context<impl From<Outgoing>>,
+    ) {
+        let effects = self.commits.apply(site, record, context);
+        self.carry_out(effects, context);
+    }
+
+    pub fn tick(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
+        self.ticks += 1;
+        let mut effects = self.commits.tick(site, context);
+        let is_late =
+            |client: &Client| client.committed.is_some_and(|(_, since)| self.ticks > since + RESULTS_TICKS);
+        let late = self.clients.iter().filter(|(_, client)| is_late(client));
+        effects.extend(late.map(|(&txn, _)| Effect::Settled { txn, results: Vec::new() }));
+        self.carry_out(effects, context);
+    }
+
+    pub fn receive(
+        &mut self,
+        site: &State<impl Resource>,
+        message: TxnMessage,
+        context: &mut Context<impl From<Outgoing>>,
+    ) {
+        let effects = match message {
+            TxnMessage::Message(from, message) => {
+                self.commits.step(site, Event::Receive { from, message }, context)
+            }
+            TxnMessage::Begin(Begin { txn, age, protocol, works, client, is_outcome_enough }) => {
+                self.clients.entry(txn).or_insert(Client {
+                    member: client,
+                    is_outcome_enough,
+                    committed: None,
+                });
+                let floor = epoch(context.now.wall_us).saturating_sub(KEPT_EPOCHS);
+                let events = [Event::Floor(floor), Event::Begin { txn, age, protocol, works }];
+                events.into_iter().flat_map(|event| self.commits.step(site, event, context)).collect()
+            }
+            // It is for the host, where the client waits.
+            TxnMessage::Outcome(..) => return,
+        };
+        self.carry_out(effects, context);
+    }
+
+    fn carry_out(&mut self, effects: Effects, context: &mut Context<impl From<Outgoing>>) {
+        let own = self.commits.driver().config().own;
+        let outgoing = effects.into_iter().filter_map(|effect| match effect {
+            Effect::Send { to, message } => {
+                Some(Outgoing::Message(group_of(to), TxnMessage::Message(own, message)))
+            }
+            Effect::Outcome { txn, outcome } => self.decided(txn, outcome),
+            Effect::Settled { txn, results } => {
+                let Client { member, committed, .. } = self.clients.remove(&txn)?;
+                Some(Outgoing::Outcome(member, txn, TxnResult::Committed { first: committed?.0, results }))
+            }
+            _ => None,
+        });
+        context.outputs.extend(outgoing.map(Into::into));
+    }
+
+    fn decided(&mut self, txn: TxnId, outcome: Outcome) -> Option<Outgoing> {
+        let mut client = self.clients.remove(&txn)?;
+        let result = match outcome {
+            Outcome::Committed { first, .. } if client.is_outcome_enough => {
+                TxnResult::Committed { first, results: Vec::new() }
+            }
+            // The results come a moment later.
+            Outcome::Committed { first, .. } => {
+                client.committed.get_or_insert((first, self.ticks));
+                self.clients.insert(txn, client);
+                return None;
+            }
+            Outcome::Aborted(reason) => TxnResult::Aborted(reason),
+            // It may have been committed under another leader: the request will be repeated.
+            Outcome::Unknown | Outcome::Refused(Refusal::NotDriving | Refusal::Stale) => return None,
+            Outcome::Refused(_) => TxnResult::Aborted(Reason::Overloaded),
+        };
+        Some(Outgoing::Outcome(client.member, txn, result))
+    }
+}
+
+layout!(enum TxnMessage "transaction: unknown message" { 1 => Message(from, message), 2 => Begin(begin), 3 => Outcome(txn, result) });
+layout!(struct Begin { txn, age, protocol, works, client, is_outcome_enough });
+layout!(enum TxnResult "transaction: unknown outcome" { 1 => Committed { first, results }, 2 => Aborted(reason) });
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use quorate_golden::encodings::{self, Form, variant};
+
+    use super::*;
+
+    #[test]
+    fn an_encoding_never_changes() {
+        let (txn, site) = (TxnId { epoch: 1, coordinator: SiteId(2), number: 3 }, SiteId(4));
+        let work = Work { payload: "payload".into(), ..Work::default() };
+        let (age, client, protocol) = (Age(5), NodeId(6), Protocol::TwoPhase);
+        let begin = Begin { txn, age, protocol, works: vec![(site, work)], client, is_outcome_enough: true };
+        let results = vec![(site, "result".into())];
+        let samples = [
+            TxnMessage::Message(site, Message { txn, body: quorate_commit::Body::Enquiry }),
+            TxnMessage::Begin(begin),
+            TxnMessage::Outcome(txn, TxnResult::Committed { first: true, results }),
+            TxnMessage::Outcome(txn, TxnResult::Aborted(Reason::Conflict)),
+        ];
+        let form = Form::of(variant);
+        encodings::check("tests/encodings/transactions-level-3.txt", &form, samples);
+    }
+}

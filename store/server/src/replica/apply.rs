@@ -1,0 +1,277 @@
+//! Runs a replica's [`Machine`], and carries out its outputs.
+//!
+//! Small batches are applied by the thread that brings them, large ones by the apply thread (see
+//! [`combiner`](crate::node::combiner)). Either way entries are decoded without a lock, and applied under the state's write lock in
+//! slices short enough for readers. All other inputs take the read lock. Outputs are carried out without any.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Instant;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use quorate_group::machine::{Input, Output, UnknownEntry, decode};
+use quorate_group::{Kind, Machine, Now, Replicated};
+use quorate_kv::State;
+use quorate_protocol::{DropReason, Entry, NodeId};
+use quorate_storage::{Image, StorageError, Store};
+use quorate_wire::{PeerRequest, PeerResponse};
+
+use super::handles::{AnyMachine, ApplyInput};
+use super::{Replica, ticks};
+use crate::node::KeyspacesInput;
+use crate::node::combiner::{Combiner, Work};
+use crate::node::log_input::LogInput;
+
+/// Commands applied under one hold of the state's lock, at most.
+const SLICE: usize = 128;
+
+/// Committed entries that are applied by the thread that runs the orderer, at most; more are left to the apply thread.
+const MAX_APPLIED_INLINE: usize = 64;
+
+type StateOf<H> = <<H as Host>::Kind as Kind>::State;
+type InputOf<H> = <<H as Host>::Kind as Kind>::Input;
+type OutputOf<H> = <<H as Host>::Kind as Kind>::Output;
+
+/// The server's side of a kind of group: it has the clients.
+pub trait Host: Sized + Send + Sync + 'static {
+    type Kind: Kind<State: Replicated<Storage = Store>, Input: Send, Output: Send>;
+
+    fn replica(&self) -> &Arc<Replica>;
+
+    fn state(&self) -> &RwLock<StateOf<Self>>;
+
+    fn machine(&self) -> &SharedMachine<Self>;
+
+    /// Entries were applied. The state is still locked, and nobody knows of them yet.
+    fn on_applied(&self, _state: &StateOf<Self>, _outputs: &[OutputOf<Self>]) {}
+
+    /// The same for an image that has replaced the state.
+    fn on_installed(&self, _state: &StateOf<Self>) {}
+
+    fn carry_out(&self, outputs: Vec<OutputOf<Self>>);
+
+    /// The orderer has refused these proposals.
+    fn on_dropped(&self, _proposals: &[Bytes], _reason: DropReason) {}
+
+    /// See [`Output::NewLeader`].
+    fn on_new_leader(self: &Arc<Self>, _leader: NodeId) {}
+
+    /// A request of another member. It may take as long as a write: the thread of the connection waits.
+    fn answer(&self, _request: PeerRequest) -> PeerResponse {
+        PeerResponse::Unsupported
+    }
+
+    /// The replica stops: end all requests with an error, now and later.
+    fn on_stop(&self) {}
+}
+
+/// A machine that its host can look into and give inputs to.
+pub struct SharedMachine<H: Host> {
+    machine: Mutex<Machine<H::Kind>>,
+    applier: OnceLock<Weak<Running<H>>>,
+}
+
+impl<H: Host> SharedMachine<H> {
+    pub fn new(kind: H::Kind, state: &StateOf<H>) -> Self {
+        SharedMachine { machine: Mutex::new(Machine::new(kind, state)), applier: OnceLock::new() }
+    }
+
+    /// Whoever needs the state, too, locks that first.
+    pub fn lock(&self) -> MutexGuard<'_, Machine<H::Kind>> {
+        self.machine.lock()
+    }
+
+    /// The input is lost before the replica runs, and after it has ended.
+    pub fn submit(&self, input: InputOf<H>) {
+        if let Some(running) = self.applier.get().and_then(Weak::upgrade) {
+            running.applier.submit(Queued::Kind(input));
+        }
+    }
+}
+
+/// Set a host's machine up.
+pub fn start<H: Host>(host: &Arc<H>) -> Arc<dyn AnyMachine> {
+    let mut applier = Applier { host: Arc::clone(host), outputs: Vec::new() };
+    applier.step(Input::Restored);
+    let running = Arc::new(Running { host: Arc::clone(host), applier: Combiner::new(applier) });
+    assert!(host.machine().applier.set(Arc::downgrade(&running)).is_ok(), "a machine is started once");
+    running
+}
+
+struct Running<H: Host> {
+    host: Arc<H>,
+    applier: Combiner<Applier<H>>,
+}
+
+impl<H: Host> AnyMachine for Running<H> {
+    fn submit(&self, input: ApplyInput) {
+        match matches!(&input, ApplyInput::Entries(entries) if entries.len() > MAX_APPLIED_INLINE) {
+            true => self.applier.defer(Queued::Any(input)),
+            false => self.applier.submit(Queued::Any(input)),
+        }
+    }
+
+    fn run(&self) {
+        while self.applier.run_until(None) {}
+    }
+
+    fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>)) {
+        read(self.host.state().read().store());
+    }
+
+    fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>)) {
+        let mut state = self.host.state().write();
+        if is_saving {
+            state.save();
+        }
+        write(state.store_mut());
+    }
+
+    fn answer(&self, request: PeerRequest) -> PeerResponse {
+        self.host.answer(request)
+    }
+
+    fn fail_requests(&self) {
+        self.host.on_stop();
+    }
+}
+
+enum Queued<I> {
+    Any(ApplyInput),
+    Kind(I),
+}
+
+struct Applier<H: Host> {
+    host: Arc<H>,
+    /// Kept for its capacity.
+    outputs: Vec<Output<OutputOf<H>>>,
+}
+
+impl<H: Host> Work for Applier<H> {
+    type Input = Queued<InputOf<H>>;
+
+    fn work(&mut self, inputs: &mut Vec<Self::Input>) -> bool {
+        for input in inputs.drain(..) {
+            match input {
+                Queued::Kind(input) => self.step(Input::Kind(input)),
+                Queued::Any(ApplyInput::Stop) => return false,
+                Queued::Any(input) => {
+                    if let Err(reason) = self.take(input) {
+                        self.host.replica().node.stop_signal.fail(reason);
+                        return false;
+                    }
+                }
+            }
+        }
+        true
+    }
+}
+
+impl<H: Host> Applier<H> {
+    /// Returns why the node must end, if it must.
+    fn take(&mut self, input: ApplyInput) -> Result<(), String> {
+        match input {
+            ApplyInput::Entries(entries) => {
+                self.apply(entries).map_err(|error| format!("group {} {error}", self.host.replica().id))?
+            }
+            ApplyInput::ReadsConfirmed(ids, index) => self.step(Input::ReadsConfirmed { ids, index }),
+            ApplyInput::Role { role, round } => self.step(Input::Role { role, round }),
+            ApplyInput::Dropped(proposals, reason) => {
+                self.host.on_dropped(&proposals, reason);
+                self.step(Input::Dropped(proposals));
+            }
+            ApplyInput::Ticks(count) => (0..count).for_each(|_| self.step(Input::Tick)),
+            // The orderer goes on once `done` is dropped: by then it must be able to see that the node has failed.
+            ApplyInput::Install(image, done) => match self.install(&image) {
+                Ok(()) => _ = done.send(()),
+                Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),
+            },
+            ApplyInput::Stop => {}
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic_ms: self.host.replica().node.now_ms(), wall_us: ticks::wall_us() }
+    }
+
+    fn step(&mut self, input: Input<InputOf<H>>) {
+        let state = self.host.state().read();
+        let mut machine = self.host.machine().lock();
+        machine.step(&state, input, self.now(), &mut self.outputs);
+        self.host.replica().machine_needs_ticks.store(machine.is_active(&state), Ordering::Relaxed);
+        drop((machine, state));
+        self.carry_out();
+    }
+
+    fn apply(&mut self, entries: Vec<Entry>) -> Result<(), UnknownEntry> {
+        let (mut entries, mut slice) = (entries.into_iter(), Vec::new());
+        while let count @ 1.. = entries.len().min(SLICE) {
+            let (replica, begun) = (self.host.replica(), Instant::now());
+            slice.reserve_exact(count);
+            for entry in entries.by_ref().take(count) {
+                slice.push(decode::<H::Kind>(entry, replica.node.config.max_level)?);
+            }
+            let mut state = self.host.state().write();
+            let mut machine = self.host.machine().lock();
+            machine.apply(&mut state, slice.drain(..), self.now(), &mut self.outputs);
+            replica.machine_needs_ticks.store(machine.is_active(&state), Ordering::Relaxed);
+            drop(machine);
+            let of_kind = self.outputs.iter().find_map(|output| {
+                if let Output::Kind(outputs) = output { Some(&outputs[..]) } else { None }
+            });
+            self.host.on_applied(&state, of_kind.unwrap_or_default());
+            replica.unsaved.set(state.store().storage().unsaved_bytes());
+            let applied = state.store().meta().applied_index;
+            drop(state);
+            replica.set_applied(applied);
+            self.carry_out();
+            self.measure(begun, count);
+        }
+        Ok(())
+    }
+
+    fn measure(&self, begun: Instant, entries: usize) {
+        let (node, taken) = (&self.host.replica().node, begun.elapsed());
+        node.metrics.apply.observe(taken.as_secs_f64());
+        if taken > node.config.warning_apply_duration {
+            node.metrics.slow_applies.inc();
+            tracing::warn!(?taken, entries, "applying entries takes long (--warning-apply-duration)");
+        }
+    }
+
+    fn carry_out(&mut self) {
+        let replica = self.host.replica();
+        for output in self.outputs.drain(..) {
+            match output {
+                Output::Kind(outputs) => self.host.carry_out(outputs),
+                Output::LeaderCommands { round, commands } => {
+                    replica.orderer().propose_as_leader(round, commands)
+                }
+                Output::ReadsReady(ids) => replica.reads.complete(ids.into_iter().map(|id| (id.0, true))),
+                Output::Members { table, membership } => replica.members_applied(&table, &membership),
+                Output::NeedsTarget => replica.update_target(),
+                Output::NewLeader(leader) => self.host.on_new_leader(leader),
+                Output::Directory => replica.node.keyspaces.send(KeyspacesInput::Directory),
+                Output::Level(level) => replica.node.log.send(LogInput::Level(level)),
+            }
+        }
+    }
+
+    fn install(&mut self, image: &Image) -> Result<(), StorageError> {
+        let (replica, index) = (self.host.replica(), image.meta.applied_index);
+        let (files, no_checkpoint) = (&replica.files, replica.files_lock.lock());
+        let new = files.restore(State::restore(Store::install(&files.directory, image, &files.options)?))?;
+        let mut state = self.host.state().write();
+        let old = std::mem::replace(&mut *state, new);
+        self.host.on_installed(&state);
+        replica.unsaved.set(state.store().storage().unsaved_bytes());
+        // The old state, with its file, is freed after the lock.
+        drop((state, old, no_checkpoint));
+        replica.set_applied(index);
+        tracing::info!(index, "a snapshot from the leader is installed");
+        self.step(Input::Restored);
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! The checkpoint thread: writes what has been applied to the state's file, and advances compactions.
+//!
+//! A checkpoint is written when enough has gathered, enough time has passed, or a compaction is complete. Writing it needs no
+//! lock on the state. Once it is durable, the log may be shortened.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use quorate_kv::State;
+use quorate_protocol::Index;
+use quorate_storage::{StorageError, Store};
+
+use super::Replica;
+use super::handles::AnyMachine;
+
+/// Bytes of records not yet in the file that make a checkpoint due.
+const MAX_PENDING_BYTES: u64 = 8 << 20;
+
+/// The age of the last checkpoint that makes another one due.
+const MAX_PENDING_AGE: Duration = Duration::from_secs(5);
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Index steps of a compaction under one hold of the state's lock.
+const COMPACT_STEP: usize = 500;
+
+/// What a checkpoint has to save: the last entry applied, and the last compaction whose removals are complete.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Progress {
+    applied: u64,
+    compacted: i64,
+}
+
+impl Progress {
+    fn of(store: &State<Store>) -> Progress {
+        Progress { applied: store.meta().applied_index, compacted: store.meta().finished_compaction }
+    }
+}
+
+/// Run until the replica stops.
+pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
+    let (mut saved, mut last) = (machine.read(Progress::of), Instant::now());
+    let has_ended = || replica.is_stopping() || replica.node.stop_signal.has_failed();
+    // The last life may have left a compaction unfinished.
+    let mut has_more = true;
+    while !has_ended() {
+        let is_saved = || replica.applied.load(Ordering::SeqCst) == saved.applied;
+        replica.checkpointer.wait_while(|| is_saved() && !has_more && !has_ended());
+        std::thread::sleep(CHECK_INTERVAL);
+        let is_compacting = machine.read(|store| store.meta().finished_compaction < store.compact_revision());
+        has_more = is_compacting && continue_compaction(replica, machine);
+        let (progress, bytes) = machine.read(|store| (Progress::of(store), store.storage().pending_bytes()));
+        // What a compaction has removed takes space until the file is written.
+        let is_due = bytes >= MAX_PENDING_BYTES
+            || last.elapsed() >= MAX_PENDING_AGE
+            || progress.compacted != saved.compacted;
+        if progress != saved && is_due {
+            match checkpoint(replica) {
+                Ok(applied) => (saved, last) = (Progress { applied, ..progress }, Instant::now()),
+                Err(error) => return replica.node.stop_signal.fail(error.to_string()),
+            }
+            // The last entry in it may be a compaction, which has yet to begin.
+            has_more = true;
+        }
+    }
+}
+
+/// Several steps of a compaction, with the lock released in between. Returns true if there are more.
+fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool {
+    let has_more = (0..100).all(|_| {
+        std::thread::yield_now();
+        machine.write(false, |store| store.compact_step(COMPACT_STEP))
+    });
+    replica.changed.notify_waiters();
+    has_more
+}
+
+/// Write everything applied so far to the state's file, durably. Returns the index of the last entry in it; 0 if the replica has ended.
+///
+/// # Errors
+/// The disk's; the node must end.
+pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
+    let Some(machine) = replica.machine() else { return Ok(0) };
+    let (files, began) = (replica.files_lock.lock(), Instant::now());
+    let (locked, checkpoint) =
+        machine.write(true, |store| (Instant::now(), store.storage_mut().begin_checkpoint()));
+    let mut held_up = locked.elapsed();
+    let applied = checkpoint.meta().applied_index;
+    let committed = checkpoint.commit(true)?;
+    let retired = machine.write(false, |store| {
+        let (locked, retired) = (Instant::now(), store.storage_mut().finish_checkpoint(committed));
+        held_up +=
+            replica.unsaved.set(store.storage().unsaved_bytes()).unwrap_or_default() + locked.elapsed();
+        retired
+    });
+    replica.changed.notify_waiters();
+    drop((retired, files));
+    replica.node.metrics.backend_commit.observe(held_up.as_secs_f64());
+    replica.node.metrics.checkpoint.observe(began.elapsed().as_secs_f64());
+    // Without any lock held: the core may be about to replace the state's files.
+    replica.orderer().checkpointed(Index(applied));
+    Ok(applied)
+}

@@ -1,0 +1,116 @@
+//! Waiting until something is true of a group: a revision has arrived, a transaction is decided, a compaction is complete.
+//!
+//! Every such wait has a deadline that its caller knows, and ends when the group stops. A client that goes away drops it.
+
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use tokio::time::{Instant, timeout_at};
+
+use super::Replica;
+
+/// When a request is given up.
+#[derive(Clone, Copy, Debug)]
+pub struct Deadline {
+    pub at: Instant,
+    /// The client has set it; otherwise it is the server's own limit.
+    pub is_clients: bool,
+}
+
+/// How waiting for an outcome ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Waited<T> {
+    Done(T),
+    /// The node stops.
+    Stopped,
+    /// The deadline passed.
+    Expired,
+}
+
+pub async fn wait_for<T>(deadline: Deadline, outcome: impl Future<Output = Option<T>>) -> Waited<T> {
+    match tokio::time::timeout_at(deadline.at, outcome).await {
+        Ok(Some(value)) => Waited::Done(value),
+        Ok(None) => Waited::Stopped,
+        Err(_) => Waited::Expired,
+    }
+}
+
+impl Replica {
+    /// How long a request may take: as in etcd, five seconds and two election timeouts.
+    pub fn request_timeout(&self) -> Duration {
+        self.node.config.request_timeout + Duration::from_millis(2 * self.node.config.election_timeout_ms)
+    }
+
+    /// The deadline of a request that starts now, whose client waits no longer than `timeout`.
+    pub fn deadline(&self, timeout: Option<Duration>) -> Deadline {
+        let limit = self.request_timeout();
+        let (timeout, is_clients) = match timeout {
+            Some(timeout) if timeout < limit => (timeout, true),
+            _ => (limit, false),
+        };
+        Deadline { at: Instant::now() + timeout, is_clients }
+    }
+
+    /// What a client is told when its request takes too long.
+    pub fn expiry_error(&self, deadline: Deadline) -> ApiError {
+        match deadline.is_clients {
+            true => ApiError::DeadlineExceeded,
+            false => self.timeout_error(),
+        }
+    }
+
+    /// etcd's error for a request that took too long, by the likely reason.
+    pub fn timeout_error(&self) -> ApiError {
+        let window_ms = self.request_timeout().as_millis() as u64;
+        let peers = &self.node.peers;
+        if peers.len() > 0 && peers.connected() == 0 {
+            ApiError::TimeoutConnectionLost
+        } else if self.leadership.lost_within(window_ms, self.node.now_ms()) {
+            ApiError::TimeoutLeaderFailure
+        } else {
+            ApiError::Timeout
+        }
+    }
+
+    /// Wait until a condition is met. It is checked whenever entries have been applied, a compaction has advanced or a checkpoint
+    /// is written.
+    ///
+    /// # Errors
+    /// The deadline has passed, or the group stops.
+    pub async fn wait_until(
+        &self,
+        deadline: Deadline,
+        mut is_met: impl FnMut() -> bool,
+    ) -> Result<(), ApiError> {
+        loop {
+            // From here on it knows of changes, so that none is missed.
+            let changed = self.changed.notified();
+            if is_met() {
+                return Ok(());
+            }
+            self.check_waiting(deadline)?;
+            let _ = timeout_at(deadline.at, changed).await;
+        }
+    }
+
+    /// Wait before something is tried again: until the leader changes, but no longer than this.
+    ///
+    /// # Errors
+    /// The deadline has passed, or the group stops.
+    pub async fn pause(&self, interval: Duration, deadline: Deadline) -> Result<(), ApiError> {
+        self.check_waiting(deadline)?;
+        let _ =
+            timeout_at(deadline.at.min(Instant::now() + interval), self.leadership.changed.notified()).await;
+        Ok(())
+    }
+
+    fn check_waiting(&self, deadline: Deadline) -> Result<(), ApiError> {
+        if self.is_stopping() {
+            return Err(ApiError::Stopped);
+        }
+        if Instant::now() >= deadline.at {
+            return Err(self.expiry_error(deadline));
+        }
+        Ok(())
+    }
+}

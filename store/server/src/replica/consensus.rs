@@ -1,0 +1,295 @@
+//! Runs a replica's [`Orderer`], and carries out its outputs.
+//!
+//! The thread that has an input runs it (see [`combiner`](crate::node::combiner)): a peer's receiver its message, the log
+//! thread its completion, a client its proposal. A run takes everything that has arrived, merges the proposals into one batch
+//! and the reads into another, and never waits for a disk or a socket. The one exception is the installation of a snapshot,
+//! during which the replica has nothing else to do.
+//!
+//! While a write is in progress, or a round of reads, clients only queue their requests: its completion takes all of them
+//! together. So requests are batched all the way from the client's connection.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use quorate_group::Orderer;
+use quorate_group::orderer::{Input, Output};
+use quorate_protocol::{Consensus, Effect, Event, Index, LogId, NodeId, Role, Seq};
+use quorate_storage::Image;
+use quorate_wire::PeerRequest;
+
+use super::handles::{AnyMachine, ApplyInput};
+use super::ticks::{TICK, TICKS_OF_KEYSPACE, Ticks};
+use super::{Replica, snapshots};
+use crate::node::combiner::{Combiner, Work};
+use crate::node::log_input::LogInput;
+use crate::node::peers::registry::GroupMessage;
+
+/// Size of a log above which it is not written again for the sake of old segments: all groups would wait for that.
+const MAX_REWRITTEN_BYTES: usize = 64 << 20;
+
+/// A consensus core that threads can share the work on.
+pub trait Core: Consensus<Message: Send + 'static> + Send + 'static {}
+
+impl<C: Consensus<Message: Send + 'static> + Send + 'static> Core for C {}
+
+/// What the core is waiting for. Its completion will process what has been queued until then.
+#[derive(Debug, Default)]
+pub struct InProgress {
+    pub write: AtomicBool,
+    pub read: AtomicBool,
+}
+
+pub enum ConsensusInput<M> {
+    Orderer(Input<M>),
+    /// A peer's message with the image that came before it.
+    WithImage(Input<M>, Box<Image>),
+    /// Ticks may be due.
+    Clock,
+    /// The log thread needs all entries of this group again.
+    RewriteLog,
+    Stop,
+}
+
+impl<M> From<Event<M>> for ConsensusInput<M> {
+    fn from(event: Event<M>) -> Self {
+        ConsensusInput::Orderer(event.into())
+    }
+}
+
+/// The orderer, and what its outputs need.
+pub struct Driver<C: Core> {
+    replica: Arc<Replica>,
+    orderer: Orderer<C>,
+    machine: Arc<dyn AnyMachine>,
+    in_progress: Arc<InProgress>,
+    /// The image that came with the message being stepped.
+    staged: Option<Image>,
+    /// Kept for its capacity.
+    outputs: Vec<Output<C::Message>>,
+    ticks: Ticks,
+}
+
+/// The core's own thread: keeps time, and takes over what other threads leave to it. `has_clock`: somebody else keeps time.
+pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
+    let mut next = Instant::now() + TICK;
+    while core.run_until((!has_clock).then_some(next)) {
+        let now = Instant::now();
+        if next <= now && !has_clock {
+            core.submit(ConsensusInput::Clock);
+            next = (next + TICK).max(now);
+        }
+    }
+}
+
+/// Keep time for all groups but the first, unless they rest, until the node ends. Threads of their own would be woken too often.
+pub fn run_clock(first: &Replica) {
+    let mut turn = 0;
+    while !first.is_stopping() {
+        std::thread::sleep(TICK);
+        turn = (turn + 1) % TICKS_OF_KEYSPACE;
+        let is_due = |replica: &&Arc<Replica>| {
+            (replica.orderer_needs_ticks.load(Ordering::Relaxed)
+                || replica.machine_needs_ticks.load(Ordering::Relaxed))
+                && (replica.id % TICKS_OF_KEYSPACE == turn || replica.leadership.leader().is_none())
+        };
+        let due: Vec<Arc<Replica>> = first.others.read().values().filter(is_due).cloned().collect();
+        due.iter().for_each(|replica| replica.orderer().tick());
+    }
+}
+
+impl<C: Core> Work for Driver<C> {
+    type Input = ConsensusInput<C::Message>;
+
+    fn work(&mut self, inputs: &mut Vec<Self::Input>) -> bool {
+        self.tick(inputs.iter().any(|input| matches!(input, ConsensusInput::Clock)));
+        let (mut proposals, mut own, mut reads) = (Vec::new(), (0, Vec::new()), Vec::new());
+        for input in inputs.drain(..) {
+            match input {
+                ConsensusInput::Orderer(Input::Core(Event::Propose(more))) if proposals.is_empty() => {
+                    proposals = more
+                }
+                ConsensusInput::Orderer(Input::Core(Event::Propose(more))) => proposals.extend(more),
+                ConsensusInput::Orderer(Input::Core(Event::Read(id))) => reads.push(id),
+                ConsensusInput::Orderer(Input::LeaderCommands { round, commands }) if round == own.0 => {
+                    own.1.extend(commands)
+                }
+                ConsensusInput::Orderer(Input::LeaderCommands { round, commands }) => own = (round, commands),
+                ConsensusInput::Orderer(input) => self.take(input),
+                ConsensusInput::WithImage(input, image) => self.take_with_image(input, *image),
+                ConsensusInput::Clock => {}
+                ConsensusInput::RewriteLog => self.rewrite_log(),
+                ConsensusInput::Stop => return false,
+            }
+        }
+        // Last: an input above may have ended this node's leadership, and the leader's commands with it.
+        if self.orderer.is_leader_of(own.0) {
+            proposals.extend(own.1);
+        }
+        if !proposals.is_empty() {
+            self.step(Event::Propose(proposals).into());
+        }
+        if !reads.is_empty() {
+            self.step(Input::Reads(reads));
+        }
+        let peers = &self.replica.node.peers;
+        if let Some(status) = self.orderer.reconcile(|peer| peers.is_connected(peer), &mut self.outputs) {
+            self.replica.update_status(&status, self.orderer.settled());
+            self.carry_out();
+        }
+        self.replica.orderer_needs_ticks.store(self.orderer.needs_ticks(), Ordering::Relaxed);
+        self.in_progress.write.store(self.orderer.is_writing(), Ordering::SeqCst);
+        self.in_progress.read.store(self.orderer.is_reading(), Ordering::SeqCst);
+        !self.replica.node.stop_signal.has_failed()
+    }
+}
+
+impl<C: Core> Driver<C> {
+    pub fn new(
+        replica: Arc<Replica>,
+        orderer: Orderer<C>,
+        machine: Arc<dyn AnyMachine>,
+        in_progress: Arc<InProgress>,
+    ) -> Self {
+        let ticks = Ticks::begin(replica.node.config.read_lease_drift_percent.is_some(), !replica.is_first());
+        Driver { replica, orderer, machine, in_progress, staged: None, outputs: Vec::new(), ticks }
+    }
+
+    fn tick(&mut self, woken: bool) {
+        let ticks = self.ticks.due(woken);
+        if ticks == 0 {
+            return;
+        }
+        let is_active = self.replica.machine_needs_ticks.load(Ordering::Relaxed);
+        self.step(Input::MachineActive(is_active));
+        (0..ticks).for_each(|_| self.step(Event::Tick.into()));
+        if is_active {
+            self.machine.submit(ApplyInput::Ticks(ticks));
+        }
+    }
+
+    /// Step an input that is not batched.
+    fn take(&mut self, input: Input<C::Message>) {
+        let (peers, id) = (&self.replica.node.peers, self.replica.id);
+        match input {
+            // The follower will need the entries after its image.
+            Input::Core(Event::Compact(_)) if peers.is_sending_image(id) => return,
+            Input::Core(Event::SnapshotReady { .. }) if !self.replica.leadership.is_leader() => {
+                peers.drop_staged_images(id)
+            }
+            _ => {}
+        }
+        self.step(input);
+    }
+
+    fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {
+        self.staged = Some(image);
+        self.step(input);
+        // The core had no use for it: it has what the image contains.
+        if let Some(Err(error)) = self.staged.take().map(Image::discard) {
+            tracing::warn!("a snapshot that is not needed stays: {error}");
+        }
+    }
+
+    fn rewrite_log(&self) {
+        let entries = self.orderer.core().entries(Index(0), Index(u64::MAX));
+        let bytes = entries.iter().map(|entry| entry.data.len()).sum::<usize>();
+        let entries = (bytes <= MAX_REWRITTEN_BYTES).then_some(entries);
+        self.replica.node.log.send(LogInput::Rewrite { group: self.replica.id, entries });
+    }
+
+    fn step(&mut self, input: Input<C::Message>) {
+        self.orderer.step(input, &mut self.outputs);
+        self.carry_out();
+    }
+
+    fn carry_out(&mut self) {
+        let mut outputs = std::mem::take(&mut self.outputs);
+        outputs.drain(..).for_each(|output| self.execute(output));
+        self.outputs = outputs;
+        if let Some(violation) = self.orderer.core().broken() {
+            self.replica
+                .node
+                .stop_signal
+                .fail(format!("an invariant of the consensus core is broken: {}", violation.0));
+        }
+    }
+
+    fn execute(&mut self, output: Output<C::Message>) {
+        let replica = &self.replica;
+        match output {
+            Output::Core(Effect::Write { seq, ops }) => {
+                replica.node.log.send(LogInput::Write { group: replica.id, seq, ops })
+            }
+            Output::Core(Effect::Send { to, message, after }) => self.send(to, &message, after),
+            Output::Core(Effect::ReadFailed(id)) => replica.reads.complete([(id.0, false)]),
+            Output::Core(Effect::Dropped { proposals, reason }) => {
+                self.machine.submit(ApplyInput::Dropped(proposals, reason))
+            }
+            Output::Core(Effect::SendSnapshot(to)) => snapshots::prepare(replica, &self.machine, to),
+            Output::Core(Effect::InstallSnapshot(id)) => self.install(id),
+            Output::Core(Effect::Role { role, round, leader }) => {
+                set_role(replica, role, round, leader);
+                self.machine.submit(ApplyInput::Role { role, round });
+            }
+            Output::Core(Effect::Commit(_) | Effect::ReadReady { .. }) => {
+                unreachable!("the orderer takes these")
+            }
+            Output::Apply(entries) => {
+                entries.last().inspect(|last| replica.committed.store(last.id.index.0, Ordering::SeqCst));
+                self.machine.submit(ApplyInput::Entries(entries));
+            }
+            // The machine would say the same, after whatever it is busy with.
+            Output::ReadsConfirmed { ids, index } if replica.applied.load(Ordering::SeqCst) >= index.0 => {
+                replica.reads.complete(ids.into_iter().map(|id| (id.0, true)));
+            }
+            Output::ReadsConfirmed { ids, index } => {
+                self.machine.submit(ApplyInput::ReadsConfirmed(ids, index))
+            }
+            Output::Rest { to, round, last } => {
+                replica.node.peers.notify(
+                    replica.id,
+                    to,
+                    &PeerRequest::Rest { leader: replica.member(), round, last: last.0 },
+                );
+            }
+        }
+    }
+
+    fn send(&self, to: NodeId, message: &C::Message, after: Seq) {
+        let (node, group) = (&self.replica.node, self.replica.id);
+        match GroupMessage::encode(group, message, C::carries_snapshot(message).is_some()) {
+            Ok(message) if after <= self.orderer.durable() => node.peers.send_message(group, to, message),
+            Ok(message) => node.log.send(LogInput::Send { group, to, message, after }),
+            Err(error) => tracing::error!(to = to.0, "a message cannot be sent: {error}"),
+        }
+    }
+
+    /// The image must be in place, durably, before the log is reset.
+    fn install(&mut self, id: LogId) {
+        let Some(image) = self.staged.take() else {
+            return self
+                .replica
+                .node
+                .stop_signal
+                .fail(format!("no image is staged for the snapshot at {id}"));
+        };
+        let (done, installed) = crossbeam_channel::bounded(1);
+        self.machine.submit(ApplyInput::Install(image, done));
+        // An error means that the installation has failed and the node stops.
+        let _ = installed.recv();
+        self.replica.committed.store(id.index.0, Ordering::SeqCst);
+    }
+}
+
+fn set_role(replica: &Replica, role: Role, round: u64, leader: Option<NodeId>) {
+    let (node, leader_id) = (&replica.node, leader.map(|node| node.0));
+    tracing::info!(group = replica.id, ?role, term = round, leader = ?leader_id, "role or leader changed");
+    replica.leadership.set(role, round, leader, node.now_ms());
+    if role != Role::Leader {
+        node.peers.drop_staged_images(replica.id);
+    }
+    if leader.is_some() {
+        node.metrics.leader_changes.inc();
+    }
+}

@@ -1,0 +1,187 @@
+//! The ways to a replica's orderer: for the group's clients, and for the node's log and peers.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use quorate_group::orderer::Input;
+use quorate_group::{Orderer, Target, applied_id};
+use quorate_protocol::codec::Reader;
+use quorate_protocol::{Event, Index, LogId, Membership, NodeId, ReadId, Seq};
+use quorate_storage::{Image, ImageWriter, StorageError};
+use quorate_wire::{PeerRequest, PeerResponse, Roster};
+
+use super::Replica;
+use super::consensus::{ConsensusInput, Core, Driver, InProgress};
+use super::handles::{AnyMachine, AnyOrderer};
+use crate::node::combiner::Combiner;
+use crate::node::groups::GroupHandle;
+
+/// Connect an orderer with its replica and its machine, and with the log and the peers.
+pub fn connect<C: Core>(
+    replica: &Arc<Replica>,
+    orderer: Orderer<C>,
+    machine: &Arc<dyn AnyMachine>,
+) -> Arc<Combiner<Driver<C>>> {
+    let in_progress = Arc::new(InProgress::default());
+    let driver = Driver::new(Arc::clone(replica), orderer, Arc::clone(machine), Arc::clone(&in_progress));
+    let core = Arc::new(Combiner::new(driver));
+    let handle = ConsensusHandle { core: Arc::downgrade(&core), in_progress };
+    assert!(
+        replica.handles.set((Box::new(handle.clone()), Arc::downgrade(machine))).is_ok(),
+        "a replica has one orderer"
+    );
+    let handle = NodeHandle { replica: Arc::clone(replica), machine: Arc::clone(machine), core: handle };
+    replica.node.groups.register(replica.id, Arc::new(handle));
+    core
+}
+
+/// For the replica itself, so it must not hold the replica. Does nothing once the core has ended.
+struct ConsensusHandle<C: Core> {
+    core: Weak<Combiner<Driver<C>>>,
+    in_progress: Arc<InProgress>,
+}
+
+impl<C: Core> Clone for ConsensusHandle<C> {
+    fn clone(&self) -> Self {
+        ConsensusHandle { core: Weak::clone(&self.core), in_progress: Arc::clone(&self.in_progress) }
+    }
+}
+
+impl<C: Core> ConsensusHandle<C> {
+    fn submit(&self, input: ConsensusInput<C::Message>) {
+        if let Some(core) = self.core.upgrade() {
+            core.submit(input);
+        }
+    }
+
+    fn defer(&self, input: ConsensusInput<C::Message>) {
+        if let Some(core) = self.core.upgrade() {
+            core.defer(input);
+        }
+    }
+
+    /// Queue an input, and run the core unless it `will_run` soon anyway.
+    fn submit_unless(&self, will_run: &AtomicBool, input: Input<C::Message>) {
+        let Some(core) = self.core.upgrade() else { return };
+        core.enqueue([ConsensusInput::Orderer(input)]);
+        // Read after the input is queued: a run that clears the flag takes the queue once more afterwards.
+        if !will_run.load(Ordering::SeqCst) {
+            core.run_inline();
+        }
+    }
+}
+
+impl<C: Core> AnyOrderer for ConsensusHandle<C> {
+    fn propose(&self, commands: Vec<Bytes>) {
+        self.submit_unless(&self.in_progress.write, Event::Propose(commands).into());
+    }
+    fn propose_as_leader(&self, round: u64, commands: Vec<Bytes>) {
+        self.submit_unless(&self.in_progress.write, Input::LeaderCommands { round, commands });
+    }
+    fn read(&self, id: ReadId) {
+        self.submit_unless(&self.in_progress.read, Event::Read(id).into());
+    }
+    fn checkpointed(&self, index: Index) {
+        self.submit(Event::Compact(index).into());
+    }
+    fn set_target(&self, target: Target, at: Index) {
+        self.submit(ConsensusInput::Orderer(Input::Target { target, at }));
+    }
+    fn suspend(&self, is_suspended: bool) {
+        self.submit(ConsensusInput::Orderer(Input::Suspend(is_suspended)));
+    }
+    fn tick(&self) {
+        self.submit(ConsensusInput::Clock);
+    }
+    fn transfer_leadership(&self, to: NodeId) {
+        self.submit(Event::Transfer(to).into());
+    }
+    fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>) {
+        let ready = image.map(|(id, membership)| Event::SnapshotReady { to, id, membership });
+        self.submit(ready.unwrap_or(Event::SnapshotSent { to, ok: false }).into());
+    }
+}
+
+/// For the node's log and peers.
+struct NodeHandle<C: Core> {
+    replica: Arc<Replica>,
+    machine: Arc<dyn AnyMachine>,
+    core: ConsensusHandle<C>,
+}
+
+impl<C: Core> GroupHandle for NodeHandle<C> {
+    fn durable(&self, seq: Seq, more_to_write: bool) {
+        match more_to_write {
+            true => self.core.defer(Event::Durable(seq).into()),
+            false => self.core.submit(Event::Durable(seq).into()),
+        }
+    }
+
+    fn rewrite_log(&self) {
+        self.core.defer(ConsensusInput::RewriteLog);
+    }
+
+    fn receive(&self, from: NodeId, message: Bytes) -> io::Result<()> {
+        let message = Reader::whole::<C::Message>(message).map_err(io::Error::other)?;
+        if C::carries_snapshot(&message).is_some() {
+            return Err(io::Error::other("a snapshot came without its image"));
+        }
+        self.core.submit(Event::Receive { from, message }.into());
+        Ok(())
+    }
+
+    fn receive_snapshot(
+        &self,
+        from: NodeId,
+        message: Bytes,
+        image: Image,
+        accept: &mut dyn FnMut() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let message = Reader::whole::<C::Message>(message).map_err(io::Error::other)?;
+        if C::carries_snapshot(&message) != Some(applied_id(&image.meta)) {
+            return Err(io::Error::other("a snapshot came without its image"));
+        }
+        accept()?;
+        self.core.submit(ConsensusInput::WithImage(Event::Receive { from, message }.into(), Box::new(image)));
+        Ok(())
+    }
+
+    fn image_writer(&self) -> Result<ImageWriter, StorageError> {
+        // Two connections may begin to send an image at the same time.
+        let _files = self.replica.files_lock.lock();
+        ImageWriter::create(&self.replica.files.directory, &self.replica.files.options)
+    }
+
+    fn link_reset(&self, peer: NodeId) {
+        self.core.submit(Event::LinkReset(peer).into());
+    }
+
+    fn snapshot_sent(&self, peer: NodeId, ok: bool) {
+        self.core.defer(Event::SnapshotSent { to: peer, ok }.into());
+    }
+
+    fn answer(&self, request: PeerRequest) -> PeerResponse {
+        let PeerRequest::Rest { leader, round, last } = request else { return self.machine.answer(request) };
+        self.core.submit(ConsensusInput::Orderer(Input::Rest {
+            leader: NodeId(leader),
+            round,
+            last: Index(last),
+        }));
+        // Nobody waits for it.
+        PeerResponse::InSync { ready: true }
+    }
+
+    fn roster(&self) -> Roster {
+        self.replica.roster()
+    }
+
+    fn merge_roster(&self, roster: &Roster) {
+        self.replica.merge_roster(roster);
+    }
+
+    fn removed_by_peers(&self) {
+        self.replica.end_removed();
+    }
+}

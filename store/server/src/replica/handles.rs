@@ -1,0 +1,78 @@
+//! A replica's orderer without the type of its protocol, and its machine without that of its kind.
+
+use bytes::Bytes;
+use quorate_group::Target;
+use quorate_kv::State;
+use quorate_protocol::{DropReason, Entry, Index, LogId, Membership, NodeId, ReadId, Role};
+use quorate_storage::{Image, Store};
+use quorate_wire::{PeerRequest, PeerResponse};
+
+/// Each method gives the orderer an [`Input`](quorate_group::orderer::Input). None waits for the outcome.
+pub trait AnyOrderer: Send + Sync {
+    fn propose(&self, commands: Vec<Bytes>);
+
+    fn propose_as_leader(&self, round: u64, commands: Vec<Bytes>);
+
+    fn read(&self, id: ReadId);
+
+    fn checkpointed(&self, index: Index);
+
+    fn set_target(&self, target: Target, at: Index);
+
+    fn suspend(&self, is_suspended: bool);
+
+    /// Ticks may be due.
+    fn tick(&self);
+
+    fn transfer_leadership(&self, to: NodeId);
+
+    /// An image for this peer is staged, with this last entry and this membership; `None` if none can be sent now.
+    fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>);
+}
+
+/// From the orderer to the machine.
+pub enum ApplyInput {
+    Entries(Vec<Entry>),
+    ReadsConfirmed(Vec<ReadId>, Index),
+    Role {
+        role: Role,
+        round: u64,
+    },
+    Dropped(Vec<Bytes>, DropReason),
+    Ticks(u32),
+    /// Replace the state by this image, then answer.
+    Install(Image, crossbeam_channel::Sender<()>),
+    Stop,
+}
+
+pub trait AnyMachine: Send + Sync {
+    fn submit(&self, input: ApplyInput);
+
+    /// Run as the machine's own thread, until it ends.
+    fn run(&self);
+
+    /// Call `read` under the state's read lock.
+    fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>));
+
+    /// Call `write` under the write lock. With `is_saving`, the store then has everything that a checkpoint must have.
+    fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>));
+
+    /// See [`Host::answer`](super::apply::Host::answer).
+    fn answer(&self, request: PeerRequest) -> PeerResponse;
+
+    fn fail_requests(&self);
+}
+
+impl dyn AnyMachine {
+    pub fn read<T>(&self, read: impl FnOnce(&State<Store>) -> T) -> T {
+        let (mut read, mut result) = (Some(read), None);
+        self.lock_shared(&mut |store| result = read.take().map(|read| read(store)));
+        result.expect("it is called once")
+    }
+
+    pub fn write<T>(&self, is_saving: bool, write: impl FnOnce(&mut State<Store>) -> T) -> T {
+        let (mut write, mut result) = (Some(write), None);
+        self.lock_exclusive(is_saving, &mut |store| result = write.take().map(|write| write(store)));
+        result.expect("it is called once")
+    }
+}

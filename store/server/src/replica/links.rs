@@ -1,0 +1,140 @@
+//! The consequences of a group's members for its replica:
+//!
+//! - the links to peers: to everyone in the cluster's members table, and to everyone whom the core still needs;
+//! - the orderer's [`Target`];
+//! - the end of this node: it has been removed, and either it has applied that or a peer says so.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_group::Target;
+use quorate_kv::Members;
+use quorate_protocol::{Index, Membership, NodeId, Status};
+use quorate_wire::Roster;
+
+use super::Replica;
+use crate::node::KeyspacesInput;
+use crate::node::peers::registry::PeerAddresses;
+
+/// How long a removed member keeps running so that its last answers get out, as in etcd.
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
+
+/// How long it keeps running for keyspaces that have not removed it yet, and may need its vote for that.
+const KEYSPACES_GRACE: Duration = Duration::from_secs(5);
+
+/// Between two attempts to confirm the members of the cluster.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Replica {
+    pub(super) fn members_applied(&self, table: &Arc<Members>, membership: &Membership) {
+        self.view.set_membership(membership);
+        if !self.is_first() {
+            return self.on_members_changed();
+        }
+        self.view.set_target(table, Target::of_members(table));
+        self.on_members_changed();
+        self.node.peers.broadcast_roster(self.roster());
+        self.node.keyspaces.send(KeyspacesInput::Members);
+        self.all_others().iter().for_each(Replica::update_target);
+        let own = NodeId(self.member());
+        if table.is_removed(own.0) && !membership.is_joint() && !membership.contains(own) {
+            self.end_removed();
+        }
+    }
+
+    /// Give the orderer its target: that of the directory, once a linearizable read has confirmed it.
+    pub fn update_target(self: &Arc<Self>) {
+        let at = Index(self.applied.load(Ordering::SeqCst));
+        let Some(first) = self.first.clone() else {
+            return self.orderer().set_target(Target::of_members(&self.view.table()), at);
+        };
+        let replica = Arc::clone(self);
+        self.node.runtime.spawn(async move {
+            while first.confirm_read().await.is_err() {
+                replica.pause(CONFIRM_INTERVAL, replica.deadline(None)).await.ok()?;
+            }
+            let meta = first.machine()?.read(|store| store.meta().clone());
+            let target = Target::of_directory(&meta, replica.id)?;
+            replica.view.set_target(&meta.members, target.clone());
+            replica.on_members_changed();
+            replica.orderer().set_target(target, at);
+            Some(())
+        });
+    }
+
+    /// Take over what the consensus core reports.
+    pub fn update_status(&self, status: &Status, settled: Option<u64>) {
+        if !self.view.set_status(status, settled) {
+            return;
+        }
+        let membership = &status.membership;
+        let voters: Vec<String> =
+            membership.voters().nodes().iter().map(|node| format!("{:x}", node.0)).collect();
+        let (joint, write_quorum) = (membership.is_joint(), membership.write_quorum());
+        tracing::info!(group = self.id, ?voters, joint, write_quorum, "another membership is in force");
+        self.on_members_changed();
+    }
+
+    fn on_members_changed(&self) {
+        self.update_links();
+        self.view.changed.send_replace(());
+    }
+
+    /// Keep links to the peers that this group needs: to none if the node's replica of a keyspace has ended.
+    pub fn update_links(&self) {
+        let peers = &self.node.peers;
+        peers.follow(self.id, |linked| {
+            if !self.is_first() && self.is_stopping() {
+                return PeerAddresses::new();
+            }
+            let (wanted, removed) = self.view.peers(linked);
+            if self.is_first() {
+                peers.ban(removed);
+            }
+            wanted
+        });
+    }
+
+    /// This member has been removed from the cluster: end the node, once the last answers are out.
+    pub fn end_removed(&self) {
+        if !self.view.set_removed() {
+            return;
+        }
+        self.view.changed.send_replace(());
+        tracing::warn!("this member has been removed from the cluster; it stops serving");
+        let (node, keyspaces, own) = (Arc::clone(&self.node), self.all_others(), NodeId(self.member()));
+        self.node.runtime.spawn(async move {
+            let deadline = tokio::time::Instant::now() + KEYSPACES_GRACE;
+            tokio::time::sleep(REMOVAL_GRACE).await;
+            while keyspaces.iter().any(|keyspace| keyspace.view.is_configured(own))
+                && tokio::time::Instant::now() < deadline
+            {
+                tokio::time::sleep(CONFIRM_INTERVAL).await;
+            }
+            node.stop_signal.removed();
+        });
+    }
+
+    pub fn is_learner(&self) -> bool {
+        self.view.is_learner(self.member())
+    }
+
+    pub fn roster(&self) -> Roster {
+        let table = self.view.table();
+        Roster {
+            cluster: self.node.identity.cluster,
+            protocol: self.node.peers.protocol().to_owned(),
+            leader: self.leadership.leader().unwrap_or(0),
+            members: table.iter().cloned().collect(),
+            removed: table.removed().iter().copied().collect(),
+        }
+    }
+
+    /// A peer has sent its roster: it may list members that this node has not heard of yet.
+    pub fn merge_roster(&self, roster: &Roster) {
+        if roster.cluster == self.node.identity.cluster && self.view.add_unconfirmed(roster) {
+            self.update_links();
+        }
+    }
+}

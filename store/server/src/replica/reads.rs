@@ -1,0 +1,72 @@
+//! Linearizable reads, and how current a replica is.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_api::ApiError;
+
+use super::conditions::{Deadline, Waited, wait_for};
+use super::{Replica, ticks};
+
+impl Replica {
+    /// [`confirm_read_by`](Self::confirm_read_by) for requests of the node itself.
+    pub async fn confirm_read(&self) -> Result<(), ApiError> {
+        self.confirm_read_by(self.deadline(None)).await
+    }
+
+    /// Wait until a read of this node's state is linearizable.
+    ///
+    /// # Errors
+    /// That could not be confirmed.
+    pub async fn confirm_read_by(&self, deadline: Deadline) -> Result<(), ApiError> {
+        let waiter = self.reads.register(0).ok_or(ApiError::TooManyRequests)?;
+        let begun = now_ms();
+        self.orderer().read(quorate_protocol::ReadId(waiter.number()));
+        let waited = wait_for(deadline, waiter.wait()).await;
+        self.read_result(waited, deadline)?;
+        self.current_at.fetch_max(begun + 1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns true if this node has applied again what it had applied before it started: clients may have seen all of that.
+    pub fn has_caught_up(&self) -> bool {
+        match self.first {
+            None => self.node.readiness.is_set(),
+            Some(_) => self.current_at.load(Ordering::Relaxed) != 0,
+        }
+    }
+
+    /// Wait for [`has_caught_up`](Self::has_caught_up). A keyspace's group begins to find out when its first client asks: there may
+    /// be thousands of them, at rest.
+    ///
+    /// # Errors
+    /// The group has no majority, for example.
+    pub async fn catch_up(&self) -> Result<(), ApiError> {
+        if self.has_caught_up() { Ok(()) } else { self.confirm_read().await }
+    }
+
+    /// How long ago this node's state was last known to be current. `None`: never.
+    pub fn lag(&self) -> Option<Duration> {
+        let current_at = self.current_at.load(Ordering::Relaxed).checked_sub(1)?;
+        Some(Duration::from_millis(now_ms().saturating_sub(current_at)))
+    }
+
+    /// What a client is told of the confirmation of its read, which is `true` if it succeeded.
+    ///
+    /// # Errors
+    /// The read could not be confirmed.
+    pub fn read_result(&self, waited: Waited<bool>, deadline: Deadline) -> Result<(), ApiError> {
+        let error = match waited {
+            Waited::Done(true) => return Ok(()),
+            Waited::Stopped => return Err(ApiError::Stopped),
+            Waited::Done(false) => self.timeout_error(),
+            Waited::Expired => self.expiry_error(deadline),
+        };
+        self.node.metrics.reads_failed.inc();
+        Err(error)
+    }
+}
+
+fn now_ms() -> u64 {
+    ticks::now().as_millis() as u64
+}

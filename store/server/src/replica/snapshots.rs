@@ -1,0 +1,62 @@
+//! Sending a follower the whole state.
+//!
+//! When the log no longer reaches back to what a follower needs, the leader writes a checkpoint, pins its image and sends it
+//! over a connection of its own, so that heartbeats are not delayed. The core's message follows on the same connection: the
+//! receiver accepts it only with the complete image.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_group::{applied_id, membership};
+use quorate_protocol::{LogId, Membership, NodeId};
+use quorate_storage::{ImageReader, StorageError};
+
+use super::Replica;
+use super::checkpoint::checkpoint;
+use super::handles::AnyMachine;
+
+/// How long to wait for a disconnected peer before the core is told that no image can be sent.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Stage an image for a peer, on a thread of its own, and tell the core which entry it ends with.
+pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId) {
+    let (replica, machine) = (Arc::clone(replica), Arc::clone(machine));
+    std::thread::spawn(move || {
+        let pinned = if wait_connected(&replica, to) { pin(&replica, &machine) } else { Ok(None) };
+        match pinned {
+            Ok(Some((image, id, membership))) => {
+                tracing::info!(to = to.0, index = id.index.0, "sending a snapshot");
+                replica.node.peers.stage_image(replica.id, to, image);
+                replica.orderer().image_staged(to, Some((id, membership)));
+            }
+            Ok(None) => replica.orderer().image_staged(to, None),
+            Err(error) => {
+                tracing::error!("cannot make a snapshot for member {to}: {error}");
+                replica.orderer().image_staged(to, None);
+            }
+        }
+    });
+}
+
+/// Without this, every new entry would cost a checkpoint for as long as a peer is down that needs a snapshot.
+fn wait_connected(replica: &Replica, to: NodeId) -> bool {
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
+    while !replica.node.peers.is_connected(to) {
+        if Instant::now() >= deadline || replica.is_stopping() {
+            return false;
+        }
+        std::thread::sleep(RECONNECT_CHECK_INTERVAL);
+    }
+    true
+}
+
+fn pin(
+    replica: &Replica,
+    machine: &Arc<dyn AnyMachine>,
+) -> Result<Option<(ImageReader, LogId, Membership)>, StorageError> {
+    checkpoint(replica)?;
+    let image = machine.read(|store| store.storage().image())?;
+    let (id, membership) = (applied_id(image.meta()), membership(image.meta()));
+    Ok(Some((image, id, membership)))
+}

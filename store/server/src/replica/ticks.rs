@@ -1,0 +1,114 @@
+//! When a tick of the consensus core is due.
+//!
+//! The core's thread wakes for every tick, but any thread with an input runs the core, and may do so while the core's thread
+//! is delayed: the machine is busy, or the process was suspended (SIGSTOP, a paused virtual machine) and continues with a
+//! message in hand. Where reads are served by lease, that would be unsafe: a leader that slept past the end of its lease
+//! would answer from an outdated state. So with leases every run of the core reads the clock first, *after* it has taken its
+//! inputs, and processes the due ticks before everything else. A read in hand was requested before the clock was read, so
+//! that moment lies within the read, and a lease valid then covers it.
+//!
+//! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the core's thread wakes, and all
+//! but a few missed ticks are dropped: after a suspension a whole election timeout must not pass in one step.
+//!
+//! The clock continues while the machine sleeps, where the system has such a clock.
+
+use std::time::Duration;
+
+/// The length of a tick.
+pub const TICK: Duration = Duration::from_millis(10);
+
+/// A keyspace that has a leader gets this many ticks at once, to be woken less often.
+pub const TICKS_OF_KEYSPACE: u32 = 5;
+
+/// Ticks processed at once without leases, at most.
+const MAX_TICKS: u32 = 3;
+
+/// Ticks processed at once with leases, at most: many times the longest election timeout, after which more make no
+/// difference.
+const MAX_TICKS_WITH_LEASES: u32 = 100_000;
+
+#[derive(Debug)]
+pub struct Ticks {
+    next_at: Duration,
+    leases: bool,
+    /// Processed at once.
+    max: u32,
+}
+
+impl Ticks {
+    /// `is_keyspace`: [`TICKS_OF_KEYSPACE`] come at once.
+    pub fn begin(leases: bool, is_keyspace: bool) -> Self {
+        let max = match (leases, is_keyspace) {
+            (true, _) => MAX_TICKS_WITH_LEASES,
+            (false, true) => MAX_TICKS + TICKS_OF_KEYSPACE,
+            (false, false) => MAX_TICKS,
+        };
+        Ticks { next_at: now() + TICK, leases, max }
+    }
+
+    /// The number of ticks to process before the inputs in hand. `woken`: the core's thread woke for the clock.
+    pub fn due(&mut self, woken: bool) -> u32 {
+        match woken || self.leases {
+            true => self.due_at(now()),
+            false => 0,
+        }
+    }
+
+    fn due_at(&mut self, now: Duration) -> u32 {
+        let Some(late) = now.checked_sub(self.next_at) else { return 0 };
+        let due = u32::try_from(late.as_nanos() / TICK.as_nanos()).unwrap_or(u32::MAX).saturating_add(1);
+        self.next_at += TICK * due;
+        due.min(self.max)
+    }
+}
+
+/// The time since a fixed moment in the past.
+pub fn now() -> Duration {
+    #[cfg(target_os = "linux")]
+    const CLOCK: rustix::time::ClockId = rustix::time::ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: rustix::time::ClockId = rustix::time::ClockId::Monotonic;
+    let time = rustix::time::clock_gettime(CLOCK);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// Microseconds since 1970.
+pub fn wall_us() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ticks(leases: bool) -> Ticks {
+        Ticks { next_at: TICK, ..Ticks::begin(leases, false) }
+    }
+
+    #[test]
+    fn every_tick_is_due_once() {
+        for leases in [false, true] {
+            let mut ticks = ticks(leases);
+            let at = |tenths: u32| TICK * tenths / 10;
+            let due = [5, 9, 10, 11, 19, 25, 30, 59].map(|tenths| ticks.due_at(at(tenths)));
+            assert_eq!(due, [0, 0, 1, 0, 0, 1, 1, 2]);
+        }
+    }
+
+    #[test]
+    fn missed_ticks_count_only_with_leases() {
+        assert_eq!(ticks(true).due_at(TICK * 500), 500);
+        let mut without = ticks(false);
+        assert_eq!((without.due_at(TICK * 500), without.due_at(TICK * 501)), (MAX_TICKS, 1));
+    }
+
+    #[test]
+    fn without_leases_only_the_cores_thread_reads_the_clock() {
+        let mut without = Ticks { next_at: now(), ..ticks(false) };
+        std::thread::sleep(TICK);
+        assert_eq!(without.due(false), 0);
+        assert!(without.due(true) > 0);
+        let mut with_leases = Ticks { next_at: now(), ..ticks(true) };
+        assert!(with_leases.due(false) > 0);
+    }
+}

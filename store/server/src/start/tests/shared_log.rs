@@ -1,0 +1,259 @@
+//! Two keyspaces on each of three nodes, over one log and one connection for each pair of nodes.
+//!
+//! Each node is a process of its own, so that it can be killed: this test binary, started again with [`NODE`] set. It takes
+//! commands on its standard input and ends with it.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_kv::{Command as KvCommand, KeyRange, KeyspaceChange, Put, Range};
+
+use super::{config, free_ports};
+use crate::config::Config;
+use crate::group::Group;
+use crate::start::running::Node;
+
+/// Set in a node's process: its number, the directory, and all ports.
+const NODE: &str = "QUORATE_TEST_NODE";
+
+/// Begins every answer, to tell it from the output of the test runner.
+const ANSWER: &str = "answer: ";
+
+const TEST: &str = "start::tests::shared_log::a_killed_node_recovers_both";
+
+struct Process {
+    child: Child,
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+}
+
+impl Process {
+    fn start(own: usize, directory: &Path, ports: &[u16]) -> Process {
+        let ports: Vec<String> = ports.iter().map(ToString::to_string).collect();
+        let mut child = Command::new(std::env::current_exe().expect("this binary"))
+            .args(["--exact", TEST, "--nocapture"])
+            .env(NODE, format!("{own} {} {}", directory.display(), ports.join(" ")))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("a process");
+        let input = child.stdin.take().expect("piped");
+        let output = BufReader::new(child.stdout.take().expect("piped"));
+        Process { child, input, output }
+    }
+
+    /// Send a command and wait for its answer.
+    fn ask(&mut self, command: &str) -> String {
+        writeln!(self.input, "{command}").expect("the node runs");
+        let mut line = String::new();
+        loop {
+            line.clear();
+            assert_ne!(self.output.read_line(&mut line).expect("text"), 0, "the node ended at {command}");
+            if let Some((_, answer)) = line.trim_end().split_once(ANSWER) {
+                return answer.to_owned();
+            }
+        }
+    }
+
+    /// Repeat a command until it succeeds: a group without a leader answers with an error.
+    fn ask_until_ok(&mut self, command: &str) -> String {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            match self.ask(command).split_once(' ') {
+                Some(("ok", answer)) => return answer.to_owned(),
+                _ if Instant::now() > deadline => panic!("{command} never succeeds"),
+                _ => std::thread::sleep(Duration::from_millis(50)),
+            }
+        }
+    }
+
+    fn kill(&mut self) {
+        self.child.kill().expect("it runs");
+        self.child.wait().expect("it ends");
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn create(name: &str) -> KvCommand {
+    KvCommand::Keyspace(KeyspaceChange::Create {
+        name: name.to_owned(),
+        settings: Default::default(),
+        write_quorum: 0,
+        replicas: Vec::new(),
+    })
+}
+
+/// The group of a keyspace that this node serves.
+fn group(node: &Node, keyspace: &str) -> Option<Arc<Group>> {
+    match keyspace {
+        "default" => Some(Arc::clone(node.first())),
+        name => node.first().keyspaces.get(name),
+    }
+}
+
+/// `create KEYSPACE`, `put KEYSPACE KEY VALUE` or `get KEYSPACE KEY`.
+fn execute(node: &Node, command: &str) -> Result<String, String> {
+    let words: Vec<&str> = command.split(' ').collect();
+    let propose = |group: &Group, command: &KvCommand| {
+        let applied = node.node.runtime.block_on(group.propose_as_node(command));
+        Ok(applied.map_err(|error| error.text())?.revision.to_string())
+    };
+    if words[0] == "create" {
+        return propose(node.first(), &create(words[1]));
+    }
+    let group = group(node, words[1]).ok_or("no such keyspace")?;
+    let key = words[2].to_owned();
+    match words[0] {
+        "put" => {
+            let put = Put { key: key.into(), value: words[3].to_owned().into(), ..Put::default() };
+            propose(&group, &KvCommand::Put(put))
+        }
+        _ => {
+            node.node.runtime.block_on(group.confirm_read()).map_err(|error| error.text())?;
+            let found = group.state.read().range(&Range {
+                range: KeyRange { key: key.into(), ..KeyRange::default() },
+                ..Range::default()
+            });
+            let found = found.map_err(|error| format!("{error:?}"))?;
+            Ok(found.kvs.first().map_or(String::new(), |kv| String::from_utf8_lossy(&kv.value).into_owned()))
+        }
+    }
+}
+
+/// Run a node until the standard input ends.
+fn run_node(parameters: &str) {
+    let mut words = parameters.split(' ');
+    let own = words.next().and_then(|own| own.parse().ok()).expect("a number");
+    let directory = Path::new(words.next().expect("a directory"));
+    let ports: Vec<u16> = words.map(|port| port.parse().expect("a port")).collect();
+    let node = Node::start(config(own, &ports, directory)).expect("a node");
+    for command in std::io::stdin().lines() {
+        match execute(&node, &command.expect("text")) {
+            Ok(answer) => println!("{ANSWER}ok {answer}"),
+            Err(error) => println!("{ANSWER}error {error}"),
+        }
+    }
+    node.shutdown();
+}
+
+#[test]
+fn a_killed_node_recovers_both() {
+    if let Ok(parameters) = std::env::var(NODE) {
+        return run_node(&parameters);
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let ports = free_ports(6);
+    let mut nodes: Vec<Process> = (0..3).map(|own| Process::start(own, directory.path(), &ports)).collect();
+
+    nodes[1].ask_until_ok("create b");
+    // They share nothing: the same key has a value in each.
+    nodes[0].ask_until_ok("put default k first");
+    nodes[1].ask_until_ok("put b k second");
+    assert_eq!(nodes[2].ask_until_ok("get default k"), "first");
+    assert_eq!(nodes[2].ask_until_ok("get b k"), "second");
+
+    nodes[2].kill();
+    for n in 0..200 {
+        nodes[0].ask_until_ok(&format!("put default k{n} {n}"));
+        nodes[1].ask_until_ok(&format!("put b k{n} -{n}"));
+    }
+    nodes[2] = Process::start(2, directory.path(), &ports);
+    for n in [0, 77, 199] {
+        assert_eq!(nodes[2].ask_until_ok(&format!("get default k{n}")), n.to_string());
+        assert_eq!(nodes[2].ask_until_ok(&format!("get b k{n}")), format!("-{n}"));
+    }
+
+    // With another node gone, each group needs the one that came back.
+    nodes[0].kill();
+    nodes[1].ask_until_ok("put default k third");
+    nodes[1].ask_until_ok("put b k fourth");
+    assert_eq!(nodes[2].ask_until_ok("get default k"), "third");
+    assert_eq!(nodes[2].ask_until_ok("get b k"), "fourth");
+    assert!(directory.path().join("n2/state-2").exists() && directory.path().join("n2/state").exists());
+}
+
+#[test]
+fn a_deleted_keyspace_leaves_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = config(0, &free_ports(2), directory.path());
+    let data_dir = config.data_dir.clone();
+    let node = Node::start(config.clone()).expect("a node");
+    let propose = |group: &Group, command: &KvCommand| {
+        node.node.runtime.block_on(group.propose_as_node(command)).expect("applied").outcome.expect("valid")
+    };
+    let wait_for = |node: &Node, is_there: bool| {
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while group(node, "b").is_some() != is_there {
+            assert!(Instant::now() < deadline, "the keyspace is there: {}", !is_there);
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    };
+    propose(node.first(), &create("b"));
+    wait_for(&node, true);
+    let put = Put { key: "k".into(), value: "v".into(), ..Put::default() };
+    propose(&group(&node, "b").expect("served"), &KvCommand::Put(put));
+    propose(node.first(), &KvCommand::Keyspace(KeyspaceChange::Delete { name: "b".into() }));
+    wait_for(&node, false);
+    // A new one of the same name is empty, also after a restart.
+    propose(node.first(), &create("b"));
+    wait_for(&node, true);
+    assert_eq!(group(&node, "b").expect("served").revision(), 1);
+    node.shutdown();
+    assert!(!data_dir.join("state-2").exists() && data_dir.join("state-3").exists());
+    let node = Node::start(config).expect("a node");
+    wait_for(&node, true);
+    let served = group(&node, "b").expect("served");
+    assert_eq!((served.id, served.revision()), (3, 1));
+    node.shutdown();
+    assert!(!data_dir.join("state-2").exists(), "the log brings it back");
+}
+
+/// The bytes of the files in a directory.
+fn size(directory: &Path) -> u64 {
+    let files = std::fs::read_dir(directory).expect("a directory");
+    files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |metadata| metadata.len())).sum()
+}
+
+#[test]
+fn an_idle_keyspace_does_not_pin_the_log() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let segment_bytes = 2 << 20;
+    let config = Config {
+        wal_segment_bytes: segment_bytes,
+        snapshot_count: 1,
+        ..config(0, &free_ports(2), directory.path())
+    };
+    let wal = config.data_dir.join("wal");
+    let node = Node::start(config).expect("a node");
+    let propose = |group: &Group, command: &KvCommand| {
+        node.node.runtime.block_on(group.propose_as_node(command)).expect("applied").outcome.expect("valid")
+    };
+    let put = |group: &Group, key: String, value: Vec<u8>| {
+        propose(group, &KvCommand::Put(Put { key: key.into(), value: value.into(), ..Put::default() }));
+    };
+    propose(node.first(), &create("b"));
+    let idle = loop {
+        match group(&node, "b") {
+            Some(group) => break group,
+            None => std::thread::sleep(Duration::from_millis(5)),
+        }
+    };
+    put(&idle, "k".into(), b"v".to_vec());
+    let mut largest = 0;
+    for n in 0..80 {
+        put(node.first(), format!("k{}", n % 4), vec![b'v'; 1 << 20]);
+        largest = largest.max(size(&wal));
+    }
+    node.shutdown();
+    // Without rewriting, 80 MiB of entries would be kept for the one entry of the other.
+    assert!(largest < 30 * segment_bytes, "{} segments", largest / segment_bytes);
+}
