@@ -2,7 +2,8 @@
 //!
 //! | subject | file |
 //! |---|---|
-//! | consensus and the store | `checks` |
+//! | consensus | `checks` |
+//! | keyspaces | `store`, `rights` |
 //! | nothing is committed that was not chosen | `chosen_first` |
 //! | what a log must have after a restart | `log_recovery` |
 //! | atomic commit, and how long sites are in doubt | `commit`, `doubts` |
@@ -17,6 +18,8 @@
 //! | KnownCommands: a member can read every committed command ([`Releases`](crate::base::releases::Releases)) | at every applied entry |
 //! | ChosenFirst, [`chosen_first`] | at every write, sync and commit |
 //! | LogRecovery, [`log_recovery`]; StateRecovery: the log still has every entry that the state lacks, unless a checkpoint was lost | at every start |
+//! | TransferBeforeRemoval: a leader that has a successor does not propose its own removal | at every change of the membership |
+//! | ReplicaKept: no node removes a replica that is a voter | at every removal |
 //! | LogWorks: the log accepts every write unless its disk has failed | at every write |
 //! | SnapshotImage, Wire: everything that arrives decodes to what was sent | at every message |
 //! | KeysFollow, LookupCorrect, LookupAnswered: [`crate::chord`]; LookupOnce: no lookup has two results | during recovery; always |

@@ -38,6 +38,7 @@ fn seeds_that_found_bugs_pass() {
         (Protocol::Raft, 5),
         // The operator let a removed node run on.
         (Protocol::Paxos, 262),
+        (Protocol::Paxos, 594),
     ];
     for (protocol, seed) in found {
         assert_eq!(run(&options(protocol, seed), None).failure, None);

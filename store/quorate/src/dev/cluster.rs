@@ -66,7 +66,7 @@ impl<'a> Cluster<'a> {
     pub(super) fn wait(&mut self) -> End {
         loop {
             let end = self.endings.wait();
-            if let Some(end) = self.go_on(end) {
+            if let Some(end) = self.resume_after(end) {
                 return end;
             }
         }
@@ -74,11 +74,11 @@ impl<'a> Cluster<'a> {
 
     /// Returns a reason to end if there is one within this time.
     pub(super) fn ended_within(&mut self, time: Duration) -> Option<End> {
-        self.endings.within(time).and_then(|end| self.go_on(end))
+        self.endings.within(time).and_then(|end| self.resume_after(end))
     }
 
     /// A node that was removed from the cluster ends alone. Returns any other reason.
-    fn go_on(&mut self, end: End) -> Option<End> {
+    fn resume_after(&mut self, end: End) -> Option<End> {
         let End::Removed { member, .. } = &end else { return Some(end) };
         let removed = self.nodes.iter().position(|(config, _)| config.name == *member);
         if let Some(at) = removed {
