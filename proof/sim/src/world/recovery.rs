@@ -101,6 +101,13 @@ impl<C: Consensus> Cluster<C> {
         }
         let verdict = self.base.env.commit_checks.check_termination(self.base.env.now);
         self.base.env.checks.check(verdict);
+        // A removed node can still lead a keyspace, whose move the operator waits for. Real members refuse its connections.
+        if stage == Stage::Membership
+            && self.base.env.swarm.keyspaces > 0
+            && self.settled_membership(0).is_some()
+        {
+            self.stop_removed(0);
+        }
         match stage {
             Stage::Leader if self.all_groups(Self::has_leader) => self.recovery.stage = Stage::Membership,
             Stage::Membership if self.all_groups(Self::has_wanted_membership) => {
