@@ -162,7 +162,7 @@ finds! {
     lease_without_drift_bound: Raft LeaseWithoutBound, CLIENTS, 314, DEPOSED;
     lease_kept_on_transfer: Raft LeaseKeptOnTransfer, CLIENTS, 0, TRANSFERS;
     vote_after_restart_under_lease: Raft VoteUnderLease, CLIENTS, 212;
-    joint_skipped: Raft JointSkipped, LOGS, 121;
+    joint_skipped: Raft JointSkipped, LOGS, 240;
     damage_forgotten: Raft DamageForgotten, LOGS, 225;
     snapshot_acked_early: Raft SnapshotAckedEarly, STATES, 1;
     image_older_than_label: Raft ImageOlderThanLabel, STATES, 0;
@@ -198,7 +198,7 @@ finds! {
     paxos_gaps_closed: Paxos GapsClosed, LOGS, 36, GAPS;
     paxos_round_reused: Paxos RoundReused, &["OneValuePerBallot", "Liveness"], 0;
     paxos_quorums_disjoint: Paxos QuorumsDisjoint, LOGS, 3;
-    paxos_joint_skipped: Paxos JointSkipped, LOGS, 9;
+    paxos_joint_skipped: Paxos JointSkipped, LOGS, 1;
     paxos_ack_before_fsync: Paxos AckBeforeFsync, LOGS, 0;
     paxos_read_without_quorum_round: Paxos ReadWithoutQuorumRound, CLIENTS, 12;
     paxos_read_tokens_reused: Paxos ReadTokensReused, CLIENTS, 2, QUESTIONS;
