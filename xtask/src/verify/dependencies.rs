@@ -230,11 +230,8 @@ mod tests {
     fn an_edge_the_wrong_way_is_found() {
         let found = with("group", "dependencies", "quorate-raft = { workspace = true }");
         assert_eq!(found.len(), 1);
-        assert!(
-            found[0].starts_with("store/group/Cargo.toml:5: replica may not depend on raft"),
-            "{found:?}"
-        );
-        assert_eq!(with("kv", "dependencies", "quorate-protocol.workspace = true").len(), 1);
+        assert!(found[0].starts_with("store/group/Cargo.toml:5: group may not depend on raft"), "{found:?}");
+        assert_eq!(with("kv", "dependencies", "quorate-group.workspace = true").len(), 1);
     }
 
     #[test]

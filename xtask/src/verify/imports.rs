@@ -186,6 +186,7 @@ mod tests {
             ("src/node/log.rs", "\nuse crate::group::apply;"),
             ("src/config/url.rs", ""),
             ("src/group/apply.rs", ""),
+            ("src/replica/apply.rs", ""),
         ];
         let upward = found(&files);
         assert!(upward.len() == 1 && upward[0].starts_with("store/server/src/node/log.rs:2: "), "{upward:?}");
