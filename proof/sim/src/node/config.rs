@@ -42,7 +42,11 @@ pub fn limits(group: GroupId, leads_first: bool, env: &Env) -> Limits {
         request_ticks: (election * swarm.limits.patience_tenths / 10).max(1),
         retry_ticks: u64::from(swarm.heartbeat_ticks / 2).max(1),
         single_voter_ticks: 4 * swarm.election_ticks,
-        first_leader_ticks: if leads_first { 2 * swarm.election_ticks } else { 0 },
+        first_leader_ticks: if leads_first && swarm.lease_drift.is_none() {
+            2 * swarm.election_ticks
+        } else {
+            0
+        },
         max_proposals: swarm.limits.proposals,
         max_reads: swarm.limits.reads,
         retain_entries: swarm.retain_entries,

@@ -36,6 +36,9 @@ fn seeds_that_found_bugs_pass() {
         (Protocol::Raft, 0),
         // A node whose directory was behind removed a replica that had become a voter again.
         (Protocol::Raft, 5),
+        // The preferred leader restarted and campaigned at once, while another leader's read lease rested on its promise.
+        (Protocol::Paxos, 3455),
+        (Protocol::Paxos, 5422),
         // The operator let a removed node run on.
         (Protocol::Paxos, 262),
         (Protocol::Paxos, 594),
