@@ -249,11 +249,11 @@ bugs! {
         "members that differ";
     /// A group at rest does not notice that a connection has ended.
     RestsThroughReset: "rests-through-reset", ANY,
-        "docs/keyspaces.md: idle keyspaces",
+        "docs/keyspaces.md: at rest",
         "a dead leader is not replaced";
     /// A group at rest does not wake for a member that campaigns.
     RestsThroughCampaign: "rests-through-campaign", ANY,
-        "docs/keyspaces.md: idle keyspaces",
+        "docs/keyspaces.md: at rest",
         "a member stays without a leader";
     /// A participant sends its Yes before it is durable.
     YesForgotten: "yes-forgotten", ATOMIC,

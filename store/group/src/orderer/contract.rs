@@ -19,6 +19,8 @@ pub struct Limits {
     pub single_voter_ticks: u32,
     /// This replica should lead a new group first: with its first tick it gets up to this many more, until it campaigns, and
     /// so again after ever longer pauses, until it has known a leader. Must exceed the election timeout; 0 to wait like others.
+    ///
+    /// Must be 0 with read leases: these ticks would end a promise that the replica gave before it restarted.
     pub first_leader_ticks: u32,
     /// Proposals waiting for a leader.
     pub max_proposals: usize,
