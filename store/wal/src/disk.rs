@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 use std::io;
+use std::ops::Range;
 
 /// A flat directory of files. Clones share it; a background thread may hold one.
 pub trait Disk: Clone + Send + Sync + 'static {
@@ -48,6 +49,10 @@ pub trait DiskFile: Send + Sync + 'static {
 
     /// Extend the file to `size` bytes: allocate the space, and write zeros over the new part.
     fn allocate(&self, size: u64) -> io::Result<()>;
+
+    /// Free the space of a range, which then reads as zeros; the length stays. Does nothing on a file system that cannot
+    /// punch holes.
+    fn punch(&self, offsets: Range<u64>) -> io::Result<()>;
 
     /// Make the content and the length durable (fdatasync).
     fn sync(&self) -> io::Result<()>;

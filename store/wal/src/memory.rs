@@ -49,6 +49,8 @@ pub enum Operation {
     Allocate,
     /// [`DiskFile::sync`](crate::DiskFile::sync)
     Sync,
+    /// [`DiskFile::punch`](crate::DiskFile::punch)
+    Punch,
 }
 
 /// The outcome of an operation.
@@ -129,8 +131,11 @@ impl State {
 
     /// Returns true if the files may grow by `more` bytes.
     pub(crate) fn has_room(&self, more: u64) -> bool {
-        let used: u64 = self.inodes.values().map(Inode::size).sum();
-        used + more <= self.capacity
+        self.used_bytes() + more <= self.capacity
+    }
+
+    fn used_bytes(&self) -> u64 {
+        self.inodes.values().map(Inode::used_bytes).sum()
     }
 
     fn find(&self, file: &str) -> io::Result<u64> {
@@ -222,6 +227,11 @@ impl MemoryDisk {
     /// Limit the total size of all files.
     pub fn set_capacity(&self, bytes: u64) {
         self.lock().capacity = bytes;
+    }
+
+    /// The total size of all files, without punched holes.
+    pub fn used_bytes(&self) -> u64 {
+        self.lock().used_bytes()
     }
 
     /// Cut the power and switch it on again. `pick(n)` must return a number below `n`. Hook and capacity

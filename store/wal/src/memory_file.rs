@@ -25,6 +25,8 @@ pub(crate) struct Inode {
     dropped: BTreeMap<u64, Sector>,
     /// Sectors that cannot be read until they are written again.
     unreadable: BTreeSet<u64>,
+    /// Punched sectors, which take no space.
+    holes: BTreeSet<u64>,
 }
 
 /// The sectors that `len` bytes touch, at least one.
@@ -36,6 +38,10 @@ fn sectors(offset: u64, len: u64) -> RangeInclusive<u64> {
 impl Inode {
     pub(crate) fn size(&self) -> u64 {
         self.bytes.len() as u64
+    }
+
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.size().saturating_sub((self.holes.len() * SECTOR) as u64)
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
@@ -64,7 +70,7 @@ impl Inode {
     /// The same file with everything durable.
     pub(crate) fn settled(&self) -> Inode {
         let (bytes, unreadable) = (self.bytes.clone(), self.unreadable.clone());
-        Inode { bytes, durable_size: self.size(), unreadable, ..Inode::default() }
+        Inode { bytes, durable_size: self.size(), unreadable, holes: self.holes.clone(), ..Inode::default() }
     }
 
     fn sector(&self, number: u64) -> Sector {
@@ -76,6 +82,7 @@ impl Inode {
     }
 
     fn restore(&mut self, number: u64, sector: &Sector) {
+        self.holes.remove(&number);
         let from = (number as usize * SECTOR).min(self.bytes.len());
         let to = (from + SECTOR).min(self.bytes.len());
         self.bytes[from..to].copy_from_slice(&sector[..to - from]);
@@ -88,6 +95,7 @@ impl Inode {
         let (from, to) = (offset as usize, offset as usize + data.len());
         for number in sectors(offset, data.len() as u64) {
             self.unreadable.remove(&number);
+            self.holes.remove(&number);
             let before = self.sector(number);
             let past = self.unsynced.entry(number).or_default();
             // Written again after a failed sync: the disk may still have the content from before that sync.
@@ -98,6 +106,14 @@ impl Inode {
             self.bytes.resize(to, 0);
         }
         self.bytes[from..to].copy_from_slice(data);
+    }
+
+    fn punch(&mut self, offsets: Range<u64>) {
+        let end = offsets.end.min(self.size());
+        if offsets.start < end {
+            self.write(&vec![0; (end - offsets.start) as usize], offsets.start);
+            self.holes.extend(offsets.start.div_ceil(SECTOR as u64)..end / SECTOR as u64);
+        }
     }
 
     fn sync(&mut self) {
@@ -128,6 +144,7 @@ impl Inode {
         }
         if self.durable_size < self.size() && pick(2) == 0 {
             self.bytes.truncate(self.durable_size as usize);
+            self.holes.retain(|number| *number < self.durable_size / SECTOR as u64);
         }
         self.durable_size = self.size();
     }
@@ -218,6 +235,13 @@ impl DiskFile for MemoryFile {
         self.on_inode(Operation::Allocate, 0, |inode, _| {
             let zeros = vec![0; size.saturating_sub(inode.size()) as usize];
             inode.write(&zeros, inode.size());
+            Ok(())
+        })
+    }
+
+    fn punch(&self, offsets: Range<u64>) -> io::Result<()> {
+        self.on_inode(Operation::Punch, offsets.start, |inode, _| {
+            inode.punch(offsets);
             Ok(())
         })
     }

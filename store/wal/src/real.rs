@@ -10,6 +10,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -167,6 +168,10 @@ impl DiskFile for RealFile {
         Ok(())
     }
 
+    fn punch(&self, offsets: Range<u64>) -> io::Result<()> {
+        if offsets.is_empty() { Ok(()) } else { punch_hole(&self.file, offsets) }
+    }
+
     fn sync(&self) -> io::Result<()> {
         if self.synced { self.file.sync_data() } else { Ok(()) }
     }
@@ -204,6 +209,18 @@ fn reserved(allocated: rustix::io::Result<()>) -> io::Result<()> {
 
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 fn reserve(_: &File, _: u64, _: u64) -> io::Result<()> {
+    Ok(())
+}
+
+#[cfg(any(target_os = "linux", target_os = "android"))]
+fn punch_hole(file: &File, offsets: Range<u64>) -> io::Result<()> {
+    use rustix::fs::FallocateFlags;
+    let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    reserved(rustix::fs::fallocate(file, mode, offsets.start, offsets.end - offsets.start))
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "android")))]
+fn punch_hole(_: &File, _: Range<u64>) -> io::Result<()> {
     Ok(())
 }
 

@@ -1,0 +1,268 @@
+//! Writing, with group commit.
+//!
+//! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn* and syncs for all
+//! that have appended; meanwhile others append and form the next batch. Every sync of the open pack is made in a turn, so
+//! that a failure reaches all blocks that it can concern. What is pending is bounded by the size of a pack.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
+
+use bytes::Bytes;
+use quorate_wal::{Disk, DiskFile};
+
+use crate::blocks::{Blocks, lock};
+use crate::error::BlockError;
+use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
+use crate::pack::Pack;
+
+/// The header is advanced after this much data. It bounds what opening has to check.
+const CHECKPOINT_BYTES: u32 = 16 << 20;
+
+/// A block that is written, but perhaps not durable.
+#[derive(Clone, Debug, Default)]
+#[must_use = "the block is not durable before `Blocks::sync`"]
+pub struct Appended(Arc<OnceLock<Result<(), BlockError>>>);
+
+impl Appended {
+    fn held() -> Self {
+        Appended(Arc::new(OnceLock::from(Ok(()))))
+    }
+}
+
+pub(crate) struct Tail<D: Disk> {
+    open: Option<OpenPack<D>>,
+    last_pack: u32,
+}
+
+struct OpenPack<D: Disk> {
+    pack: Arc<Pack<D>>,
+    next_slot: u32,
+    next_offset: u32,
+    /// `next_offset` when the header was last written.
+    checkpoint: u32,
+    pending: BTreeMap<Key, (Location, Appended)>,
+}
+
+impl<D: Disk> Tail<D> {
+    pub fn after(last_pack: u32) -> Self {
+        Tail { open: None, last_pack }
+    }
+
+    pub fn is_open(&self, name: PackName) -> bool {
+        self.open.as_ref().is_some_and(|open| open.pack.name == name)
+    }
+}
+
+impl<D: Disk> OpenPack<D> {
+    fn can_take(&self, length: u32, pack_bytes: u32) -> bool {
+        let name = self.pack.name;
+        let is_empty = self.next_offset == name.data_offset();
+        is_empty || (self.next_slot < name.slots && self.next_offset + length <= pack_bytes)
+    }
+
+    fn append(&mut self, key: Key, data: Bytes, checksums: Checksums) -> io::Result<Appended> {
+        let (slot, offset, length) = (self.next_slot, self.next_offset, data.len() as u32);
+        let location = Location { pack: self.pack.name.number, slot, offset, length };
+        let written = self.pack.file.write_at(&[data], offset.into()).and_then(|()| {
+            // From here on a slot may refer to this space, even if its write fails.
+            self.next_offset = location.extent().end as u32;
+            self.pack.write_slot(slot, Slot::Block { key, offset, length, checksums })
+        });
+        written.inspect_err(|_| drop(self.pack.file.punch(location.extent())))?;
+        self.next_slot += 1;
+        let appended = Appended::default();
+        self.pending.insert(key, (location, appended.clone()));
+        Ok(appended)
+    }
+}
+
+/// A lock that a writer stops waiting for when another has synced its block.
+#[derive(Default)]
+pub(crate) struct SyncTurn {
+    is_taken: Mutex<bool>,
+    released: Condvar,
+}
+
+pub(crate) struct Turn<'a>(&'a SyncTurn);
+
+impl SyncTurn {
+    pub fn take(&self) -> Turn<'_> {
+        let waited = self.released.wait_while(lock(&self.is_taken), |is_taken| *is_taken);
+        *waited.unwrap_or_else(PoisonError::into_inner) = true;
+        Turn(self)
+    }
+
+    fn take_unless(&self, is_done: impl Fn() -> bool) -> Option<Turn<'_>> {
+        let waited = self.released.wait_while(lock(&self.is_taken), |is_taken| *is_taken && !is_done());
+        let mut is_taken = waited.unwrap_or_else(PoisonError::into_inner);
+        if is_done() {
+            return None;
+        }
+        *is_taken = true;
+        Some(Turn(self))
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        *lock(&self.0.is_taken) = false;
+        self.0.released.notify_all();
+    }
+}
+
+impl<D: Disk> Blocks<D> {
+    /// Stores a block durably. A key that is held and passes its check is not written again. After an error the block is
+    /// not held, but may be, whole, after a restart.
+    pub fn write(&self, key: Key, data: &[u8]) -> Result<(), BlockError> {
+        self.write_bytes(key, Bytes::copy_from_slice(data))
+    }
+
+    /// Like [`Blocks::write`], without copying the data.
+    pub fn write_bytes(&self, key: Key, data: Bytes) -> Result<(), BlockError> {
+        self.sync(self.append(key, data)?)
+    }
+
+    /// The first half of a write. The block is not visible before a sync.
+    pub fn append(&self, key: Key, data: Bytes) -> Result<Appended, BlockError> {
+        if !(1..=MAX_BLOCK_BYTES).contains(&data.len()) {
+            return Err(BlockError::Length { bytes: data.len() });
+        }
+        match self.read(key, 0, u32::MAX) {
+            Ok(Some(_)) => return Ok(Appended::held()),
+            Ok(None) | Err(BlockError::Damaged { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        if !(self.has_room)() {
+            return Err(BlockError::Full);
+        }
+        let mut checksums = Checksums::default();
+        checksums.iter_mut().zip(piece_checksums(&key, 0, &data)).for_each(|(place, sum)| *place = sum);
+        loop {
+            let mut tail = lock(&self.tail);
+            if self.contains(key) {
+                return Ok(Appended::held());
+            }
+            let open = self.open_pack(&mut tail)?;
+            let name = open.pack.name;
+            if let Some((_, appended)) = open.pending.get(&key) {
+                return Ok(appended.clone());
+            }
+            if open.can_take(data.len() as u32, self.options.pack_bytes) {
+                return open.append(key, data, checksums).map_err(|error| {
+                    let _ = self.delete_if_empty(&mut tail);
+                    self.error(name, error)
+                });
+            }
+            drop(tail);
+            self.close(name);
+        }
+    }
+
+    /// The second half of a write. It also makes all other appended blocks durable.
+    pub fn sync(&self, appended: Appended) -> Result<(), BlockError> {
+        loop {
+            if let Some(result) = appended.0.get() {
+                return result.clone();
+            }
+            if let Some(turn) = self.turn.take_unless(|| appended.0.get().is_some()) {
+                // The outcome reaches every writer through its `Appended`.
+                let _ = self.commit(&turn);
+            }
+        }
+    }
+
+    fn open_pack<'a>(&self, tail: &'a mut Tail<D>) -> Result<&'a mut OpenPack<D>, BlockError> {
+        if let Some(open) = tail.open.take() {
+            return Ok(tail.open.insert(open));
+        }
+        tail.last_pack = tail.last_pack.checked_add(1).ok_or(BlockError::Full)?;
+        let name =
+            PackName { cluster: self.cluster, number: tail.last_pack, slots: self.options.pack_blocks + 1 };
+        let pack = Arc::new(Pack::create(&self.disk, name).map_err(|error| self.error(name, error))?);
+        self.index().add_pack(name);
+        let (next_offset, pending) = (name.data_offset(), BTreeMap::new());
+        Ok(tail.open.insert(OpenPack { pack, next_slot: 1, next_offset, checkpoint: next_offset, pending }))
+    }
+
+    /// Syncs the open pack. Appends go on meanwhile.
+    fn commit(&self, turn: &Turn<'_>) -> io::Result<()> {
+        let open = lock(&self.tail).open.as_ref().map(|open| (open.pack.clone(), open.next_slot));
+        let Some((pack, durable)) = open else { return Ok(()) };
+        let synced = pack.file.sync();
+        let mut tail = lock(&self.tail);
+        if tail.is_open(pack.name) {
+            self.complete(turn, &mut tail, durable, synced.as_ref().err());
+        }
+        synced
+    }
+
+    /// Acts on the outcome of a sync that began when the slots before `durable` were written.
+    fn complete(&self, _: &Turn<'_>, tail: &mut Tail<D>, durable: u32, failure: Option<&io::Error>) {
+        if let Some(error) = failure {
+            return self.abandon(tail, error);
+        }
+        let Some(open) = &mut tail.open else { return };
+        for (key, (location, appended)) in
+            open.pending.extract_if(.., |_, (location, _)| location.slot < durable)
+        {
+            self.index().insert(key, location);
+            let _ = appended.0.set(Ok(()));
+        }
+        if open.next_offset - open.checkpoint >= CHECKPOINT_BYTES {
+            open.checkpoint = open.next_offset;
+            // An old header only makes the next start check more blocks.
+            let _ = open.pack.write_slot(0, Slot::Header { durable, closed: false });
+        }
+    }
+
+    /// After a failed sync: fails all pending blocks, also those appended since it began, and writes no more to the pack.
+    fn abandon(&self, tail: &mut Tail<D>, error: &io::Error) {
+        let Some(open) = tail.open.take() else { return };
+        let error = self.error(open.pack.name, io::Error::new(error.kind(), error.to_string()));
+        let mut locations = Vec::new();
+        for (location, appended) in open.pending.into_values() {
+            let _ = appended.0.set(Err(error.clone()));
+            locations.push(location);
+        }
+        // The pack's header stays open, so the next start deals with what is left.
+        let _ = self.release_in_closed_pack(open.pack.name, &locations);
+    }
+
+    /// Syncs and closes a pack that is full, unless another writer has.
+    fn close(&self, name: PackName) {
+        let turn = self.turn.take();
+        let mut tail = lock(&self.tail);
+        let Some(open) = tail.open.as_ref().filter(|open| open.pack.name == name) else { return };
+        let (durable, synced) = (open.next_slot, open.pack.file.sync());
+        self.complete(&turn, &mut tail, durable, synced.as_ref().err());
+        if let Some(open) = tail.open.take() {
+            let _ = open.pack.write_slot(0, Slot::Header { durable, closed: true });
+        }
+    }
+
+    /// Returns `None` if the open pack has blocks, durable or pending.
+    fn delete_if_empty(&self, tail: &mut Tail<D>) -> Option<io::Result<()>> {
+        let is_empty = |open: &mut OpenPack<D>| {
+            open.pending.is_empty() && self.index().remove_pack_if_empty(open.pack.name.number)
+        };
+        tail.open.take_if(is_empty).map(|open| Pack::delete(&self.disk, open.pack.name))
+    }
+
+    /// Returns `None`, and does nothing, if the pack has been closed.
+    pub(crate) fn release_in_open_pack(
+        &self,
+        turn: &Turn<'_>,
+        name: PackName,
+        locations: &[Location],
+    ) -> Option<io::Result<()>> {
+        let mut tail = lock(&self.tail);
+        let pack = tail.open.as_ref().filter(|open| open.pack.name == name)?.pack.clone();
+        if let Some(deleted) = self.delete_if_empty(&mut tail) {
+            return Some(deleted);
+        }
+        drop(tail);
+        let slots: Vec<u32> = locations.iter().map(|location| location.slot).collect();
+        Some(pack.reclaim(&slots, locations.iter().map(Location::extent), || self.commit(turn)))
+    }
+}

@@ -1,0 +1,69 @@
+//! Immutable blocks of 1 byte to 1 MiB under ordered keys, in pack files on one disk.
+//!
+//! A member keeps the bytes of large objects here. Other members have copies, so damage is not repaired in place: a block
+//! that fails its check is dropped, and the caller fetches it again.
+//!
+//! # Packs
+//!
+//! A pack is a file named `pack-v1-CLUSTER-NUMBER-SLOTS`: the version of the format, then three hexadecimal numbers. What
+//! is needed to read a pack stands in its name, so no damaged byte costs more than one block. The file begins with a table
+//! of SLOTS slots of 128 bytes. The blocks follow, each at a multiple of 4 KiB. Table and data are apart, so opening reads
+//! only the tables, and nothing in a user's data can pass for a slot. Integers are little-endian, checksums CRC-32C.
+//!
+//! | bytes | field of a slot |
+//! |---|---|
+//! | 0..4 | checksum over cluster, pack number, slot number and bytes 4..128 |
+//! | 4..8 | kind: 1 block, 2 removed, 3 free; in slot 0, the header: 4 open, 5 closed |
+//! | 8..12 | the block's offset; in the header: the first slot that is not known to be durable |
+//! | 12..16 | the block's length |
+//! | 16..40 | its key |
+//! | 40..104 | a checksum for each piece of 64 KiB, over key, piece number and data |
+//!
+//! Slots and space are used once. One pack takes new blocks; after a restart, or a failed sync, a new one begins.
+//!
+//! # Invariants
+//!
+//! - *A block is listed only once it is durable.* Data and slot are written together and share one fdatasync with all
+//!   concurrent writers, so a crash can keep a slot without its data. The header says up to which slot that cannot be. It
+//!   is advanced every 16 MiB; opening checks the blocks after it.
+//! - *A listed block is never punched.* Its slot is marked as removed and synced first. It is marked as free when the hole
+//!   is durable, so opening finishes what a crash has interrupted. All this overwrites, and works on a full disk.
+//! - *A failed sync is not retried*, because the kernel then considers the pages clean. Everything that was not durable in
+//!   that pack fails. For the same reason, opening writes the blocks that it has checked once more before it syncs them.
+//! - *The index is never locked during I/O.*
+//!
+//! # Caveats
+//!
+//! Slots share sectors, so a write that is torn must leave the bytes intact that it does not change; an unreadable sector
+//! of the table loses all its blocks. Where the file system cannot punch holes, space comes back only with a whole pack.
+//!
+//! ```
+//! use quorate_blocks::{Blocks, MemoryDisk, Options};
+//!
+//! let blocks = Blocks::open(MemoryDisk::new(), 1, Options::default())?;
+//! blocks.write([7; 24], b"immutable")?;
+//! assert_eq!(blocks.read([7; 24], 2, 100)?.as_deref(), Some(&b"mutable"[..]));
+//! # Ok::<(), quorate_blocks::BlockError>(())
+//! ```
+#![forbid(unsafe_code)]
+
+mod append;
+mod blocks;
+#[cfg(unix)]
+mod directory;
+mod error;
+mod format;
+mod index;
+mod pack;
+mod recovery;
+
+pub use append::Appended;
+pub use blocks::{Blocks, Options};
+#[cfg(unix)]
+pub use directory::{Directory, DiskBlocks, has_room};
+pub use error::BlockError;
+pub use format::{Key, MAX_BLOCK_BYTES};
+pub use index::Usage;
+
+#[doc(no_inline)]
+pub use quorate_wal::{Disk, MemoryDisk};

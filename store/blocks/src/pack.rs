@@ -1,0 +1,87 @@
+//! One open pack file: checked reads, and the order of writes that frees space.
+//!
+//! Only the pack that takes new blocks stays open. The others are opened for each use, which costs microseconds and keeps
+//! a disk of thousands of packs within the limit of file descriptors.
+
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+use quorate_wal::{Disk, DiskFile};
+
+use crate::format::{Key, Location, PIECE_BYTES, PackName, SLOT_BYTES, Slot, piece_checksums};
+
+pub(crate) struct Pack<D: Disk> {
+    pub name: PackName,
+    pub file: D::File,
+}
+
+impl<D: Disk> Pack<D> {
+    pub fn open(disk: &D, name: PackName) -> io::Result<Self> {
+        Ok(Pack { name, file: disk.open(&name.file())? })
+    }
+
+    pub fn create(disk: &D, name: PackName) -> io::Result<Self> {
+        let pack = Pack { name, file: disk.create(&name.file())? };
+        disk.sync_dir().inspect_err(|_| drop(disk.remove(&name.file())))?;
+        Ok(pack)
+    }
+
+    pub fn delete(disk: &D, name: PackName) -> io::Result<()> {
+        match disk.remove(&name.file()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| disk.sync_dir()),
+        }
+    }
+
+    pub fn read_slot(&self, slot: u32) -> io::Result<Option<Slot>> {
+        let mut bytes = [0; SLOT_BYTES];
+        self.file.read_at(&mut bytes, slot_offset(slot))?;
+        Ok(Slot::decode(&bytes, &self.name, slot))
+    }
+
+    pub fn write_slot(&self, slot: u32, content: Slot) -> io::Result<()> {
+        self.file.write_at(&[Bytes::copy_from_slice(&content.encode(&self.name, slot))], slot_offset(slot))
+    }
+
+    /// Reads and checks the pieces that a range touches, clamped to the block. A failed check is `InvalidData`.
+    pub fn read(&self, key: &Key, location: Location, offset: u32, length: u32) -> io::Result<Bytes> {
+        let end = offset.saturating_add(length).min(location.length) as usize;
+        let start = offset as usize;
+        if start >= end {
+            return Ok(Bytes::new());
+        }
+        let Some(Slot::Block { checksums, .. }) = self.read_slot(location.slot)? else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        let first = start / PIECE_BYTES;
+        let from = first * PIECE_BYTES;
+        let mut data = vec![0; end.next_multiple_of(PIECE_BYTES).min(location.length as usize) - from];
+        self.file.read_at(&mut data, u64::from(location.offset) + from as u64)?;
+        if !piece_checksums(key, first, &data)
+            .zip(&checksums[first..])
+            .all(|(found, stored)| found == *stored)
+        {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        Ok(Bytes::from(data).slice(start - from..end - from))
+    }
+
+    /// Frees slots and the space of their blocks. `sync` must make the file durable.
+    pub fn reclaim(
+        &self,
+        slots: &[u32],
+        extents: impl IntoIterator<Item = Range<u64>>,
+        sync: impl Fn() -> io::Result<()>,
+    ) -> io::Result<()> {
+        slots.iter().try_for_each(|slot| self.write_slot(*slot, Slot::Removed))?;
+        sync()?;
+        extents.into_iter().try_for_each(|extent| self.file.punch(extent))?;
+        sync()?;
+        slots.iter().try_for_each(|slot| self.write_slot(*slot, Slot::Free))
+    }
+}
+
+pub(crate) fn slot_offset(slot: u32) -> u64 {
+    u64::from(slot) * SLOT_BYTES as u64
+}

@@ -1,0 +1,22 @@
+//! The store of blocks under crashes, failing operations, damage and a full disk, and on the file system.
+
+mod damage;
+mod model;
+mod real;
+
+use quorate_blocks::{Blocks, Key, MemoryDisk, Options};
+
+const CLUSTER: u64 = 0xc1;
+
+fn open(disk: &MemoryDisk) -> Blocks<MemoryDisk> {
+    Blocks::open(disk.clone(), CLUSTER, Options { pack_bytes: 40_000, pack_blocks: 5 }).unwrap()
+}
+
+fn key(number: u8) -> Key {
+    [number; 24]
+}
+
+/// No byte is zero, so a hole never passes for data.
+fn data(number: u8, length: usize) -> Vec<u8> {
+    (0..length).map(|at| ((at + usize::from(number) * 7) % 251) as u8 + 1).collect()
+}

@@ -1,0 +1,62 @@
+//! The file system, with threads.
+#![cfg(unix)]
+
+use quorate_blocks::{BlockError, Blocks, DiskBlocks, Options, has_room};
+use quorate_wal::RealDisk;
+
+use crate::{CLUSTER, data, key};
+
+#[test]
+fn the_folder_is_created_and_locked_by_the_first_write() {
+    let parent = tempfile::tempdir().unwrap();
+    let path = parent.path().join("member/files");
+    let open = || DiskBlocks::open_directory(&path, CLUSTER);
+    let (first, second) = (open().unwrap(), open().unwrap());
+    first.remove(&[key(1)]).unwrap();
+    assert!(has_room(&path) && !parent.path().join("member").exists());
+    first.write(key(1), b"one").unwrap();
+    assert!(matches!(open(), Err(BlockError::Locked { .. })));
+    drop(first);
+    assert!(matches!(second.write(key(2), b"two"), Err(BlockError::Locked { .. })));
+    assert_eq!(open().unwrap().read(key(1), 0, 9).unwrap().unwrap(), b"one"[..]);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn removed_blocks_give_their_space_back() {
+    use std::os::unix::fs::MetadataExt;
+    let folder = tempfile::tempdir().unwrap();
+    let blocks = DiskBlocks::open_directory(folder.path(), CLUSTER).unwrap();
+    (0..4).for_each(|number| blocks.write(key(number), &data(number, 1 << 20)).unwrap());
+    let pack = folder.path().join(blocks.locate(key(0)).unwrap().0);
+    blocks.remove(&[0, 1, 3].map(key)).unwrap();
+    assert!(pack.metadata().unwrap().blocks() * 512 < 3 << 19);
+    assert_eq!(blocks.read(key(2), 0, u32::MAX).unwrap().unwrap(), data(2, 1 << 20));
+    blocks.remove(&[key(2)]).unwrap();
+    assert!(!pack.exists());
+}
+
+#[test]
+fn threads_write_read_and_remove_the_same_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options { pack_blocks: 7, ..Options::default() };
+    let open = || Blocks::open(RealDisk::open(folder.path()).unwrap(), CLUSTER, options).unwrap();
+    let blocks = open();
+    let work = |thread: u8| {
+        for round in 0..30 {
+            let (own, shared) = (10 + thread * 30 + round, (thread + round) % 3);
+            blocks.write(key(own), &data(own, 5000)).unwrap();
+            blocks.write(key(shared), &data(shared, 5000)).unwrap();
+            let read = blocks.read(key(shared), 0, 5000).unwrap();
+            assert!(read.is_none_or(|read| read == data(shared, 5000)));
+            assert_eq!(blocks.read(key(own), 0, 5000).unwrap().unwrap(), data(own, 5000));
+            blocks.remove(&[key(shared), key(if round % 10 == 0 { shared } else { own })]).unwrap();
+        }
+    };
+    std::thread::scope(|scope| (0..8).for_each(|thread| drop(scope.spawn(move || work(thread)))));
+    drop(blocks);
+    let blocks = open();
+    assert_eq!(blocks.keys(key(0), 99), (1..25).map(|number| key(number * 10)).collect::<Vec<_>>());
+    blocks.remove(&blocks.keys(key(0), 99)).unwrap();
+    assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+}
