@@ -39,6 +39,8 @@ pub fn run(
         let releases = vec![old.to_owned(); cluster.len()];
         let mut upgrade = Upgrade { cluster, runtime, progress, releases, keyspaces: Vec::new(), steps: 0 };
         upgrade.hold(true);
+        // A release that does not say its levels has level 3.
+        let old_level = upgrade.levels()[0].1.max(3);
         for at in [2, 0, 1] {
             upgrade.exchange(at, new);
             upgrade.add_keyspace(at);
@@ -52,7 +54,7 @@ pub fn run(
         for at in [1, 2, 0] {
             upgrade.exchange(at, new);
         }
-        upgrade.raise(old, new);
+        upgrade.raise(old, old_level, new);
         upgrade.compare_keyspaces();
     })
 }
@@ -155,21 +157,24 @@ impl Upgrade<'_> {
         };
     }
 
-    /// Lets the cluster reach the next level, after which the old release is refused.
-    fn raise(&mut self, old: &Path, new: &Path) {
-        let levels = |upgrade: &Self| -> Vec<(u32, u32)> {
-            let status = |at| upgrade.runtime.block_on(raw::status(&upgrade.cluster.endpoint(at)));
-            let level = |status: pb::StatusResponse| (status.level, status.max_level);
-            (0..upgrade.cluster.len()).filter_map(status).map(level).collect()
-        };
-        let held = levels(self);
-        assert!(held.iter().all(|(level, max)| level + 1 == *max), "it was raised too early: {held:?}");
+    /// The level and the highest level of each member that answers.
+    fn levels(&self) -> Vec<(u32, u32)> {
+        let status = |at| self.runtime.block_on(raw::status(&self.cluster.endpoint(at)));
+        let level = |status: pb::StatusResponse| (status.level, status.max_level);
+        (0..self.cluster.len()).filter_map(status).map(level).collect()
+    }
+
+    /// Lets the cluster reach the highest level, after which the old release is refused.
+    fn raise(&mut self, old: &Path, old_level: u32, new: &Path) {
+        let held = self.levels();
+        let is_held = |&(level, max): &(u32, u32)| level <= old_level && old_level < max;
+        assert!(held.iter().all(is_held), "it was raised too early: {held:?}");
         self.hold(false);
         wait_until!(
-            levels(self).iter().all(|(level, max)| level == max),
+            self.levels().iter().all(|(level, max)| level == max),
             TIMEOUT,
             "it is not raised: {:?}",
-            levels(self)
+            self.levels()
         );
         self.cluster.stop(0);
         self.cluster.set_binary(0, old);

@@ -1,9 +1,11 @@
 //! The level: one number for everything that members exchange and store.
 //!
 //! Messages, commands, images, the log and the state have no versions of their own. What a release adds to any of them has the
-//! next level, and a release reads and writes its own level and the one before. So members are upgraded one by one, in any order:
-//! the cluster stays at the old level until all of them can do the next. Then its leader raises the level, by an entry that
-//! releases before cannot read, and from then on they cannot be members. The level never falls.
+//! next level, and a release reads and writes a range of levels: its own, and at least the one before. So members are upgraded one
+//! by one, in any order: the cluster stays at the old level until all of them can do the next. Then its leader raises the level by
+//! one, with an entry that releases before cannot read, and from then on they cannot be members. The level never falls.
+//!
+//! A new cluster starts at the lowest level, since its founders may run different releases, and rises in the same steps.
 //!
 //! An encoding never changes at a level that exists. What is new gets a tag of its own, so a reader need not be told the level;
 //! whoever encodes is given it, and refuses what is above.
@@ -17,7 +19,7 @@ pub struct Levels {
 
 impl Levels {
     /// Those of this release.
-    pub const OWN: Levels = Levels { min: 3, max: 4 };
+    pub const OWN: Levels = Levels { min: 3, max: 5 };
 
     /// Of a release that does not say them.
     pub const UNSAID: Levels = Levels { min: 3, max: 3 };
@@ -37,6 +39,7 @@ pub fn release(level: u32) -> &'static str {
     match level {
         ..=3 => "0.1",
         4 => "0.2",
+        5 => "0.3",
         _ => "a later one",
     }
 }
@@ -64,6 +67,14 @@ mod tests {
         assert_eq!(next(4, [new, None, new]), None, "one does not answer");
         assert_eq!(next(3, [old, old]), Some(4));
         assert_eq!(next(5, [new, new]), None, "there is no next");
+    }
+
+    #[test]
+    fn the_level_rises_one_step_at_a_time() {
+        let (own, previous) = (Some(Levels::OWN), Some(Levels { min: 3, max: 4 }));
+        assert_eq!([3, 4, 5].map(|level| next(level, [own, own])), [Some(4), Some(5), None]);
+        assert_eq!([3, 4].map(|level| next(level, [own, previous])), [Some(4), None]);
+        assert_eq!(next(3, [own, Some(Levels::UNSAID)]), None);
     }
 
     #[test]

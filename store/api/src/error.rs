@@ -143,8 +143,8 @@ errors! {
     NoDowngrade: FailedPrecondition, "etcdserver: no inflight downgrade job";
 
     // What etcd does not have.
-    /// The cluster's level is too low for this.
-    NotAllUpgraded: FailedPrecondition, "quorate: available once all members run release 0.2 or a later one";
+    NeedsLevel4: FailedPrecondition, "quorate: available once all members run release 0.2 or a later one";
+    NeedsLevel5: FailedPrecondition, "quorate: available once all members run release 0.3 or a later one";
     BadKeyspaceName: InvalidArgument,
         "quorate: a keyspace's name has lower-case letters, digits, and hyphens inside";
     KeyspaceExists: AlreadyExists, "quorate: keyspace already exists";

@@ -1,7 +1,7 @@
 //! The releases that nodes run while a cluster is upgraded.
 //!
-//! With the fault class `mixed`, a node may start with another release than before: the next one, or again the one before. A leader
-//! raises the cluster's level once every node runs the newer release. From then on nobody goes back.
+//! With the fault class `mixed`, a node may start with another release than before: this one, or the oldest that it works with. A leader
+//! raises the cluster's level, step by step, once every node runs this release. From then on nobody goes back.
 
 use std::collections::BTreeMap;
 

@@ -48,27 +48,28 @@ impl Group {
         }
     }
 
-    async fn raise_level(&self) {
+    /// Returns true if the level has risen.
+    async fn raise_level(&self) -> bool {
         if self.maintenance().downgrade.is_some() {
-            return;
+            return false;
         }
         let mut members = Vec::new();
         for member in self.view.table().iter() {
             members.push(self.ask_levels(member.id).await);
         }
-        let Some(next) = level::next(self.node.level.get(), members) else { return };
-        if let Err(error) = self.propose_as_node(&Command::Level(next)).await {
-            tracing::warn!("the cluster's level cannot be raised now: {}", error.text());
-        }
+        let Some(next) = level::next(self.node.level.get(), members) else { return false };
+        let raised = self.propose_as_node(&Command::Level(next)).await;
+        raised
+            .map_err(|error| tracing::warn!("the cluster's level cannot be raised now: {}", error.text()))
+            .is_ok()
     }
 }
 
 /// Raise the level step by step to what this release can do, whenever this member leads.
 pub async fn run(group: Arc<Group>) {
     while group.node.level.get() < group.levels().max {
-        if group.leadership.is_leader() {
-            group.raise_level().await;
-        }
-        tokio::time::sleep(INTERVAL).await;
+        let has_risen = group.leadership.is_leader() && group.raise_level().await;
+        // The next step only waits for the log to record this one.
+        tokio::time::sleep(if has_risen { INTERVAL / 10 } else { INTERVAL }).await;
     }
 }

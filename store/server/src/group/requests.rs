@@ -112,7 +112,8 @@ impl Group {
         let level = self.node.level.get();
         encode_request_by(level, principal, self.member(), number, command).map_err(|error| match error {
             EncodeError::Depth => ApiError::TooManyOps,
-            EncodeError::Level { .. } => ApiError::NotAllUpgraded,
+            EncodeError::Level { needs: ..=4, .. } => ApiError::NeedsLevel4,
+            EncodeError::Level { .. } => ApiError::NeedsLevel5,
         })
     }
 

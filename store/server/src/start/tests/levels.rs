@@ -36,7 +36,7 @@ fn reaches(nodes: &[Node], level: u32) {
 fn the_level_rises_with_the_last_member_and_never_falls() {
     let directory = tempfile::tempdir().expect("a directory");
     let ports = free_ports(6);
-    let mut nodes: Vec<Node> = [4, 4, 3]
+    let mut nodes: Vec<Node> = [5, 5, 3]
         .into_iter()
         .enumerate()
         .map(|(own, max)| start(own, &ports, directory.path(), max))
@@ -57,7 +57,11 @@ fn the_level_rises_with_the_last_member_and_never_falls() {
     assert!(matches!(refused, StartError::Level { level: 4, known: 3, .. }), "{refused}");
     nodes.push(start(2, &ports, directory.path(), 4));
     assert!(nodes[2].wait_ready(TIMEOUT), "the others talk to it");
-    assert_eq!(levels(&nodes), [4, 4, 4]);
+    std::thread::sleep(SEVERAL_ROUNDS);
+    assert_eq!(levels(&nodes), [4, 4, 4], "a member cannot do the next");
+    nodes.pop().expect("three nodes").shutdown();
+    nodes.push(start(2, &ports, directory.path(), 5));
+    reaches(&nodes, 5);
     nodes.into_iter().for_each(Node::shutdown);
 }
 
@@ -74,11 +78,11 @@ fn a_downgrade_in_progress_holds_the_level() {
     assert!(node.wait_ready(TIMEOUT));
     propose(&node, Command::Downgrade(Some("3.6.0".into())));
     node.shutdown();
-    let nodes = [start(0, &ports, directory.path(), 4)];
+    let nodes = [start(0, &ports, directory.path(), 5)];
     assert!(nodes[0].wait_ready(TIMEOUT));
     std::thread::sleep(SEVERAL_ROUNDS);
     assert_eq!(levels(&nodes), [3]);
     propose(&nodes[0], Command::Downgrade(None));
-    reaches(&nodes, 4);
+    reaches(&nodes, 5);
     nodes.into_iter().for_each(Node::shutdown);
 }
