@@ -20,7 +20,7 @@
 //! | images for other nodes | `images` |
 
 mod config;
-mod directory;
+pub mod directory;
 pub mod disk_faults;
 mod durable;
 pub mod host;

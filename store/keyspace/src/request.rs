@@ -21,7 +21,7 @@
 //! matters to clients: every replica can read what it accepts.
 
 use bytes::Bytes;
-use quorate_kv::{Command, Op, Principal, Txn};
+use quorate_kv::{Command, KeyspaceChange, Op, Principal, Txn};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
 pub use quorate_kv::MAX_TXN_DEPTH as MAX_DEPTH;
@@ -46,6 +46,7 @@ pub fn level_of(command: &Command) -> u32 {
     match command {
         Command::Level(level) => *level,
         Command::Load(_) => 4,
+        Command::Keyspace(KeyspaceChange::SettleMoves(_)) => 5,
         _ => 3,
     }
 }

@@ -151,6 +151,7 @@ fn keyspace_change() -> impl Strategy<Value = KeyspaceChange> {
         strategy!(KeyspaceChange::Delete { name: name() }),
         placed().prop_map(KeyspaceChange::Place),
         placed().prop_map(KeyspaceChange::Settle),
+        vec(strategy!(Move { id, generation }), 0..3).prop_map(KeyspaceChange::SettleMoves),
         strategy!(KeyspaceChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })
@@ -356,6 +357,8 @@ fn a_command_waits_for_its_level() {
     assert!(encode(3, &Command::Compact { revision: 1 }).is_ok());
     assert!(encode(3, &Command::Level(4)).is_ok());
     assert_eq!(encode(3, &Command::Level(5)), Err(EncodeError::Level { needs: 4, level: 3 }));
+    let settle = Command::Keyspace(KeyspaceChange::SettleMoves(Vec::new()));
+    assert_eq!(encode(4, &settle), Err(EncodeError::Level { needs: 5, level: 4 }));
 }
 
 /// Each level is recorded apart.
@@ -382,10 +385,11 @@ fn an_encoding_never_changes() {
     let request = |(principal, command)| Request { origin: 1, request: 2, principal, command };
     let requests = samples((Just(Principal::Anonymous), command()).prop_map(request))
         .filter(|request| (form.encode)(request).len() < 1_000);
-    let (old, new): (Vec<_>, Vec<_>) = requests.partition(|request| level_of(&request.command) == 3);
-    encodings::check("tests/encodings/commands-level-3.txt", &form, old);
-    let new = new.into_iter().filter(|request| level_of(&request.command) == 4);
-    encodings::check("tests/encodings/commands-level-4.txt", &form, new);
+    let requests: Vec<Request> = requests.collect();
+    for level in Levels::OWN.min..=LEVEL {
+        let of_level = requests.iter().filter(|request| level_of(&request.command) == level).cloned();
+        encodings::check(&format!("tests/encodings/commands-level-{level}.txt"), &form, of_level);
+    }
     let principals = (principal(), Just(Command::Compact { revision: 1 })).prop_map(request);
     encodings::check("tests/encodings/principals-level-3.txt", &form, samples(principals));
 }

@@ -9,6 +9,9 @@
 //! The group's leader changes its membership accordingly, and then says so with [`KeyspaceChange::Settle`]. Until then a member
 //! that leaves keeps its replica, which may still be needed. It could not know by itself when that is over, for a member that is
 //! removed from a consensus group need not hear of it. As all of this is replicated, the next leader continues a move.
+//!
+//! A report can arrive late, when the replicas have moved on and are coming back to the same members. So from level 5 on it names the
+//! move by its generation: [`KeyspaceChange::SettleMoves`].
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -72,6 +75,8 @@ pub struct Keyspace {
     pub joining: Vec<u64>,
     /// Others that may still have a replica.
     pub leaving: Vec<u64>,
+    /// Rises with every move. 0 below level 5.
+    pub generation: u64,
 }
 
 impl Keyspace {
@@ -102,6 +107,7 @@ impl Keyspace {
         let mut leaving: Vec<u64> = old.filter(|member| !replicas.contains(member)).collect();
         leaving.sort_unstable();
         leaving.dedup();
+        self.generation += u64::from(self.generation > 0 && replicas != self.replicas);
         (self.replicas, self.joining, self.leaving) = (replicas, joining, leaving);
     }
 }
@@ -111,6 +117,13 @@ impl Keyspace {
 pub struct Placed {
     pub id: u32,
     pub replicas: Vec<u64>,
+}
+
+/// The move that has given a keyspace this generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub id: u32,
+    pub generation: u64,
 }
 
 /// What placement knows of a member.
@@ -141,8 +154,10 @@ pub enum KeyspaceChange {
     },
     /// Move replicas. Keyspaces that are gone are passed over.
     Place(Vec<Placed>),
-    /// The groups have these members, and no others. Passed over where that is no longer asked for.
+    /// The groups have these members, and no others. Passed over where that is no longer asked for, and from level 5 on.
     Settle(Vec<Placed>),
+    /// These moves are complete. Passed over where another has begun since. Level 5.
+    SettleMoves(Vec<Move>),
     Node {
         member: u64,
         settings: NodeSettings,
@@ -205,6 +220,11 @@ impl Directory {
         self.keyspaces.is_empty()
     }
 
+    /// The generations of all keyspaces, by name.
+    pub fn generations_mut(&mut self) -> impl Iterator<Item = &mut u64> {
+        self.keyspaces.values_mut().map(|keyspace| &mut keyspace.generation)
+    }
+
     /// `voters`: of the cluster now.
     pub(crate) fn change(&mut self, change: &KeyspaceChange, voters: &[u64]) -> Result<(), Error> {
         match change {
@@ -228,10 +248,18 @@ impl Directory {
                 self.for_each(placed, |keyspace, replicas| keyspace.place(replicas.clone()));
             }
             KeyspaceChange::Settle(placed) => self.for_each(placed, |keyspace, replicas| {
-                if keyspace.replicas == *replicas {
+                if keyspace.generation == 0 && keyspace.replicas == *replicas {
                     (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
                 }
             }),
+            KeyspaceChange::SettleMoves(moves) => {
+                let moves: BTreeMap<u32, u64> = moves.iter().map(|done| (done.id, done.generation)).collect();
+                for keyspace in self.keyspaces.values_mut() {
+                    if moves.get(&keyspace.id) == Some(&keyspace.generation) {
+                        (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
+                    }
+                }
+            }
             KeyspaceChange::Node { member, settings } => {
                 if !voters.contains(member) {
                     return Err(Error::MemberNotFound);

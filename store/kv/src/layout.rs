@@ -153,10 +153,11 @@ layout!(enum AuthChange "users and roles: unknown change" {
 
 // Keyspaces.
 
-layout!(struct Keyspace { id, founders, write_quorum, settings, replicas, joining, leaving });
+layout!(struct Keyspace { id, founders, write_quorum, settings, replicas, joining, leaving, generation in apart });
 layout!(struct KeyspaceSettings { port in wide_port, quota_bytes, replicas, writes_per_second });
 layout!(struct NodeSettings { zone, is_drained });
 layout!(struct Placed { id, replicas });
+layout!(struct Move { id, generation });
 layout!(enum KeyspaceChange "keyspace: unknown change" {
     1 => Create { name, settings, write_quorum, replicas },
     2 => Set { name, settings },
@@ -164,7 +165,19 @@ layout!(enum KeyspaceChange "keyspace: unknown change" {
     4 => Place(placed),
     5 => Settle(placed),
     6 => Node { member, settings },
+    7 => SettleMoves(moves),
 });
+
+/// No bytes: a field of a later level, which is stored apart from its struct.
+mod apart {
+    use super::*;
+
+    pub fn encode<T>(_: &T, _: &mut Writer) {}
+
+    pub fn decode<T: Default>(_: &mut Reader) -> Result<T, Malformed> {
+        Ok(T::default())
+    }
+}
 
 /// Four bytes.
 mod wide_port {

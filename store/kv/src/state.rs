@@ -206,6 +206,7 @@ impl<S: Storage> State<S> {
             Command::Keyspace(change) => self.change_keyspaces(change),
             Command::Level(level) => {
                 self.meta.level = self.meta.level.max(*level);
+                self.begin_generations();
                 Ok(Outcome::Level)
             }
             Command::Load(load) => self.load(load),
@@ -244,7 +245,17 @@ impl<S: Storage> State<S> {
         let voters: Vec<u64> = self.meta.members.voters().collect();
         directory.change(change, &voters)?;
         self.meta.directory = Some(Arc::new(directory));
+        self.begin_generations();
         Ok(Outcome::Keyspace)
+    }
+
+    /// From level 5 on, every keyspace counts its moves.
+    fn begin_generations(&mut self) {
+        if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
+            Arc::make_mut(directory)
+                .generations_mut()
+                .for_each(|generation| *generation = 1.max(*generation));
+        }
     }
 
     fn maintain<T>(&mut self, change: impl FnOnce(&mut Maintenance) -> T) -> T {

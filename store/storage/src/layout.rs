@@ -144,6 +144,7 @@ const AUTH: u8 = 2;
 const DIRECTORY: u8 = 3;
 const TRANSACTIONS: u8 = 4;
 const LEVEL: u8 = 5;
+const GENERATIONS: u8 = 6;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -176,6 +177,12 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(LEVEL);
         out.u32(meta.level);
     }
+    let keyspaces = meta.directory.iter().flat_map(|directory| directory.iter());
+    let generations: Vec<u64> = keyspaces.map(|(_, keyspace)| keyspace.generation).collect();
+    if generations.iter().any(|generation| *generation > 0) {
+        out.u8(GENERATIONS);
+        out.list(&generations);
+    }
     out.into_bytes()
 }
 
@@ -202,6 +209,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             TRANSACTIONS => meta.transactions = input.bytes()?,
             LEVEL => meta.level = input.u32()?,
             DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
+            GENERATIONS => take_generations(&mut input, &mut meta)?,
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;
@@ -251,6 +259,15 @@ fn put_directory(out: &mut Writer, directory: &Directory) {
 fn take_directory(input: &mut Reader) -> Result<Directory, Malformed> {
     Directory::from_parts(input.u32()?, BTreeMap::decode(input)?, BTreeMap::decode(input)?)
         .ok_or(Malformed("keyspaces: an id is there twice"))
+}
+
+/// One for each keyspace of the directory, in its order.
+fn take_generations(input: &mut Reader, meta: &mut Meta) -> Result<(), Malformed> {
+    let generations: Vec<u64> = input.list()?;
+    let directory = meta.directory.as_mut().filter(|directory| directory.len() == generations.len());
+    let directory = directory.ok_or(Malformed("keyspaces: the generations do not fit"))?;
+    Arc::make_mut(directory).generations_mut().zip(generations).for_each(|(own, read)| *own = read);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -330,6 +347,7 @@ mod tests {
             replicas: vec![8, 9],
             joining: vec![9],
             leaving: founders.to_vec(),
+            ..Keyspace::default()
         };
         let keyspaces =
             BTreeMap::from([("a".to_owned(), keyspace(3, &[7, 8])), ("b".to_owned(), keyspace(2, &[]))]);

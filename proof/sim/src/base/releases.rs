@@ -49,7 +49,7 @@ impl Releases {
     /// The level to which a leader raises the cluster now, if any. `is_asking` is false in a planted bug.
     pub fn raise(&mut self, level: u32, is_asking: bool) -> Option<u32> {
         let next = match is_asking {
-            true => level::next(level, self.levels.values().copied().map(Some)),
+            true => level::next(level, self.levels.values().copied().chain([NEW]).map(Some)),
             false => Some(level + 1).filter(|next| NEW.have(*next)),
         };
         self.is_raising |= next.is_some();

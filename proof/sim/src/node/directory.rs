@@ -1,6 +1,6 @@
 //! A node with keyspaces: carries out what [`Replicas`] and the [`Balancer`] make of the directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use quorate_group::cluster::{Action, Balancer, Cluster, DELETED, Origin, Replicas, Stored};
 use quorate_group::orderer::Input;
@@ -22,6 +22,9 @@ use crate::story::trace::log;
 /// An idle group may keep this many of the newest segments.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
+/// Copies of its reports of complete moves that a node proposes late, at most.
+const MAX_LATE_REPORTS: usize = 8;
+
 /// Groups that need a target, each with the index that it had applied then.
 type Waiting = BTreeMap<GroupId, Index>;
 
@@ -36,6 +39,7 @@ pub struct Follower {
     waiting: Option<Waiting>,
     /// For the read in flight.
     reading: Option<Waiting>,
+    late_reports: VecDeque<KeyspaceChange>,
     /// For [`Plant::DeletedDataRevived`].
     deleted: Option<MemoryStorage>,
 }
@@ -60,6 +64,7 @@ impl Follower {
             next_balance: 0,
             waiting,
             reading: None,
+            late_reports: VecDeque::new(),
             deleted: None,
         }
     }
@@ -67,6 +72,12 @@ impl Follower {
     pub fn has_stopped_replicas(&self) -> bool {
         self.stopped.values().any(|(stored, _)| *stored == Stored::Replica)
     }
+}
+
+/// Returns true once moves have generations. Before, `docs/upgrading.md` asks operators not to move replicas back and forth.
+pub fn may_move_freely(directory: &Directory, env: &Env) -> bool {
+    directory.iter().all(|(_, listed)| listed.generation > 0)
+        || env.plant == Some(Plant::MoveWithoutGeneration)
 }
 
 impl<C: Consensus> Host<C> {
@@ -230,6 +241,20 @@ impl<C: Consensus> Host<C> {
         act(&cluster, &mut self.directory.balancer)
     }
 
+    /// A node repeats a report until the directory has it, and any of the copies can be delayed. The network rarely delays one for
+    /// two more moves, so some are held back here.
+    fn report_late(&mut self, report: Option<&KeyspaceChange>, directory: &Directory, env: &mut Env) {
+        let late = &mut self.directory.late_reports;
+        if let Some(report) = report {
+            let is_new = late.len() < MAX_LATE_REPORTS && !late.contains(report);
+            late.extend((is_new && may_move_freely(directory, env)).then(|| report.clone()));
+        } else if directory.iter().any(|(_, listed)| !listed.is_settled())
+            && let Some(report) = late.pop_front_if(|_| env.random.host.percent(20))
+        {
+            self.propose(FIRST_GROUP, &Command::Keyspace(report), env);
+        }
+    }
+
     fn balance(&mut self, env: &mut Env) {
         let (Some(directory), now) = (self.first().meta().directory.clone(), self.process.ticks) else {
             return;
@@ -240,8 +265,9 @@ impl<C: Consensus> Host<C> {
             Some(Plant::MoveSettledEarly) => Some(u64::MAX),
             _ => self.replicas.get(&group)?.orderer.settled(),
         });
-        if !settled.is_empty() {
-            self.propose(FIRST_GROUP, &Command::Keyspace(KeyspaceChange::Settle(settled)), env);
+        self.report_late(settled.as_ref(), &directory, env);
+        if let Some(report) = settled {
+            self.propose(FIRST_GROUP, &Command::Keyspace(report), env);
         } else if !moves.replicas.is_empty() {
             self.propose(FIRST_GROUP, &Command::Keyspace(KeyspaceChange::Place(moves.replicas)), env);
         }

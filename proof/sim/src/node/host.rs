@@ -149,10 +149,16 @@ impl<C: Consensus> Host<C> {
             self.tick_directory(env);
             self.repeat_transactions(env);
         }
-        // See [`Releases`](crate::base::releases::Releases).
-        if env.swarm.mixed
+        self.raise_level(env);
+    }
+
+    /// See [`Releases`](crate::base::releases::Releases). Nothing else in a world without keyspaces depends on the level.
+    fn raise_level(&mut self, env: &mut Env) {
+        let interval = if env.swarm.keyspaces > 0 { env.swarm.heartbeat_ticks.into() } else { LEVEL_TICKS };
+        if (env.swarm.mixed || env.swarm.keyspaces > 0)
+            && env.plant != Some(Plant::MoveWithoutGeneration)
             && self.first().role == Role::Leader
-            && self.process.ticks.is_multiple_of(LEVEL_TICKS)
+            && self.process.ticks.is_multiple_of(interval)
             && let Some(next) = env.releases.raise(self.level(), env.plant != Some(Plant::LevelNotAsked))
         {
             self.propose(FIRST_GROUP, &Command::Level(next), env);

@@ -239,6 +239,10 @@ bugs! {
     MoveSettledEarly: "move-settled-early", ANY,
         "docs/keyspaces.md: a replica leaves when the others are complete",
         "a voter removes its data";
+    /// A report that a move is complete names only the members, as below level 5.
+    MoveWithoutGeneration: "move-without-generation", ANY,
+        "docs/keyspaces.md: a report settles one move",
+        "a voter removes its data";
     /// A node removes a replica as soon as its own copy of the directory does not name it.
     OldDirectoryFollowed: "old-directory-followed", ANY,
         "docs/keyspaces.md: a replica leaves when the others are complete",

@@ -1,7 +1,7 @@
 //! The operator of keyspaces: creates, deletes and moves them, drains nodes, sets quotas, and changes the rights of users.
 //!
 //! It does so at any moment, also in the middle of a move. But it takes care of redundancy, as the manual asks: while a disk is damaged
-//! it moves nothing, and a member is removed only if its keyspaces can do without it.
+//! or the cluster is below level 5 it moves nothing, and a member is removed only if its keyspaces can do without it.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use quorate_protocol::{Consensus, Random, Role, Status};
 use super::cluster::{Cluster, max_damaged};
 use crate::base::routes::SCRATCH;
 use crate::draw::one_of;
+use crate::node::directory::may_move_freely;
 use crate::story::event::TraceEvent;
 use crate::story::trace::record;
 use crate::verdict::rights::{GUEST, ROOT};
@@ -78,6 +79,7 @@ impl<C: Consensus> Cluster<C> {
     ) -> Option<KeyspaceChange> {
         let may_move = self.base.env.damaged.is_empty()
             && self.pending_removals(0) == 0
+            && may_move_freely(&self.base.env.directory, &self.base.env)
             && random.percent(self.base.env.swarm.load.move_percent);
         let mut voters: Vec<u64> = members.voters().collect();
         Some(match random.below(20) {

@@ -185,6 +185,7 @@ finds! {
     right_unchecked: Raft RightUnchecked, &["Rights"], 5, KEYSPACES;
     quota_outdated: Raft QuotaOutdated, &["Quota"], 0, KEYSPACES;
     move_settled_early: Raft MoveSettledEarly, &["ReplicaKept"], 3, KEYSPACES;
+    move_without_generation: Raft MoveWithoutGeneration, &["ReplicaKept"], 0, KEYSPACES;
     old_directory_followed: Raft OldDirectoryFollowed, &["ReplicaKept"], 5, KEYSPACES;
     deleted_data_revived: Raft DeletedDataRevived, STATES, 1, KEYSPACES;
     rests_through_reset: Raft RestsThroughReset, &["Liveness"], 0, KEYSPACES;

@@ -13,7 +13,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, Keyspace, Placed};
+use quorate_kv::{Directory, Keyspace, KeyspaceChange, Move, Placed};
 use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Recovered};
 
 use crate::GroupId;
@@ -186,14 +186,20 @@ impl Replicas {
         self.suspended.values_mut().filter(|state| **state == from).map(|state| *state = to).count() > 0
     }
 
-    /// The moves that are complete, to be reported to the directory. `settled`: [`Orderer::settled`](crate::Orderer::settled) of a group.
-    pub fn settled(&self, settled: impl Fn(GroupId) -> Option<u64>) -> Vec<Placed> {
+    /// The report to the directory of the moves that are complete, if any are. It may arrive late, and more than once. `settled`:
+    /// [`Orderer::settled`](crate::Orderer::settled) of a group.
+    pub fn settled(&self, settled: impl Fn(GroupId) -> Option<u64>) -> Option<KeyspaceChange> {
         let complete = self.groups.iter().filter_map(|(&id, replica)| match replica {
-            Replica::Running(group, since) if !group.is_settled() && settled(id)? >= since.0 => {
-                Some(Placed { id, replicas: group.replicas.clone() })
-            }
+            Replica::Running(group, since) if !group.is_settled() && settled(id)? >= since.0 => Some(group),
             _ => None,
         });
-        complete.collect()
+        let complete: Vec<&Keyspace> = complete.collect();
+        let by_members = |group: &&Keyspace| Placed { id: group.id, replicas: group.replicas.clone() };
+        let by_generation = |group: &&Keyspace| Move { id: group.id, generation: group.generation };
+        // All groups of a directory have generations, or none has.
+        Some(match complete.first()?.generation {
+            0 => KeyspaceChange::Settle(complete.iter().map(by_members).collect()),
+            _ => KeyspaceChange::SettleMoves(complete.iter().map(by_generation).collect()),
+        })
     }
 }

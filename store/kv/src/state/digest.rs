@@ -244,6 +244,9 @@ impl Fnv {
             self.number(keyspace.settings.quota_bytes as i64);
             self.number(i64::from(keyspace.settings.replicas));
             self.number(i64::from(keyspace.settings.writes_per_second));
+            if keyspace.generation > 0 {
+                self.number(keyspace.generation as i64);
+            }
         }
         for (member, settings) in directory.nodes() {
             self.number(*member as i64);

@@ -303,8 +303,8 @@ impl KeyspaceManager {
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
         let moves = self.in_cluster(|cluster, balancer| balancer.balance(cluster, now));
         let settled = self.replicas.settled(|id| self.cluster.other(id)?.view.settled());
-        if !settled.is_empty() {
-            self.propose(KeyspaceChange::Settle(settled));
+        if let Some(report) = settled {
+            self.propose(report);
         } else if !moves.replicas.is_empty() {
             tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
             self.propose(KeyspaceChange::Place(moves.replicas));

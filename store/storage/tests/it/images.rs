@@ -265,7 +265,7 @@ fn an_encoding_never_changes() {
             model
         },
     };
-    for level in [3, 4] {
+    for level in [3, 4, 5] {
         encodings::check(&format!("tests/encodings/image-level-{level}.txt"), &form, [full_state(level)]);
     }
 }
