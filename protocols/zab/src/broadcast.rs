@@ -66,7 +66,10 @@ impl<R: Rules> Zab<R> {
         if session != peer.extra.number || matched > last {
             return;
         }
-        peer.stalled = 0;
+        // What follows NEWLEADER does not show that its acknowledgement is on the way. If that is lost, the peer would never count.
+        if peer.counts || matched <= peer.extra.goal {
+            peer.stalled = 0;
+        }
         if peer.acknowledged(matched) {
             self.advance_commit(out);
             self.send_timeout_now(out);
