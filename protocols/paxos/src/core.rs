@@ -123,6 +123,10 @@ impl<R: Rules> Consensus for Paxos<R> {
         }
     }
 
+    fn config(&self) -> &Config {
+        &self.node.config
+    }
+
     fn status(&self) -> Status {
         let last = self.slots.last();
         Status {

@@ -262,6 +262,9 @@ pub trait Consensus: Sized {
 
     fn status(&self) -> Status;
 
+    /// What it was started with.
+    fn config(&self) -> &Config;
+
     /// A violation of the protocol met by a step. Cheap: a host checks it after every step, and ends the replica if
     /// there is one.
     fn broken(&self) -> Option<Violation>;

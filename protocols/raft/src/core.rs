@@ -89,6 +89,10 @@ impl<R: Rules> Consensus for Raft<R> {
         }
     }
 
+    fn config(&self) -> &Config {
+        &self.node.config
+    }
+
     fn status(&self) -> Status {
         Status {
             id: self.node.id(),

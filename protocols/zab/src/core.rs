@@ -98,6 +98,10 @@ impl<R: Rules> Consensus for Zab<R> {
         }
     }
 
+    fn config(&self) -> &Config {
+        &self.node.config
+    }
+
     fn status(&self) -> Status {
         Status {
             id: self.node.id(),

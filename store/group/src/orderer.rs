@@ -9,6 +9,8 @@
 //! 1. Entries come out in order, each once in a life of the replica, beginning after what the state machine held at the start.
 //! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was requested.
 //! 3. Waiting proposals and reads are bounded in number and in time.
+//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. More would end a promise that it gave
+//!    before it restarted, while a leader still relies on it; fewer would prolong a lease.
 
 mod contract;
 mod quiescence;
@@ -63,7 +65,10 @@ pub struct Orderer<C: Consensus> {
 }
 
 impl<C: Consensus> Orderer<C> {
-    pub fn new(core: C, limits: Limits) -> Self {
+    pub fn new(core: C, mut limits: Limits) -> Self {
+        if core.config().lease_drift_percent.is_some() {
+            (limits.single_voter_ticks, limits.first_leader_ticks, limits.resting) = (0, 0, None);
+        }
         Orderer {
             applied: core.status().commit,
             core,

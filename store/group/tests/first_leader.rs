@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use quorate_group::orderer::{Limits, Orderer, Output};
 use quorate_paxos::Paxos;
 use quorate_protocol::{Config, Consensus, Effect, Event, NodeId, Random, Recovered, Role};
+use quorate_raft::Raft;
 use quorate_zab::Zab;
 
 const FIRST: usize = 1;
@@ -52,6 +53,35 @@ fn the_first_leader_is_elected_at_any_speed() {
     for (delay, limit) in [(1, 10), (4, 70), (10, 150)] {
         for ticks in [election_ticks::<Paxos>(delay), election_ticks::<Zab>(delay)] {
             assert!(ticks <= limit, "{ticks} ticks with messages that take {delay}");
+        }
+    }
+}
+
+/// The ticks until a replica that has just started campaigns, if it is to lead first or is the only voter.
+fn campaign_ticks<C: Consensus>(voters: u64, lease_drift_percent: Option<u8>) -> u32 {
+    let config = Config { lease_drift_percent, ..Config::new(NodeId(1), (1..=voters).map(NodeId).collect()) };
+    let ticks = 4 * config.election_ticks;
+    let limits = match voters {
+        1 => Limits { single_voter_ticks: ticks, ..Limits::default() },
+        _ => Limits { first_leader_ticks: ticks, ..Limits::default() },
+    };
+    let mut orderer = Orderer::new(C::recover(config, Recovered::default(), Random::new(1)), limits);
+    let has_begun = |_: &u32| {
+        let mut out = Vec::new();
+        orderer.step(Event::Tick.into(), &mut out);
+        out.iter().any(|output| matches!(output, Output::Core(Effect::Send { .. } | Effect::Role { .. })))
+    };
+    (1..=ticks).find(has_begun).expect("it campaigns")
+}
+
+/// Before it restarted, it may have promised a leader not to. So may the only voter: to the leader that was removing itself.
+#[test]
+fn with_read_leases_nobody_campaigns_early() {
+    let promised = Config::new(NodeId(1), Vec::new()).election_ticks;
+    for ticks in [campaign_ticks::<Raft>, campaign_ticks::<Paxos>, campaign_ticks::<Zab>] {
+        for voters in [1, 3] {
+            assert_eq!(ticks(voters, None), 1);
+            assert!(ticks(voters, Some(5)) >= promised, "{voters} voters");
         }
     }
 }

@@ -37,23 +37,18 @@ pub fn config(id: NodeId, group: GroupId, env: &mut Env) -> Config {
 pub fn limits(group: GroupId, leads_first: bool, env: &Env) -> Limits {
     let (swarm, election) = (&env.swarm, u64::from(env.swarm.election_ticks));
     let answer_ticks = if env.plant == Some(Plant::RestsThroughCampaign) { u64::MAX } else { election / 2 };
-    let may_rest = group != FIRST_GROUP && swarm.lease_drift.is_none();
     Limits {
         request_ticks: (election * swarm.limits.patience_tenths / 10).max(1),
         retry_ticks: u64::from(swarm.heartbeat_ticks / 2).max(1),
         single_voter_ticks: 4 * swarm.election_ticks,
-        first_leader_ticks: if leads_first && swarm.lease_drift.is_none() {
-            2 * swarm.election_ticks
-        } else {
-            0
-        },
+        first_leader_ticks: if leads_first { 2 * swarm.election_ticks } else { 0 },
         max_proposals: swarm.limits.proposals,
         max_reads: swarm.limits.reads,
         retain_entries: swarm.retain_entries,
         retain_bytes: 1 << 20,
         reconcile_ticks: swarm.heartbeat_ticks.into(),
         transfer_ticks: if env.plant == Some(Plant::RemovalWithoutTransfer) { 0 } else { 3 * election },
-        resting: may_rest.then_some(Resting { idle_ticks: 2 * election, answer_ticks }),
+        resting: (group != FIRST_GROUP).then_some(Resting { idle_ticks: 2 * election, answer_ticks }),
     }
 }
 

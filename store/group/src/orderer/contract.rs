@@ -8,6 +8,7 @@ use quorate_protocol::{Effect, Entry, Event, Index, NodeId, ReadId};
 use super::quiescence::Resting;
 use crate::target::Target;
 
+/// With read leases, the orderer ignores `single_voter_ticks`, `first_leader_ticks` and `resting`.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Ticks after which a proposal or read that finds no leader fails.
@@ -19,8 +20,6 @@ pub struct Limits {
     pub single_voter_ticks: u32,
     /// This replica should lead a new group first: with its first tick it gets up to this many more, until it campaigns, and
     /// so again after ever longer pauses, until it has known a leader. Must exceed the election timeout; 0 to wait like others.
-    ///
-    /// Must be 0 with read leases: these ticks would end a promise that the replica gave before it restarted.
     pub first_leader_ticks: u32,
     /// Proposals waiting for a leader.
     pub max_proposals: usize,
@@ -32,7 +31,7 @@ pub struct Limits {
     pub reconcile_ticks: u64,
     /// Ticks for which a leader that is being removed tries to transfer its leadership.
     pub transfer_ticks: u64,
-    /// `None` if the group never rests, as it must not with leases for reads.
+    /// `None` if the group never rests.
     pub resting: Option<Resting>,
 }
 

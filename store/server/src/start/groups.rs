@@ -152,14 +152,9 @@ fn limits(config: &Config, is_first: bool, begins: bool) -> Limits {
     Limits {
         retain_entries,
         single_voter_ticks: 4 * election_ticks,
-        // The longest election timeout: it campaigns with its first tick. Not with read leases: these ticks would also end the
-        // promise that it may have given to a leader before it restarted.
-        first_leader_ticks: if begins && config.read_lease_drift_percent.is_none() {
-            2 * election_ticks
-        } else {
-            0
-        },
-        resting: (!is_first && config.read_lease_drift_percent.is_none()).then_some(resting),
+        // The longest election timeout: it campaigns with its first tick.
+        first_leader_ticks: if begins { 2 * election_ticks } else { 0 },
+        resting: (!is_first).then_some(resting),
         ..Limits::default()
     }
 }
