@@ -28,6 +28,16 @@ impl<S: Resource> State<S> {
         self.has_locks() && !self.locks.conflicts(TxnId::default(), work).is_empty()
     }
 
+    /// One of the prepared transactions that have locked any of this work.
+    pub fn holder(&self, work: &Work) -> Option<TxnId> {
+        self.locks.conflicts(TxnId::default(), work).first().map(|(_, txn)| *txn)
+    }
+
+    /// Returns true if this transaction holds its locks.
+    pub fn has_locks_of(&self, txn: TxnId) -> bool {
+        self.locks.holds(txn)
+    }
+
     /// Returns true if nothing would be lost with this site: no record was ever applied.
     pub fn is_blank(&self) -> bool {
         let State { prepared, finished, ready, verdicts, floor, high, .. } = self;

@@ -13,6 +13,7 @@ extern crate alloc;
 
 mod executor;
 mod lessor;
+mod lock_wait;
 mod quota;
 pub mod request;
 mod resource;
@@ -22,6 +23,7 @@ pub mod transactions;
 
 pub use executor::{Config, Executor, Input, Output, Proposal};
 pub use lessor::Lessor;
+pub use lock_wait::LockWait;
 pub use quota::{Quota, Refusal};
 pub use resource::{decode_result, encode_work};
 pub use state::{Executed, Keyspace};

@@ -2,7 +2,7 @@
 //!
 //! A prepared transaction has locked what it reads and writes, until the decision. Commands that touch any of that wait, in the
 //! order of the log, and are carried out with the entry that brings the decision: on every replica alike. They are not refused,
-//! since etcd's clients know no such error. Reads are the host's to hold back ([`Keyspace::is_locked_for`]). A keyspace without
+//! since etcd's clients know no such error. Reads are the host's to hold back ([`LockWait`](crate::LockWait)). A keyspace without
 //! such transactions pays a comparison for each command.
 //!
 //! # Invariants
@@ -17,12 +17,12 @@ use core::ops::Deref;
 use bytes::Bytes;
 use quorate_commit::{Paper, Span, Work};
 use quorate_group::Replicated;
-use quorate_kv::{Applied, Range, State, Storage, Txn};
+use quorate_kv::{Applied, State, Storage};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 
 use crate::request::{Request, decode_request};
 use crate::resource::{BlockedCommand, Data};
-use crate::spans::{span, txn_work, work};
+use crate::spans::work;
 
 /// A command that was carried out, or that the store has refused.
 #[derive(Debug)]
@@ -79,17 +79,6 @@ impl<S: Storage> Keyspace<S> {
     /// The number of commands that wait for locks.
     pub fn blocked_commands(&self) -> usize {
         self.site.resource().blocked.len()
-    }
-
-    /// Returns true if a prepared transaction may still change what is read: the reader has to wait for the decision.
-    pub fn is_locked_for(&self, range: &Range) -> bool {
-        self.site.has_locks()
-            && self.site.conflicts(&Work { reads: Vec::from([span(&range.range)]), ..Work::default() })
-    }
-
-    /// The same for all that a transaction reads.
-    pub fn is_locked_for_txn(&self, txn: &Txn) -> bool {
-        self.site.has_locks() && self.site.conflicts(&txn_work(txn))
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_group::Replicated;
 use quorate_group::machine::{self, Input};
 use quorate_keyspace::request::{encode_request_by, peek_origin};
 use quorate_keyspace::transactions::TxnMessage;
-use quorate_keyspace::{self as keyspace, Executed, Executor, Output, Quota};
+use quorate_keyspace::{self as keyspace, Executed, Executor, LockWait, Output, Quota};
 use quorate_kv::{Command, Error, MemoryStorage, Principal, Range, State, Storage};
 use quorate_protocol::{Entry, Levels, NodeId, ReadId, Role};
 
@@ -41,6 +41,7 @@ struct Read {
     waiter: Waiter,
     user: &'static str,
     range: Range,
+    wait: LockWait,
 }
 
 struct Write {
@@ -245,7 +246,8 @@ impl KeyspaceService {
             Request::Write(command) => self.write(waiter, user, &command, cx),
             Request::Read(range) => {
                 self.requests += 1;
-                self.reads.insert(ReadId(self.requests), Read { waiter, user, range });
+                self.reads
+                    .insert(ReadId(self.requests), Read { waiter, user, range, wait: LockWait::default() });
                 cx.post(Mail::Read(ReadId(self.requests)));
                 if self.requests <= 3 && !lessor.is_leading() {
                     cx.env.early_read(cx.process.place, cx.process.life);
@@ -292,9 +294,10 @@ impl KeyspaceService {
 
     fn serve_reads(&mut self, cx: &mut Cx<'_>) {
         let state = &self.running.state;
-        let is_free =
-            |read: &mut Read| !state.is_locked_for(&read.range) || cx.env.plant == Some(Plant::LockedKeyRead);
-        for Read { waiter, user, range } in self.confirmed.extract_if(.., is_free).collect::<Vec<_>>() {
+        let is_free = |read: &mut Read| {
+            !read.wait.is_range_blocked(state, &read.range) || cx.env.plant == Some(Plant::LockedKeyRead)
+        };
+        for Read { waiter, user, range, .. } in self.confirmed.extract_if(.., is_free).collect::<Vec<_>>() {
             let found = state.range_by(&self.principal(user), &range);
             let rights = &cx.env.checks.store(cx.group).rights;
             let verdict = rights.read(user, state.meta().applied_index, &range.range, found.as_ref().err());

@@ -28,6 +28,7 @@ use http::{Extensions, HeaderMap};
 use prost::Message;
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_keyspace::LockWait;
 use quorate_keyspace::request::peek_origin;
 use quorate_kv::{Command, Op, Principal, Range, State};
 use quorate_protocol::ReadId;
@@ -295,9 +296,11 @@ impl<R: Reply> Batch<R> {
                 if call.reply.is_cancelled() {
                     continue;
                 }
-                let is_locked = !read.is_serializable() && read.is_locked(&state);
-                if is_locked || call.reply.is_congested() || !is_small(&read, &state) {
-                    let task = answer_apart(Arc::clone(&self.group), call, read, Arc::clone(&self.apart));
+                let mut wait = LockWait::default();
+                let is_blocked = !read.is_serializable() && read.is_blocked(&mut wait, &state);
+                if is_blocked || call.reply.is_congested() || !is_small(&read, &state) {
+                    let task =
+                        answer_apart(Arc::clone(&self.group), call, read, wait, Arc::clone(&self.apart));
                     self.group.node.runtime.spawn(task);
                     continue;
                 }
@@ -380,7 +383,13 @@ fn is_small(read: &Read, state: &State<Store>) -> bool {
 }
 
 /// Answer a large read, one whose client must first read what it has, or one that waits for a transaction.
-async fn answer_apart<R: Reply>(group: Arc<Group>, mut call: Call<R>, read: Read, _counted: Arc<()>) {
+async fn answer_apart<R: Reply>(
+    group: Arc<Group>,
+    mut call: Call<R>,
+    read: Read,
+    wait: LockWait,
+    _counted: Arc<()>,
+) {
     while call.reply.is_congested() {
         if call.reply.is_cancelled() {
             return;
@@ -391,12 +400,10 @@ async fn answer_apart<R: Reply>(group: Arc<Group>, mut call: Call<R>, read: Read
         }
         tokio::time::sleep(CONGESTION_CHECK_INTERVAL).await;
     }
-    if !read.is_serializable()
-        && let Err(error) = group.wait_unlocked(call.deadline, |state| read.is_locked(state)).await
-    {
-        return call.reply.send(Err(error.into()));
-    }
-    let answer = read.answer(&call.principal, &group, &group.state.read());
+    let answer = match read.is_serializable() {
+        true => read.answer(&call.principal, &group, &group.state.read()),
+        false => read.answer_unlocked(&call.principal, &group, wait, call.deadline).await,
+    };
     call.reply.send(answer.map(|answer| encode(&answer)).map_err(Status::from));
 }
 

@@ -159,17 +159,24 @@ impl Group {
         });
     }
 
-    /// Wait until no undecided transaction has locked what is read.
+    /// Read the state as soon as no transaction blocks that. `read` returns `None` while one does.
     ///
     /// # Errors
     /// There was no decision in time.
-    pub async fn wait_unlocked(
+    pub async fn read_unlocked<T>(
         &self,
         deadline: Deadline,
-        is_locked: impl Fn(&StateMachine) -> bool,
-    ) -> Result<(), ApiError> {
-        let is_unlocked = self.wait_until(deadline, || !is_locked(&self.state.read())).await;
-        is_unlocked.inspect_err(|_| _ = self.node.metrics.reads_failed.inc())
+        mut read: impl FnMut(&StateMachine) -> Option<T>,
+    ) -> Result<T, ApiError> {
+        let mut found = None;
+        let has_read = || {
+            found = read(&self.state.read());
+            found.is_some()
+        };
+        self.wait_until(deadline, has_read)
+            .await
+            .inspect_err(|_| _ = self.node.metrics.reads_failed.inc())?;
+        Ok(found.expect("the condition was met"))
     }
 
     /// Refuse a write that would only queue up, or that a limit, the quota or an alarm forbids. Returns what it takes of the quota.

@@ -251,11 +251,6 @@ impl<'s> Caller<'s> {
         self.group.wait_until(deadline, condition).await
     }
 
-    /// [`Group::wait_unlocked`]
-    pub async fn wait_unlocked(&self, is_locked: impl Fn(&StateMachine) -> bool) -> Result<(), ApiError> {
-        self.group.wait_unlocked(self.admission.deadline, is_locked).await
-    }
-
     /// [`Group::pause`]
     pub async fn pause(&self, time: Duration) -> Result<(), ApiError> {
         self.group.pause(time, self.admission.deadline).await

@@ -15,11 +15,15 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName};
 use quorate_api::ApiError;
+use quorate_keyspace::LockWait;
+use quorate_kv::Principal;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Response, Status};
 
 use super::admission::Caller;
-use super::operation::Read;
+use super::operation::{KvResponse, Read};
+use crate::group::{Group, StateMachine};
+use crate::replica::conditions::Deadline;
 
 pub const CONSISTENCY: HeaderName = HeaderName::from_static("quorate-consistency");
 
@@ -84,7 +88,7 @@ impl Caller<'_> {
     ///
     /// # Errors
     /// That takes too long: without a majority, for example.
-    pub async fn reach(&self, consistency: Consistency, read: &Read) -> Result<Served, ApiError> {
+    pub async fn reach(&self, consistency: Consistency) -> Result<Served, ApiError> {
         let level = match consistency {
             Consistency::Linearizable | Consistency::Lease => {
                 self.confirm_read().await?;
@@ -105,11 +109,26 @@ impl Caller<'_> {
             }
             Consistency::Any => "any",
         };
-        let lag = self.as_node().lag();
-        if !matches!(consistency, Consistency::Session(_) | Consistency::Any) {
-            self.wait_unlocked(|state| read.is_locked(state)).await?;
-        }
-        Ok(Served { level, lag })
+        Ok(Served { level, lag: self.as_node().lag() })
+    }
+}
+
+impl Read {
+    /// [`answer`](Self::answer), once the transactions are decided that the read has to wait for.
+    ///
+    /// # Errors
+    /// As there; or there was no decision in time.
+    pub async fn answer_unlocked(
+        &self,
+        principal: &Principal,
+        group: &Group,
+        mut wait: LockWait,
+        deadline: Deadline,
+    ) -> Result<KvResponse, ApiError> {
+        let answer = |state: &StateMachine| {
+            (!self.is_blocked(&mut wait, state)).then(|| self.answer(principal, group, state))
+        };
+        group.read_unlocked(deadline, answer).await?
     }
 }
 

@@ -4,13 +4,14 @@ use std::pin::Pin;
 
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_keyspace::LockWait;
 use quorate_kv::{Command, validate};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
 use super::consistency::{Consistency, Served};
-use super::operation::{KvRequest, KvResponse, Operation, mismatched, written};
+use super::operation::{KvRequest, KvResponse, Operation, Read, mismatched, written};
 
 /// Bytes of records in one message of a streamed range, about.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -23,12 +24,22 @@ impl Caller<'_> {
     ) -> Result<Answered, Status> {
         match (operation, consistency) {
             (Operation::Read(read), Some(consistency)) => {
-                let served = self.reach(consistency, &read).await?;
-                Ok((read.answer(self.principal()?, self.as_node(), &self.state())?, Some(served)))
+                let served = self.reach(consistency).await?;
+                let may_be_old = matches!(consistency, Consistency::Session(_) | Consistency::Any);
+                Ok((self.answer_read(&read, may_be_old).await?, Some(served)))
             }
             // There is only one way to write.
             (operation, _) => Ok((self.execute(operation).await?, None)),
         }
+    }
+
+    /// A read that `may_be_old` waits for no transaction.
+    async fn answer_read(&self, read: &Read, may_be_old: bool) -> Result<KvResponse, Status> {
+        let (principal, group) = (self.principal()?, self.as_node());
+        Ok(match may_be_old {
+            true => read.answer(principal, group, &self.state()),
+            false => read.answer_unlocked(principal, group, LockWait::default(), self.deadline()).await,
+        }?)
     }
 
     async fn execute(&self, operation: Operation) -> Result<KvResponse, Status> {
@@ -36,9 +47,8 @@ impl Caller<'_> {
             Operation::Read(read) => {
                 if !read.is_serializable() {
                     self.confirm_read().await?;
-                    self.wait_unlocked(|state| read.is_locked(state)).await?;
                 }
-                Ok(read.answer(self.principal()?, self.as_node(), &self.state())?)
+                self.answer_read(&read, read.is_serializable()).await
             }
             Operation::Write(command) => {
                 let applied = self.propose(&command).await?;

@@ -12,6 +12,7 @@
 use quorate_api::ApiError;
 use quorate_api::convert::{Answering, response};
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_keyspace::LockWait;
 use quorate_kv::{
     Applied, Command, DeleteRange, Op, Outcome, Principal, Put, Range, State, Txn, txn_is_read_only,
     validate, validate_range, validate_txn,
@@ -99,11 +100,11 @@ impl Read {
         }
     }
 
-    /// Returns true if a transaction across keyspaces may still change what is read.
-    pub fn is_locked(&self, state: &StateMachine) -> bool {
+    /// Returns true while it has to wait for a transaction across keyspaces.
+    pub fn is_blocked(&self, wait: &mut LockWait, state: &StateMachine) -> bool {
         match self {
-            Read::Range(range) => state.is_locked_for(range),
-            Read::Txn(txn) => state.is_locked_for_txn(txn),
+            Read::Range(range) => wait.is_range_blocked(state, range),
+            Read::Txn(txn) => wait.is_txn_blocked(state, txn),
         }
     }
 

@@ -1,0 +1,49 @@
+//! How long a linearizable read waits for transactions across keyspaces.
+//!
+//! A transaction that has locked a key here may have been acknowledged already, so a read that was confirmed waits for its decision.
+//!
+//! | read | waits |
+//! |---|---|
+//! | of one key | for the transaction that held the key at the first look. A later one was not decided when the read began, and nothing changes the key while it holds it. So the read is ordered just before it |
+//! | of several keys | until none of them is locked. Otherwise it could miss a later transaction in one key, and see in another a write that began after that was acknowledged |
+
+use alloc::vec::Vec;
+
+use quorate_commit::{Span, TxnId, Work};
+use quorate_kv::{Range, Storage, Txn};
+
+use crate::spans::{span, txn_work};
+use crate::state::Keyspace;
+
+/// The wait of one read. The host looks first once the read is confirmed, and again after entries were applied. It answers from the
+/// very state that does not block the read.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LockWait {
+    /// Of a read of one key.
+    holder: Option<TxnId>,
+}
+
+impl LockWait {
+    pub fn is_range_blocked<S: Storage>(&mut self, state: &Keyspace<S>, range: &Range) -> bool {
+        self.is_blocked(state, || Work { reads: Vec::from([span(&range.range)]), ..Work::default() })
+    }
+
+    /// For a transaction that only reads.
+    pub fn is_txn_blocked<S: Storage>(&mut self, state: &Keyspace<S>, txn: &Txn) -> bool {
+        self.is_blocked(state, || txn_work(txn))
+    }
+
+    fn is_blocked<S: Storage>(&mut self, state: &Keyspace<S>, work: impl FnOnce() -> Work) -> bool {
+        if !state.site.has_locks() {
+            return false;
+        }
+        if let Some(holder) = self.holder {
+            return state.site.has_locks_of(holder);
+        }
+        let work = work();
+        let holder = state.site.holder(&work);
+        let is_one_key = work.reads.iter().all(|span| matches!(span, Span::Key(_)) && *span == work.reads[0]);
+        self.holder = holder.filter(|_| is_one_key);
+        holder.is_some()
+    }
+}
