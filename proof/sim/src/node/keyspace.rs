@@ -163,7 +163,7 @@ impl KeyspaceService {
     fn apply(&mut self, entry: Entry, cx: &mut Cx<'_>) {
         let Some(mut entry) = self.running.decode(entry, cx) else { return };
         let (index, blocked) = (entry.id.index.0, self.running.state.blocked_commands());
-        plant::alter_command(cx.env.plant, cx.process.place, &mut entry);
+        plant::alter_command(cx.env.plant, cx.process.place, cx.group, &mut entry);
         let mut outputs = plant::overtake_locks(cx.env.plant, &mut self.running.state, &entry);
         outputs.extend(self.running.apply(entry, cx));
         if cx.env.checks.applied(cx.id(), index) {

@@ -1,13 +1,21 @@
 //! Bugs of a group, as filters on the inputs of the product's orderer and machine.
 
+use quorate_commit::{Decision, Record};
 use quorate_group::machine::{Content, Decoded, Output};
-use quorate_group::{Replicated, position};
+use quorate_group::{GroupId, Replicated, position};
 use quorate_keyspace::{self as keyspace, Executed, Keyspace, Lessor, Proposal};
 use quorate_kv::{Command, MemoryStorage, Principal};
 
 use super::Plant;
 
-pub fn alter_command(plant: Option<Plant>, place: usize, entry: &mut Decoded<Proposal>) {
+pub fn alter_command(plant: Option<Plant>, place: usize, group: GroupId, entry: &mut Decoded<Proposal>) {
+    if plant == Some(Plant::BranchChosenAlone)
+        && group.is_multiple_of(2)
+        && let Content::Command(Proposal::Record(Record::Resolve { decision, .. })) = &mut entry.content
+        && let Decision::Commit { first, .. } = decision
+    {
+        *first = !*first;
+    }
     let Content::Command(Proposal::Request(request, _)) = &mut entry.content else { return };
     match (plant, &mut request.command) {
         (Some(Plant::RevokeOnOneNode), Command::LeaseRevoke { id }) if place == 0 => *id = 0,

@@ -227,6 +227,10 @@ bugs! {
     LockedKeyRead: "locked-key-read", ANY,
         "BHG §7.1: strict two-phase locking",
         "a read misses an acknowledged transaction";
+    /// Some keyspaces take the other branch of a transaction than the one that was decided.
+    BranchChosenAlone: "branch-chosen-alone", ANY,
+        "docs/transactions.md: nobody sees a part of a transaction",
+        "a transaction writes in some of its keyspaces only";
     /// The permission to delete is not checked.
     RightUnchecked: "right-unchecked", ANY,
         "docs/etcd.md: users and roles",

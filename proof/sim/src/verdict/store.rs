@@ -99,19 +99,28 @@ impl History {
 }
 
 impl Transaction {
-    fn check(&self, stores: &BTreeMap<GroupId, History>) -> Result<(), Violation> {
-        let Transaction { groups, key, value, told } = self;
+    /// The groups in which it has written, with the revisions.
+    fn written(&self, stores: &BTreeMap<GroupId, History>) -> Vec<(&GroupId, u64)> {
         let has_value =
-            |event: &&Event| matches!(&event.change, Change::Put { value: put, .. } if put == value);
+            |event: &&Event| matches!(&event.change, Change::Put { value, .. } if *value == self.value);
         let revision = |group| Some((group, stores[group].events.iter().find(has_value)?.revision));
-        let written: Vec<(&GroupId, u64)> = groups.iter().filter_map(revision).collect();
+        self.groups.iter().filter_map(revision).collect()
+    }
+
+    fn check_atomic(&self, stores: &BTreeMap<GroupId, History>) -> Result<(), Violation> {
+        let (Transaction { groups, value, told, .. }, written) = (self, self.written(stores));
         if written.len() < groups.len() && (told.is_some() || !written.is_empty()) {
             let detail = format!(
                 "{value:?} was for the groups {groups:?}; those that have it, with revisions: {written:?}"
             );
             return Err(Violation::new("Atomicity", detail));
         }
-        for (group, revision) in written {
+        Ok(())
+    }
+
+    fn check_visible(&self, stores: &BTreeMap<GroupId, History>) -> Result<(), Violation> {
+        let Transaction { key, value, told, .. } = self;
+        for (group, revision) in self.written(stores) {
             let is_later = |operation: &&Operation| {
                 told.is_some_and(|told| operation.invoked > told) && operation.call.key() == key
             };
@@ -182,9 +191,10 @@ impl Checks {
 
     /// Checks the histories at the end of a run.
     pub fn check_history(&mut self) {
-        let verdict = self.stores.values_mut().try_for_each(History::check);
-        self.check(
-            verdict.and_then(|()| self.transactions.iter().try_for_each(|txn| txn.check(&self.stores))),
-        );
+        // First: a part that is missing also spoils the history of its keyspace, which would hide the cause.
+        let verdict = (self.transactions.iter().try_for_each(|txn| txn.check_atomic(&self.stores)))
+            .and_then(|()| self.stores.values_mut().try_for_each(History::check))
+            .and_then(|()| self.transactions.iter().try_for_each(|txn| txn.check_visible(&self.stores)));
+        self.check(verdict);
     }
 }

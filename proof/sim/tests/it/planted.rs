@@ -182,6 +182,7 @@ finds! {
     removal_without_transfer: Raft RemovalWithoutTransfer, &["TransferBeforeRemoval"], 1, KEYSPACES;
     lock_overtaken: Raft LockOvertaken, CLIENTS, 5, KEYSPACES;
     locked_key_read: Raft LockedKeyRead, &["CommitVisible"], 2, KEYSPACES;
+    branch_chosen_alone: Raft BranchChosenAlone, &["Atomicity"], 0, KEYSPACES;
     right_unchecked: Raft RightUnchecked, &["Rights"], 5, KEYSPACES;
     quota_outdated: Raft QuotaOutdated, &["Quota"], 0, KEYSPACES;
     move_settled_early: Raft MoveSettledEarly, &["ReplicaKept"], 3, KEYSPACES;
