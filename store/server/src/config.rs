@@ -13,13 +13,14 @@
 //!    addresses;
 //! 4. no name and no peer URL appears twice in `initial_cluster`, so member ids differ;
 //! 5. five heartbeats fit into an election timeout, and no divisor or interval is zero;
-//! 6. a record of the largest request fits into one segment of the log.
+//! 6. a record of the largest request fits into one segment of the log;
+//! 7. every URL for S3 has an address of its own, and no domain for S3 lies within another.
 //!
 //! Caveat: in `initial_cluster`, two spellings of one address (`localhost`, `127.0.0.1`) count as two, because ids are hashed
 //! from the text.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ mod protocol;
 mod tests;
 mod tls;
 mod url;
+mod validate;
 
 pub use auth_token::{AuthToken, JwtOptions, SignMethod};
 pub use error::ConfigError;
@@ -90,7 +92,7 @@ pub enum LogFormat {
 }
 
 /// The defaults are etcd's.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Config {
     /// Must have an entry in `initial_cluster`.
     pub name: String,
@@ -98,12 +100,20 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// A directory for the log alone, if it shall be on a disk of its own.
     pub wal_dir: Option<PathBuf>,
+    /// A directory for the blocks of the object store; see [`Config::files_directory`].
+    pub files_dir: Option<PathBuf>,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
     /// Where plain HTTP is served instead of on the client URLs. Empty: it is served there.
     pub listen_client_http_urls: Vec<Url>,
     /// Where metrics and health are served, too.
     pub listen_metrics_urls: Vec<Url>,
+    /// Where S3 is served, with the clients' TLS. Empty: nowhere; the member stores its share of the objects all the same.
+    pub listen_s3_urls: Vec<Url>,
+    /// An S3 client that asks for the host `BUCKET.DOMAIN` means that bucket. In lower case, without ports.
+    pub s3_domains: Vec<String>,
+    /// The id and the secret of an access key that may do everything, and is not stored. No flag sets it.
+    pub s3_root_key: Option<(String, String)>,
     /// Measure how long each RPC takes.
     pub has_extensive_metrics: bool,
     /// Applying a batch of entries for longer than this is logged.
@@ -194,6 +204,18 @@ pub struct Config {
     pub bcrypt_cost: u32,
 }
 
+/// Shows which member it is, and no secret.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Config")
+            .field("name", &self.name)
+            .field("data_dir", &self.data_dir)
+            .field("listen_client_urls", &self.listen_client_urls)
+            .field("listen_peer_urls", &self.listen_peer_urls)
+            .finish_non_exhaustive()
+    }
+}
+
 fn local(port: u16) -> Vec<Url> {
     vec![Url::http("localhost", port)]
 }
@@ -205,10 +227,14 @@ impl Default for Config {
             name: "default".into(),
             data_dir: "default.etcd".into(),
             wal_dir: None,
+            files_dir: None,
             listen_client_urls: local(2379),
             advertise_client_urls: local(2379),
             listen_client_http_urls: Vec::new(),
             listen_metrics_urls: Vec::new(),
+            listen_s3_urls: Vec::new(),
+            s3_domains: Vec::new(),
+            s3_root_key: None,
             has_extensive_metrics: false,
             warning_apply_duration: Duration::from_millis(100),
             cors: Vec::new(),
@@ -286,210 +312,23 @@ impl Config {
         }
     }
 
-    /// # Errors
-    /// The first invalid setting, in etcd's order: timing, URLs, limits, cluster.
-    pub fn validate(&self) -> Result<(), ConfigError> {
-        self.validate_again()?;
-        self.validate_cluster()
-    }
-
-    /// [`Config::validate`] for a member that has run before: the settings of the initial cluster are ignored then.
-    pub fn validate_again(&self) -> Result<(), ConfigError> {
-        if self.name.is_empty() {
-            return Err(ConfigError::NoName);
-        }
-        if self.data_dir.as_os_str().is_empty() {
-            return Err(ConfigError::NoDataDir);
-        }
-        self.validate_timing()?;
-        self.validate_urls()?;
-        self.validate_limits()?;
-        self.validate_protocol()
-    }
-
     /// The URLs with the clients' TLS, by flag.
-    pub fn client_listeners(&self) -> [(&'static str, &[Url]); 3] {
+    pub fn client_listeners(&self) -> [(&'static str, &[Url]); 4] {
         [
             ("listen-client-urls", &self.listen_client_urls),
             ("listen-client-http-urls", &self.listen_client_http_urls),
             ("listen-metrics-urls", &self.listen_metrics_urls),
+            ("listen-s3-urls", &self.listen_s3_urls),
         ]
+    }
+
+    /// Where the blocks of the object store are.
+    pub fn files_directory(&self) -> PathBuf {
+        self.files_dir.clone().unwrap_or_else(|| self.data_dir.join("files"))
     }
 
     /// Returns true if a member has run with this data directory.
     pub fn has_run(&self) -> bool {
         self.data_dir.join("wal").exists()
-    }
-
-    fn validate_timing(&self) -> Result<(), ConfigError> {
-        let (heartbeat_ms, election_ms) = (self.heartbeat_interval_ms, self.election_timeout_ms);
-        if heartbeat_ms == 0 {
-            return Err(ConfigError::Zero { flag: "heartbeat-interval", usual: 100 });
-        }
-        if election_ms == 0 {
-            return Err(ConfigError::Zero { flag: "election-timeout", usual: 1000 });
-        }
-        if heartbeat_ms.saturating_mul(5) > election_ms {
-            return Err(ConfigError::ElectionTooShort { election_ms, heartbeat_ms });
-        }
-        if election_ms > MAX_ELECTION_MS {
-            return Err(ConfigError::ElectionTooLong { election_ms });
-        }
-        Ok(())
-    }
-
-    fn validate_urls(&self) -> Result<(), ConfigError> {
-        if self.advertise_client_urls.is_empty() {
-            return Err(ConfigError::NoAdvertise);
-        }
-        let mut bound = BTreeSet::new();
-        check_given("listen-peer-urls", &self.listen_peer_urls)?;
-        for url in &self.listen_peer_urls {
-            let address = bind_address("listen-peer-urls", url)?;
-            if address.port() != 0 && !bound.insert(address) {
-                return Err(ConfigError::ListenTwice { flag: "listen-peer-urls", url: url.clone() });
-            }
-        }
-        check_given("listen-client-urls", &self.listen_client_urls)?;
-        for (flag, urls) in self.client_listeners() {
-            let mut own = BTreeSet::new();
-            for url in urls.iter().filter(|url| url.socket_path().is_none()) {
-                let address = bind_address(flag, url)?;
-                if bound.contains(&address) {
-                    return Err(ConfigError::ListenTwice { flag, url: url.clone() });
-                }
-                own.extend(Some(address).filter(|address| address.port() != 0));
-            }
-            bound.append(&mut own);
-        }
-        // A member without peers need not be dialled by any.
-        let least_port = u16::from(self.initial_cluster.len() > 1);
-        check_dialled("initial-advertise-peer-urls", &self.initial_advertise_peer_urls, least_port)?;
-        let (sockets, addresses): (Vec<Url>, Vec<Url>) =
-            self.advertise_client_urls.iter().cloned().partition(|url| url.socket_path().is_some());
-        if sockets.is_empty() || !addresses.is_empty() {
-            check_dialled("advertise-client-urls", &addresses, 0)?;
-        }
-        self.validate_tls()
-    }
-
-    fn validate_tls(&self) -> Result<(), ConfigError> {
-        self.client_tls.validate(&tls::Prefix(""), &self.client_listeners())?;
-        self.peer_tls.validate(&tls::Prefix("peer-"), &[("listen-peer-urls", &self.listen_peer_urls)])?;
-        if (self.client_tls.auto || self.peer_tls.auto) && self.self_signed_cert_validity == 0 {
-            return Err(ConfigError::Zero { flag: "self-signed-cert-validity", usual: 1 });
-        }
-        self.tls_policy.validate().map_err(|error| ConfigError::TlsPolicy(error.to_string()))
-    }
-
-    fn validate_limits(&self) -> Result<(), ConfigError> {
-        let positive = [
-            ("snapshot-count", self.snapshot_count, 10_000),
-            ("max-txn-ops", self.max_txn_ops as u64, 128),
-            ("max-request-bytes", self.max_request_bytes as u64, 1_572_864),
-        ];
-        for (flag, value, usual) in positive {
-            if value == 0 {
-                return Err(ConfigError::Zero { flag, usual });
-            }
-        }
-        if let Some(percent) =
-            self.read_lease_drift_percent.filter(|percent| !(1..=MAX_DRIFT_PERCENT).contains(percent))
-        {
-            return Err(ConfigError::Drift { percent });
-        }
-        if self.watch_progress_notify_interval.is_zero() {
-            return Err(ConfigError::ZeroDuration { flag: "watch-progress-notify-interval", usual: "10m" });
-        }
-        let needed = (self.max_request_bytes as u64).saturating_add(RECORD_OVERHEAD_BYTES);
-        if self.wal_segment_bytes < needed {
-            return Err(ConfigError::SegmentTooSmall { segment_bytes: self.wal_segment_bytes, needed });
-        }
-        match self.auto_compaction {
-            AutoCompaction::Revision(kept) if kept <= 0 => {
-                Err(ConfigError::Retention { mode: "revision".into(), text: kept.to_string() })
-            }
-            AutoCompaction::Periodic(age) if age.is_zero() => {
-                Err(ConfigError::Retention { mode: "periodic".into(), text: "0s".into() })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn validate_protocol(&self) -> Result<(), ConfigError> {
-        let protocol = self.protocol;
-        match (self.write_quorum, self.election_quorum) {
-            (None, Some(_)) => Err(ConfigError::ElectionQuorumAlone),
-            (Some(_), _) if !protocol.has_flexible_quorums() => Err(ConfigError::OnlyMajorities { protocol }),
-            _ => Ok(()),
-        }
-    }
-
-    /// Every election quorum must intersect every write quorum.
-    fn validate_quorums(&self) -> Result<(), ConfigError> {
-        let Some(write) = self.write_quorum else { return Ok(()) };
-        let voters = self.initial_cluster.len() as u32;
-        if write == 0 || write > voters {
-            return Err(ConfigError::WriteQuorum { write, voters });
-        }
-        let needed = voters + 1 - write;
-        match self.election_quorum {
-            Some(election) if election < needed => {
-                Err(ConfigError::QuorumsApart { write, election, voters, needed })
-            }
-            Some(election) if election > needed => {
-                Err(ConfigError::ElectionQuorum { write, election, voters, needed })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn validate_cluster(&self) -> Result<(), ConfigError> {
-        let mut names = BTreeSet::new();
-        let mut taken = BTreeSet::new();
-        let least_port = u16::from(self.initial_cluster.len() > 1);
-        for (name, urls) in &self.initial_cluster {
-            if !names.insert(name) {
-                return Err(ConfigError::NameTwice { name: name.clone() });
-            }
-            check_dialled("initial-cluster", urls, least_port)?;
-            for url in urls {
-                if !taken.insert(url) {
-                    return Err(ConfigError::PeerTwice { url: url.clone() });
-                }
-            }
-        }
-        let own = self.initial_cluster.iter().find(|(name, _)| *name == self.name);
-        let Some((name, listed)) = own else {
-            let names = self.initial_cluster.iter().map(|(name, _)| name.clone()).collect();
-            return Err(ConfigError::NotInCluster { name: self.name.clone(), names });
-        };
-        if !lead_to_same_places(&self.initial_advertise_peer_urls, listed) {
-            return Err(ConfigError::AdvertiseMismatch {
-                name: name.clone(),
-                advertised: self.initial_advertise_peer_urls.clone(),
-                listed: listed.clone(),
-            });
-        }
-        self.validate_quorums()
-    }
-}
-
-fn check_given(flag: &'static str, urls: &[Url]) -> Result<(), ConfigError> {
-    if urls.is_empty() { Err(ConfigError::NoUrl { flag }) } else { Ok(()) }
-}
-
-fn bind_address(flag: &'static str, url: &Url) -> Result<SocketAddr, ConfigError> {
-    url.bind_address().ok_or_else(|| ConfigError::ListenName { flag, url: url.clone() })
-}
-
-/// There must be a URL, and others must be able to dial each. As in etcd, port 0 will do where it does no harm.
-fn check_dialled(flag: &'static str, urls: &[Url], least_port: u16) -> Result<(), ConfigError> {
-    check_given(flag, urls)?;
-    let leads_nowhere =
-        |url: &&Url| url.socket_path().is_some() || url.host().is_empty() || url.port() < least_port;
-    match urls.iter().find(leads_nowhere) {
-        Some(url) => Err(ConfigError::AdvertiseNowhere { flag, url: url.clone() }),
-        None => Ok(()),
     }
 }

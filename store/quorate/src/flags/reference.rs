@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::table::{ALIASES, Effect, FLAGS, Flag, Kind};
 
 /// All flags with an effect, by subject.
-const SECTIONS: [(&str, &[&str]); 11] = [
+const SECTIONS: [(&str, &[&str]); 12] = [
     ("Member", &["name", "config-file", "data-dir", "wal-dir"]),
     (
         "Addresses",
@@ -61,6 +61,7 @@ const SECTIONS: [(&str, &[&str]); 11] = [
             "unsafe-no-fsync",
         ],
     ),
+    ("Object store", &["listen-s3-urls", "s3-domains", "files-dir"]),
     (
         "Repair",
         &[

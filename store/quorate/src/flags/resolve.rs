@@ -154,6 +154,17 @@ impl Values {
             enable_console: self.truth("enable-console"),
             host_whitelist: self.whitelist("host-whitelist"),
             keyspace_domain: self.get("keyspace-domain").trim_matches('.').into(),
+            ..self.files()?
+        })
+    }
+
+    /// Of the object store only.
+    fn files(&self) -> Result<Config, FlagError> {
+        let normal = |domain: &String| domain.trim_matches('.').to_ascii_lowercase();
+        Ok(Config {
+            listen_s3_urls: self.optional_urls("listen-s3-urls")?,
+            s3_domains: self.list("s3-domains").iter().map(normal).collect(),
+            files_dir: self.path("files-dir"),
             ..Config::default()
         })
     }

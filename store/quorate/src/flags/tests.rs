@@ -199,6 +199,15 @@ const REFUSALS: &[(&str, u8, &str)] = &[
         1,
         "--listen-metrics-urls has http://127.0.0.1:2379, which",
     ),
+    ("--listen-s3-urls=http://127.0.0.1:2379", 1, "--listen-s3-urls has http://127.0.0.1:2379, which"),
+    ("--listen-s3-urls=http://127.0.0.1:1,http://localhost:1", 1, "has http://localhost:1, which this node"),
+    ("--listen-s3-urls=https://127.0.0.1:1", 1, "has https://127.0.0.1:1, but there is no cert"),
+    ("--listen-s3-urls=http://a.example.org:1", 1, "listening takes an IP address"),
+    ("--listen-s3-urls=unix://s3", 1, "over TCP only"),
+    ("--s3-domains=s3.example.org:9000", 1, "without scheme, port"),
+    ("--s3-domains=10.0.0.1", 1, "which is not a domain"),
+    ("--s3-domains=example.org,s3.example.org", 1, "could mean two buckets"),
+    ("--data-dir=/d --files-dir=/d/", 1, "--files-dir is the same as --data-dir"),
     ("--config-file=/nonexistent/a.yaml", 1, "--config-file=/nonexistent/a.yaml"),
     ("--discovery-srv=a.b", 1, "--initial-cluster instead"),
 ];
@@ -290,6 +299,17 @@ fn the_log_goes_to_several_places() {
     assert!(matches!(rotated.log.as_slice(), [LogTarget::File(_, Some(_))]), "{:?}", rotated.log);
     let journal = serve("--log-outputs systemd/journal", &[]).expect("the journal");
     assert_eq!((journal.log.as_slice(), journal.warnings.len()), ([LogTarget::Stderr].as_slice(), 1));
+}
+
+#[test]
+fn settings_of_the_object_store() {
+    let line =
+        "--listen-s3-urls http://127.0.0.1:1 --s3-domains S3.example.org.,my-s3.example.org --files-dir /f";
+    let config = serve(line, &[]).expect(line).config;
+    assert_eq!((config.listen_s3_urls.len(), config.files_directory()), (1, "/f".into()));
+    assert_eq!(config.s3_domains, words("s3.example.org my-s3.example.org"));
+    let config = serve("--data-dir /d", &[]).expect("the defaults").config;
+    assert_eq!((config.listen_s3_urls.len(), config.files_directory()), (0, "/d/files".into()));
 }
 
 #[test]

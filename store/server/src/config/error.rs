@@ -71,6 +71,19 @@ pub enum ConfigError {
     ListenName { flag: &'static str, url: Url },
     #[error("--{flag} has {url}, which this node already listens on: give every listener its own port")]
     ListenTwice { flag: &'static str, url: Url },
+    #[error("--listen-s3-urls has {url}, but S3 is served over TCP only: write http://host:port")]
+    S3Socket { url: Url },
+    #[error(
+        "--s3-domains has \"{domain}\", which is not a domain: write a name such as s3.example.org, without scheme, port \
+         or wildcard"
+    )]
+    S3Domain { domain: String },
+    #[error(
+        "--s3-domains has \"{first}\" and \"{second}\", so that a host name could mean two buckets: keep one of them"
+    )]
+    S3DomainsOverlap { first: String, second: String },
+    #[error("--files-dir is the same as --{flag}: name a directory for the blocks alone, or leave it out")]
+    FilesDirShared { flag: &'static str },
     #[error(
         "--advertise-client-urls is required when --listen-client-urls is set explicitly: \
          name the URLs by which clients reach this member"

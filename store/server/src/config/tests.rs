@@ -40,6 +40,13 @@ fn port_0_may_be_advertised_where_nobody_dials() {
     alone.validate().expect("as etcd takes it");
 }
 
+#[test]
+fn debug_output_has_no_secret() {
+    let config = Config { s3_root_key: Some(("id".into(), "hunter2".into())), ..three() };
+    let text = format!("{config:?}");
+    assert!(text.contains("n1.etcd") && !text.contains("hunter2"), "{text}");
+}
+
 type Spoil = fn(&mut Config);
 
 fn quorums(config: &mut Config, write: Option<u32>, election: Option<u32>) {

@@ -1,0 +1,243 @@
+//! The checks of a [`Config`], in etcd's order. The parent module lists the invariants that they establish.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use super::{
+    AutoCompaction, Config, ConfigError, MAX_DRIFT_PERCENT, MAX_ELECTION_MS, RECORD_OVERHEAD_BYTES, Url,
+    lead_to_same_places, tls,
+};
+
+impl Config {
+    /// # Errors
+    /// The first invalid setting, in etcd's order: timing, URLs, limits, cluster.
+    pub fn validate(&self) -> Result<(), ConfigError> {
+        self.validate_again()?;
+        self.validate_cluster()
+    }
+
+    /// [`Config::validate`] for a member that has run before: the settings of the initial cluster are ignored then.
+    pub fn validate_again(&self) -> Result<(), ConfigError> {
+        if self.name.is_empty() {
+            return Err(ConfigError::NoName);
+        }
+        if self.data_dir.as_os_str().is_empty() {
+            return Err(ConfigError::NoDataDir);
+        }
+        self.validate_timing()?;
+        self.validate_urls()?;
+        self.validate_files()?;
+        self.validate_limits()?;
+        self.validate_protocol()
+    }
+
+    fn validate_timing(&self) -> Result<(), ConfigError> {
+        let (heartbeat_ms, election_ms) = (self.heartbeat_interval_ms, self.election_timeout_ms);
+        if heartbeat_ms == 0 {
+            return Err(ConfigError::Zero { flag: "heartbeat-interval", usual: 100 });
+        }
+        if election_ms == 0 {
+            return Err(ConfigError::Zero { flag: "election-timeout", usual: 1000 });
+        }
+        if heartbeat_ms.saturating_mul(5) > election_ms {
+            return Err(ConfigError::ElectionTooShort { election_ms, heartbeat_ms });
+        }
+        if election_ms > MAX_ELECTION_MS {
+            return Err(ConfigError::ElectionTooLong { election_ms });
+        }
+        Ok(())
+    }
+
+    fn validate_urls(&self) -> Result<(), ConfigError> {
+        if self.advertise_client_urls.is_empty() {
+            return Err(ConfigError::NoAdvertise);
+        }
+        let mut bound = BTreeSet::new();
+        check_given("listen-peer-urls", &self.listen_peer_urls)?;
+        for url in &self.listen_peer_urls {
+            let address = bind_address("listen-peer-urls", url)?;
+            if address.port() != 0 && !bound.insert(address) {
+                return Err(ConfigError::ListenTwice { flag: "listen-peer-urls", url: url.clone() });
+            }
+        }
+        check_given("listen-client-urls", &self.listen_client_urls)?;
+        for (flag, urls) in self.client_listeners() {
+            let mut own = BTreeSet::new();
+            for url in urls.iter().filter(|url| url.socket_path().is_none()) {
+                let address = bind_address(flag, url)?;
+                if bound.contains(&address) {
+                    return Err(ConfigError::ListenTwice { flag, url: url.clone() });
+                }
+                own.extend(Some(address).filter(|address| address.port() != 0));
+            }
+            bound.append(&mut own);
+        }
+        // A member without peers need not be dialled by any.
+        let least_port = u16::from(self.initial_cluster.len() > 1);
+        check_dialled("initial-advertise-peer-urls", &self.initial_advertise_peer_urls, least_port)?;
+        let (sockets, addresses): (Vec<Url>, Vec<Url>) =
+            self.advertise_client_urls.iter().cloned().partition(|url| url.socket_path().is_some());
+        if sockets.is_empty() || !addresses.is_empty() {
+            check_dialled("advertise-client-urls", &addresses, 0)?;
+        }
+        self.validate_tls()
+    }
+
+    fn validate_tls(&self) -> Result<(), ConfigError> {
+        self.client_tls.validate(&tls::Prefix(""), &self.client_listeners())?;
+        self.peer_tls.validate(&tls::Prefix("peer-"), &[("listen-peer-urls", &self.listen_peer_urls)])?;
+        if (self.client_tls.auto || self.peer_tls.auto) && self.self_signed_cert_validity == 0 {
+            return Err(ConfigError::Zero { flag: "self-signed-cert-validity", usual: 1 });
+        }
+        self.tls_policy.validate().map_err(|error| ConfigError::TlsPolicy(error.to_string()))
+    }
+
+    fn validate_files(&self) -> Result<(), ConfigError> {
+        let mut bound = BTreeSet::new();
+        for url in &self.listen_s3_urls {
+            let Some(address) = url.bind_address() else {
+                return Err(ConfigError::S3Socket { url: url.clone() });
+            };
+            if address.port() != 0 && !bound.insert(address) {
+                return Err(ConfigError::ListenTwice { flag: "listen-s3-urls", url: url.clone() });
+            }
+        }
+        for (at, domain) in self.s3_domains.iter().enumerate() {
+            if !is_domain(domain) {
+                return Err(ConfigError::S3Domain { domain: domain.clone() });
+            }
+            let overlaps = |other: &&String| is_within(domain, other) || is_within(other, domain);
+            if let Some(other) = self.s3_domains[..at].iter().find(overlaps) {
+                return Err(ConfigError::S3DomainsOverlap { first: other.clone(), second: domain.clone() });
+            }
+        }
+        let files = self.files_directory();
+        let others = [("data-dir", Some(&self.data_dir)), ("wal-dir", self.wal_dir.as_ref())];
+        match others.into_iter().find(|(_, other)| other.is_some_and(|other| *other == files)) {
+            Some((flag, _)) => Err(ConfigError::FilesDirShared { flag }),
+            None => Ok(()),
+        }
+    }
+
+    fn validate_limits(&self) -> Result<(), ConfigError> {
+        let positive = [
+            ("snapshot-count", self.snapshot_count, 10_000),
+            ("max-txn-ops", self.max_txn_ops as u64, 128),
+            ("max-request-bytes", self.max_request_bytes as u64, 1_572_864),
+        ];
+        for (flag, value, usual) in positive {
+            if value == 0 {
+                return Err(ConfigError::Zero { flag, usual });
+            }
+        }
+        if let Some(percent) =
+            self.read_lease_drift_percent.filter(|percent| !(1..=MAX_DRIFT_PERCENT).contains(percent))
+        {
+            return Err(ConfigError::Drift { percent });
+        }
+        if self.watch_progress_notify_interval.is_zero() {
+            return Err(ConfigError::ZeroDuration { flag: "watch-progress-notify-interval", usual: "10m" });
+        }
+        let needed = (self.max_request_bytes as u64).saturating_add(RECORD_OVERHEAD_BYTES);
+        if self.wal_segment_bytes < needed {
+            return Err(ConfigError::SegmentTooSmall { segment_bytes: self.wal_segment_bytes, needed });
+        }
+        match self.auto_compaction {
+            AutoCompaction::Revision(kept) if kept <= 0 => {
+                Err(ConfigError::Retention { mode: "revision".into(), text: kept.to_string() })
+            }
+            AutoCompaction::Periodic(age) if age.is_zero() => {
+                Err(ConfigError::Retention { mode: "periodic".into(), text: "0s".into() })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn validate_protocol(&self) -> Result<(), ConfigError> {
+        let protocol = self.protocol;
+        match (self.write_quorum, self.election_quorum) {
+            (None, Some(_)) => Err(ConfigError::ElectionQuorumAlone),
+            (Some(_), _) if !protocol.has_flexible_quorums() => Err(ConfigError::OnlyMajorities { protocol }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Every election quorum must intersect every write quorum.
+    fn validate_quorums(&self) -> Result<(), ConfigError> {
+        let Some(write) = self.write_quorum else { return Ok(()) };
+        let voters = self.initial_cluster.len() as u32;
+        if write == 0 || write > voters {
+            return Err(ConfigError::WriteQuorum { write, voters });
+        }
+        let needed = voters + 1 - write;
+        match self.election_quorum {
+            Some(election) if election < needed => {
+                Err(ConfigError::QuorumsApart { write, election, voters, needed })
+            }
+            Some(election) if election > needed => {
+                Err(ConfigError::ElectionQuorum { write, election, voters, needed })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn validate_cluster(&self) -> Result<(), ConfigError> {
+        let mut names = BTreeSet::new();
+        let mut taken = BTreeSet::new();
+        let least_port = u16::from(self.initial_cluster.len() > 1);
+        for (name, urls) in &self.initial_cluster {
+            if !names.insert(name) {
+                return Err(ConfigError::NameTwice { name: name.clone() });
+            }
+            check_dialled("initial-cluster", urls, least_port)?;
+            for url in urls {
+                if !taken.insert(url) {
+                    return Err(ConfigError::PeerTwice { url: url.clone() });
+                }
+            }
+        }
+        let own = self.initial_cluster.iter().find(|(name, _)| *name == self.name);
+        let Some((name, listed)) = own else {
+            let names = self.initial_cluster.iter().map(|(name, _)| name.clone()).collect();
+            return Err(ConfigError::NotInCluster { name: self.name.clone(), names });
+        };
+        if !lead_to_same_places(&self.initial_advertise_peer_urls, listed) {
+            return Err(ConfigError::AdvertiseMismatch {
+                name: name.clone(),
+                advertised: self.initial_advertise_peer_urls.clone(),
+                listed: listed.clone(),
+            });
+        }
+        self.validate_quorums()
+    }
+}
+
+fn is_domain(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_label = |label: &str| !label.is_empty() && label.chars().all(is_allowed);
+    text.split('.').all(is_label) && text.parse::<IpAddr>().is_err()
+}
+
+/// Returns true if `name` is `domain`, or a name below it.
+fn is_within(name: &str, domain: &str) -> bool {
+    name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
+fn check_given(flag: &'static str, urls: &[Url]) -> Result<(), ConfigError> {
+    if urls.is_empty() { Err(ConfigError::NoUrl { flag }) } else { Ok(()) }
+}
+
+fn bind_address(flag: &'static str, url: &Url) -> Result<SocketAddr, ConfigError> {
+    url.bind_address().ok_or_else(|| ConfigError::ListenName { flag, url: url.clone() })
+}
+
+/// There must be a URL, and others must be able to dial each. As in etcd, port 0 will do where it does no harm.
+fn check_dialled(flag: &'static str, urls: &[Url], least_port: u16) -> Result<(), ConfigError> {
+    check_given(flag, urls)?;
+    let leads_nowhere =
+        |url: &&Url| url.socket_path().is_some() || url.host().is_empty() || url.port() < least_port;
+    match urls.iter().find(leads_nowhere) {
+        Some(url) => Err(ConfigError::AdvertiseNowhere { flag, url: url.clone() }),
+        None => Ok(()),
+    }
+}
