@@ -8,7 +8,7 @@ use crate::scan::{Source, line_of, words};
 use crate::tree::{CRATE_FOLDERS, Tree};
 
 /// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product lists them.
-const EDGES: [(&str, &[&str]); 29] = [
+const EDGES: [(&str, &[&str]); 30] = [
     ("protocol", &[]),
     ("synod", &["protocol"]),
     ("raft", &["protocol"]),
@@ -21,6 +21,7 @@ const EDGES: [(&str, &[&str]); 29] = [
     ("group", &["protocol", "commit", "kv", "ring"]),
     ("wal", &["protocol"]),
     ("blocks", &["wal"]),
+    ("s3", &["files"]),
     ("storage", &["protocol", "kv"]),
     ("wire", &["protocol", "kv"]),
     ("api", &["kv"]),

@@ -1,0 +1,99 @@
+//! Keeps what every request needs, such as its access key, so that a small request costs one read or one write of the store.
+//!
+//! Invariants:
+//! 1. A value is served only if its read began less than [`LIFETIME`] ago. So a change holds at every member after that time.
+//! 2. A read that began before a call of [`Cache::forget`] is not kept. So a change holds at once at the member that made it.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+const LIFETIME: Duration = Duration::from_secs(1);
+
+const MAX_ENTRIES: usize = 4096;
+
+pub struct Cache<T>(Mutex<State<T>>);
+
+struct State<T> {
+    entries: HashMap<String, (Instant, T)>,
+    /// Counts the calls of `forget`.
+    generation: u64,
+}
+
+impl<T> Default for Cache<T> {
+    fn default() -> Self {
+        Cache(Mutex::new(State { entries: HashMap::new(), generation: 0 }))
+    }
+}
+
+impl<T: Clone> Cache<T> {
+    /// Errors are not kept: what did not exist a moment ago works as soon as it does.
+    pub async fn get<E, F>(&self, name: &str, read: impl FnOnce() -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let now = Instant::now();
+        match self.find(name, now) {
+            Ok(value) => Ok(value),
+            Err(generation) => {
+                // Boxed, so that the future of a hit stays small.
+                let value = Box::pin(read()).await?;
+                self.keep(name, value.clone(), now, generation);
+                Ok(value)
+            }
+        }
+    }
+
+    pub fn forget(&self, name: &str) {
+        let mut state = self.0.lock();
+        state.entries.remove(name);
+        state.generation += 1;
+    }
+
+    /// The value, or else the generation.
+    fn find(&self, name: &str, now: Instant) -> Result<T, u64> {
+        let state = self.0.lock();
+        let entry = state.entries.get(name).filter(|(read_at, _)| now < *read_at + LIFETIME);
+        entry.map(|(_, value)| value.clone()).ok_or(state.generation)
+    }
+
+    fn keep(&self, name: &str, value: T, read_at: Instant, generation: u64) {
+        let mut state = self.0.lock();
+        if state.entries.len() >= MAX_ENTRIES {
+            state.entries.clear();
+        }
+        if state.generation == generation {
+            state.entries.insert(name.into(), (read_at, value));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_served_for_its_lifetime() {
+        let (cache, now) = (Cache::default(), Instant::now());
+        cache.keep("a", 1, now, 0);
+        assert_eq!(cache.find("a", now + LIFETIME / 2), Ok(1));
+        assert_eq!(cache.find("a", now + LIFETIME), Err(0));
+    }
+
+    #[test]
+    fn a_read_that_began_before_a_change_is_not_kept() {
+        let (cache, now) = (Cache::default(), Instant::now());
+        let generation = cache.find("a", now).unwrap_err();
+        cache.forget("a");
+        cache.keep("a", 1, now, generation);
+        assert!(cache.find("a", now).is_err());
+    }
+
+    #[test]
+    fn it_is_bounded() {
+        let cache = Cache::default();
+        (0..2 * MAX_ENTRIES).for_each(|number| cache.keep(&number.to_string(), (), Instant::now(), 0));
+        assert!(cache.0.lock().entries.len() <= MAX_ENTRIES);
+    }
+}
