@@ -46,7 +46,9 @@ pub fn level_of(command: &Command) -> u32 {
     match command {
         Command::Level(level) => *level,
         Command::Load(_) => 4,
-        Command::Keyspace(KeyspaceChange::SettleMoves(_)) => 5,
+        Command::Keyspace(
+            KeyspaceChange::SettleMoves(_) | KeyspaceChange::CreateAll { .. } | KeyspaceChange::Remove { .. },
+        ) => 5,
         _ => 3,
     }
 }

@@ -1,7 +1,7 @@
 //! The keyspaces of a cluster. Each is an etcd of its own: with its own revisions, leases, users and quota.
 //!
 //! The directory is a part of the first group's state, so that every node knows the same keyspaces, and where their replicas
-//! ought to be. It changes nothing in this state machine: hosts start and end a group for each keyspace.
+//! ought to be. It lists entries of [other kinds](GroupKind) in the same way. It changes nothing in this state machine: hosts start and end a group for each keyspace.
 //!
 //! # How a replica moves
 //!
@@ -13,13 +13,16 @@
 //! A report can arrive late, when the replicas have moved on and are coming back to the same members. So from level 5 on it names the
 //! move by its generation: [`KeyspaceChange::SettleMoves`].
 
-use alloc::borrow::ToOwned;
+mod kind;
+
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::ops::Bound;
 
 use crate::Error;
+pub use kind::GroupKind;
 
 /// The name of the keyspace that is always there: the first group's store.
 pub const DEFAULT_KEYSPACE: &str = "default";
@@ -162,6 +165,16 @@ pub enum KeyspaceChange {
         member: u64,
         settings: NodeSettings,
     },
+    /// [`Create`](Self::Create) with default settings, for all of these names, each with its replicas, or for none. Level 5.
+    CreateAll {
+        kind: GroupKind,
+        write_quorum: u32,
+        groups: Vec<(String, Vec<u64>)>,
+    },
+    /// Delete an entry of any kind, unless it is gone. By id, since its name may have been used again. Level 5.
+    Remove {
+        id: u32,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,7 +211,19 @@ impl Directory {
         self.last_id
     }
 
-    /// By name.
+    /// The entries of one kind, by their own names.
+    pub fn of_kind(&self, kind: GroupKind) -> impl Iterator<Item = (&str, &Keyspace)> {
+        let from = self.keyspaces.range::<str, _>((Bound::Included(kind.prefix()), Bound::Unbounded));
+        from.map_while(move |(name, group)| Some((name, name.strip_prefix(kind.prefix())?, group)))
+            .filter_map(move |(name, own, group)| (GroupKind::of(name) == kind).then_some((own, group)))
+    }
+
+    /// Only a keyspace, whatever the name.
+    pub fn keyspace(&self, name: &str) -> Option<&Keyspace> {
+        self.get(name).filter(|_| GroupKind::of(name) == GroupKind::Keyspace)
+    }
+
+    /// The entries of all kinds, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Keyspace)> {
         self.keyspaces.iter().map(|(name, keyspace)| (name.as_str(), keyspace))
     }
@@ -225,13 +250,23 @@ impl Directory {
         self.keyspaces.values_mut().map(|keyspace| &mut keyspace.generation)
     }
 
-    /// `voters`: of the cluster now.
+    /// `voters`: of the cluster now. After an error, a part of the change may have been made.
     pub(crate) fn change(&mut self, change: &KeyspaceChange, voters: &[u64]) -> Result<(), Error> {
         match change {
             KeyspaceChange::Create { name, settings, write_quorum, replicas } => {
-                let chosen: Vec<u64> = voters.iter().copied().filter(|id| replicas.contains(id)).collect();
-                let founders = if chosen.is_empty() { voters.to_vec() } else { chosen };
-                self.create(name, settings, *write_quorum, founders)?;
+                self.create(GroupKind::Keyspace, name, settings, *write_quorum, founders(replicas, voters))?;
+            }
+            KeyspaceChange::CreateAll { kind, write_quorum, groups } => {
+                for (name, replicas) in groups {
+                    let settings = &KeyspaceSettings::default();
+                    self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
+                }
+            }
+            KeyspaceChange::Remove { id } => self.keyspaces.retain(|_, group| group.id != *id),
+            KeyspaceChange::Set { name, .. } | KeyspaceChange::Delete { name }
+                if self.get(name).is_some() && self.keyspace(name).is_none() =>
+            {
+                return Err(Error::KeyspaceNotFound);
             }
             KeyspaceChange::Set { name, settings } => {
                 self.check_port(name, settings.port)?;
@@ -260,36 +295,43 @@ impl Directory {
                     }
                 }
             }
-            KeyspaceChange::Node { member, settings } => {
-                if !voters.contains(member) {
-                    return Err(Error::MemberNotFound);
-                }
-                let is_drained = |id: &u64| self.nodes.get(id).is_some_and(|node| node.is_drained);
-                let is_last = voters.iter().all(|id| id == member || is_drained(id));
-                if settings.is_drained && is_last && !self.keyspaces.is_empty() {
-                    return Err(Error::LastReplica);
-                }
-                match *settings == NodeSettings::default() {
-                    true => self.nodes.remove(member),
-                    false => self.nodes.insert(*member, settings.clone()),
-                };
-            }
+            KeyspaceChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
         }
+        Ok(())
+    }
+
+    fn set_node(&mut self, member: u64, settings: &NodeSettings, voters: &[u64]) -> Result<(), Error> {
+        if !voters.contains(&member) {
+            return Err(Error::MemberNotFound);
+        }
+        let is_drained = |id: &u64| self.nodes.get(id).is_some_and(|node| node.is_drained);
+        let is_last = voters.iter().all(|id| *id == member || is_drained(id));
+        if settings.is_drained && is_last && !self.keyspaces.is_empty() {
+            return Err(Error::LastReplica);
+        }
+        match *settings == NodeSettings::default() {
+            true => self.nodes.remove(&member),
+            false => self.nodes.insert(member, settings.clone()),
+        };
         Ok(())
     }
 
     fn create(
         &mut self,
+        kind: GroupKind,
         name: &str,
         settings: &KeyspaceSettings,
         write_quorum: u32,
         founders: Vec<u64>,
     ) -> Result<(), Error> {
-        validate_name(name)?;
-        if name == DEFAULT_KEYSPACE || self.keyspaces.contains_key(name) {
+        if kind == GroupKind::Keyspace {
+            validate_name(name)?;
+        }
+        let name = kind.name(name);
+        if name == DEFAULT_KEYSPACE || self.keyspaces.contains_key(&name) {
             return Err(Error::KeyspaceExists);
         }
-        self.check_port(name, settings.port)?;
+        self.check_port(&name, settings.port)?;
         if self.keyspaces.len() >= MAX_KEYSPACES {
             return Err(Error::TooManyKeyspaces);
         }
@@ -305,7 +347,7 @@ impl Directory {
             replicas,
             ..Keyspace::default()
         };
-        self.keyspaces.insert(name.to_owned(), keyspace);
+        self.keyspaces.insert(name, keyspace);
         Ok(())
     }
 
@@ -327,8 +369,9 @@ impl Directory {
     /// A member goes on alone, with the keyspaces whose groups it has. Returns the names of the others, which are lost.
     pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
         self.nodes.clear();
-        let lost: Vec<String> =
-            self.keyspaces.extract_if(.., |_, keyspace| !has(keyspace.id)).map(|(name, _)| name).collect();
+        let is_lost =
+            |name: &String, group: &mut Keyspace| GroupKind::of(name).has_consensus() && !has(group.id);
+        let lost: Vec<String> = self.keyspaces.extract_if(.., is_lost).map(|(name, _)| name).collect();
         for keyspace in self.keyspaces.values_mut() {
             (keyspace.replicas, keyspace.joining, keyspace.leaving) = (vec![member], Vec::new(), Vec::new());
         }
@@ -370,6 +413,12 @@ impl Directory {
     }
 }
 
+/// Those of the wanted members that vote; without any, all voters.
+fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
+    let chosen: Vec<u64> = voters.iter().copied().filter(|id| wanted.contains(id)).collect();
+    if chosen.is_empty() { voters.to_vec() } else { chosen }
+}
+
 /// A keyspace's name can be a part of a host name: lower-case letters, digits, and hyphens inside.
 fn validate_name(name: &str) -> Result<(), Error> {
     let is_label = (1..=MAX_NAME_BYTES).contains(&name.len())
@@ -383,107 +432,4 @@ fn validate_name(name: &str) -> Result<(), Error> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn create(directory: &mut Directory, name: &str, port: u16) -> Result<(), Error> {
-        let settings = KeyspaceSettings { port, ..KeyspaceSettings::default() };
-        let (name, replicas) = (name.into(), Vec::new());
-        directory.change(&KeyspaceChange::Create { name, settings, write_quorum: 3, replicas }, &[7, 8])
-    }
-
-    #[test]
-    fn ids_are_never_used_again() {
-        let mut directory = Directory::default();
-        assert_eq!(create(&mut directory, "a", 0), Ok(()));
-        assert_eq!(create(&mut directory, "a", 0), Err(Error::KeyspaceExists));
-        assert_eq!(create(&mut directory, DEFAULT_KEYSPACE, 0), Err(Error::KeyspaceExists));
-        let delete = KeyspaceChange::Delete { name: "a".into() };
-        assert_eq!(directory.change(&delete, &[]), Ok(()));
-        assert_eq!(directory.change(&delete, &[]), Err(Error::KeyspaceNotFound));
-        assert_eq!(create(&mut directory, "a", 0), Ok(()));
-        let keyspace = directory.get("a").expect("it was created");
-        assert_eq!((keyspace.id, &*keyspace.founders, keyspace.write_quorum), (3, &[7, 8][..], 2));
-        let rebuilt = |last_id| Directory::from_parts(last_id, directory.keyspaces.clone(), BTreeMap::new());
-        assert_eq!((rebuilt(directory.last_id), rebuilt(2)), (Some(directory.clone()), None));
-    }
-
-    #[test]
-    fn a_port_leads_to_one_keyspace() {
-        let mut directory = Directory::default();
-        assert_eq!([create(&mut directory, "a", 9), create(&mut directory, "b", 0)], [Ok(()), Ok(())]);
-        assert_eq!(create(&mut directory, "c", 9), Err(Error::KeyspacePortTaken));
-        let mut set = |name: &str, port| {
-            let settings = KeyspaceSettings { port, quota_bytes: 5, ..KeyspaceSettings::default() };
-            directory.change(&KeyspaceChange::Set { name: name.into(), settings }, &[])
-        };
-        assert_eq!(set("b", 9), Err(Error::KeyspacePortTaken));
-        assert_eq!((set("a", 9), set("a", 10), set("b", 9)), (Ok(()), Ok(()), Ok(())));
-    }
-
-    #[test]
-    fn names_are_labels_of_host_names() {
-        for name in ["a", "tenant-7", "0", &"x".repeat(63)] {
-            assert_eq!(validate_name(name), Ok(()), "{name}");
-        }
-        for name in ["", "A", "a.b", "-a", "a-", "ä", &"x".repeat(64)] {
-            assert_eq!(validate_name(name), Err(Error::BadKeyspaceName), "{name}");
-        }
-    }
-    /// Replicas, those that join, those that leave, and those that serve clients.
-    fn whereabouts(directory: &Directory) -> [Vec<u64>; 4] {
-        let keyspace = directory.get("a").expect("it is there");
-        let Keyspace { replicas, joining, leaving, .. } = keyspace.clone();
-        [replicas, joining, leaving, keyspace.serving().collect()]
-    }
-
-    #[test]
-    fn a_replica_leaves_when_the_others_are_complete() {
-        let mut directory = Directory::default();
-        let (name, settings) = (String::from("a"), KeyspaceSettings::default());
-        let create = KeyspaceChange::Create { name, settings, write_quorum: 0, replicas: vec![3, 1, 2, 9] };
-        let voters = [1, 2, 3, 4, 5];
-        assert_eq!(directory.change(&create, &voters), Ok(()));
-        assert_eq!(whereabouts(&directory), [vec![1, 2, 3], vec![], vec![], vec![1, 2, 3]]);
-        let placed = |replicas: &[u64]| vec![Placed { id: 2, replicas: replicas.to_vec() }];
-        let mut change = |change: KeyspaceChange| {
-            let changed = directory.change(&change, &voters);
-            changed.map(|()| whereabouts(&directory))
-        };
-        let moving = change(KeyspaceChange::Place(placed(&[4, 3, 2])));
-        assert_eq!(moving, Ok([vec![2, 3, 4], vec![4], vec![1], vec![2, 3]]));
-        let again = change(KeyspaceChange::Place(placed(&[4, 5])));
-        assert_eq!(again, Ok([vec![4, 5], vec![4, 5], vec![1, 2, 3], vec![1, 2, 3]]), "none is complete");
-        let outdated = change(KeyspaceChange::Settle(placed(&[2, 3, 4])));
-        assert_eq!(outdated, again);
-        let back = change(KeyspaceChange::Place(placed(&[1, 5])));
-        assert_eq!(back, Ok([vec![1, 5], vec![1, 5], vec![2, 3, 4], vec![2, 3, 4]]));
-        let settled = change(KeyspaceChange::Settle(placed(&[1, 5])));
-        assert_eq!(settled, Ok([vec![1, 5], vec![], vec![], vec![1, 5]]));
-        for nowhere in [&[][..], &[1, 9]] {
-            assert_eq!(change(KeyspaceChange::Place(placed(nowhere))), Err(Error::MemberNotFound));
-        }
-    }
-
-    #[test]
-    fn replicas_follow_the_members() {
-        let mut directory = Directory::default();
-        assert_eq!(create(&mut directory, "a", 0), Ok(()));
-        assert!(!directory.depends_on(7));
-        let settings = NodeSettings { zone: "z".into(), is_drained: true };
-        let node = |member| KeyspaceChange::Node { member, settings: settings.clone() };
-        assert_eq!(directory.change(&node(7), &[7, 8]), Ok(()));
-        assert_eq!(directory.change(&node(8), &[7, 8]), Err(Error::LastReplica), "nowhere to go");
-        assert_eq!(directory.change(&node(9), &[7, 8]), Err(Error::MemberNotFound));
-        directory.replace_member(7, 9);
-        assert_eq!(whereabouts(&directory), [vec![8, 9], vec![9], vec![], vec![8]]);
-        assert_eq!(directory.nodes(), &BTreeMap::from([(9, settings)]));
-        assert!(directory.depends_on(8), "the other has nothing yet");
-        directory.remove_member(9);
-        assert_eq!(whereabouts(&directory), [vec![8], vec![], vec![], vec![8]]);
-        assert!(directory.nodes().is_empty() && !directory.depends_on(9));
-        assert_eq!(create(&mut directory, "b", 0), Ok(()));
-        assert_eq!(directory.reduce_to(3, |id| id == 2), ["b"]);
-        assert_eq!(whereabouts(&directory), [vec![3], vec![], vec![], vec![3]]);
-    }
-}
+mod tests;

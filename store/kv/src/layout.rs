@@ -166,7 +166,10 @@ layout!(enum KeyspaceChange "keyspace: unknown change" {
     5 => Settle(placed),
     6 => Node { member, settings },
     7 => SettleMoves(moves),
+    8 => CreateAll { kind, write_quorum, groups },
+    9 => Remove { id },
 });
+layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
 
 /// No bytes: a field of a later level, which is stored apart from its struct.
 mod apart {

@@ -58,7 +58,8 @@ pub use command::{
     Range, SortOrder, SortTarget, Txn,
 };
 pub use directory::{
-    DEFAULT_KEYSPACE, Directory, Keyspace, KeyspaceChange, KeyspaceSettings, Move, NodeSettings, Placed,
+    DEFAULT_KEYSPACE, Directory, GroupKind, Keyspace, KeyspaceChange, KeyspaceSettings, Move, NodeSettings,
+    Placed,
 };
 pub use error::Error;
 pub use layout::MAX_TXN_DEPTH;

@@ -3,13 +3,13 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, Members, Placed};
+use quorate_kv::{Directory, GroupKind, Members, Placed};
 use quorate_protocol::NodeId;
 
 use super::placement;
 use crate::{FIRST_GROUP, GroupId};
 
-/// Groups that are being moved at a time, at most.
+/// Entries of a kind that are being moved at a time, at most. Volumes can take hours, and must not hold up keyspaces.
 const MAX_MOVING: usize = 16;
 
 /// Leaderships that a node transfers at a time, at most: each group pauses for a moment.
@@ -86,8 +86,7 @@ impl Balancer {
     /// `now`: ticks since the node started.
     pub fn balance(&mut self, cluster: &Cluster<'_>, now: u64) -> Moves {
         let moving = cluster.directory.iter().filter(|(_, group)| !group.is_settled()).count();
-        let mut replicas = self.place(cluster, now);
-        replicas.truncate(MAX_MOVING.saturating_sub(moving));
+        let replicas = self.place(cluster, now);
         let mut leaderships = Vec::new();
         let may_transfer = now >= self.transferred_at + self.timing.transfer_ticks;
         if may_transfer {
@@ -113,6 +112,11 @@ impl Balancer {
         self.silent = down.map(|member| (member, *self.silent.get(&member).unwrap_or(&now))).collect();
         let is_dead =
             |member| self.silent.get(&member).is_some_and(|since| now - since >= self.timing.dead_ticks);
-        placement::plan(cluster.members, cluster.directory, is_dead)
+        let plan = |kind| {
+            let moving = cluster.directory.of_kind(kind).filter(|(_, group)| !group.is_settled()).count();
+            let planned = placement::plan(cluster.members, cluster.directory, kind, is_dead);
+            planned.into_iter().take(MAX_MOVING.saturating_sub(moving))
+        };
+        GroupKind::ALL.into_iter().flat_map(plan).collect()
     }
 }

@@ -1,10 +1,10 @@
 //! Where the replicas of keyspaces ought to be, and which of them ought to lead: the ring's choice, with bounded loads
-//! (`quorate-ring`).
+//! (`quorate-ring`). Each kind is balanced by itself: a member with more than its share of idle keyspaces still has room for volumes.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, Keyspace, Member, Members, NodeSettings, Placed};
+use quorate_kv::{Directory, GroupKind, Keyspace, KeyspaceSettings, Member, Members, NodeSettings, Placed};
 use quorate_protocol::NodeId;
 use quorate_ring::{self as ring, Factor, Key, Node, Ring};
 
@@ -56,18 +56,41 @@ fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bo
 
 /// The members on which a keyspace begins. Empty if none is ready: then all voters should have it.
 pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u64> {
-    let mut groups: Vec<ring::Group> = directory.iter().map(|(_, keyspace)| group(keyspace)).collect();
-    let key = key(directory.last_id().wrapping_add(1));
-    groups.push(ring::Group { key, wanted, replicas: Vec::new() });
-    ring::rebalance(&ring_of(members, directory, |_| false), factor(), &mut groups);
-    groups.pop().into_iter().flat_map(|group| group.replicas).map(|node| node.0).collect()
+    begin(members, directory, GroupKind::Keyspace, wanted, 1).pop().unwrap_or_default()
 }
 
-/// The moves that are needed, of keyspaces that are not moving already.
-pub fn plan(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Vec<Placed> {
-    let mut groups: Vec<ring::Group> = directory.iter().map(|(_, keyspace)| group(keyspace)).collect();
+/// [`choose`] for so many new entries of a kind, with the default number of replicas.
+pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, count: usize) -> Vec<Vec<u64>> {
+    begin(members, directory, kind, KeyspaceSettings::default().wanted_replicas(), count)
+}
+
+fn begin(
+    members: &Members,
+    directory: &Directory,
+    kind: GroupKind,
+    wanted: usize,
+    count: usize,
+) -> Vec<Vec<u64>> {
+    let mut groups: Vec<ring::Group> = directory.of_kind(kind).map(|(_, keyspace)| group(keyspace)).collect();
+    let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
+    groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
+    ring::rebalance(&ring_of(members, directory, |_| false), factor(), &mut groups);
+    groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
+}
+
+/// The moves that are needed, of the entries of a kind that are not moving already.
+pub fn plan(
+    members: &Members,
+    directory: &Directory,
+    kind: GroupKind,
+    is_dead: impl Fn(u64) -> bool,
+) -> Vec<Placed> {
+    let mut groups: Vec<ring::Group> = directory.of_kind(kind).map(|(_, keyspace)| group(keyspace)).collect();
+    if groups.is_empty() {
+        return Vec::new();
+    }
     ring::rebalance(&ring_of(members, directory, is_dead), factor(), &mut groups);
-    let planned = directory.iter().zip(groups).filter_map(|((_, keyspace), group)| {
+    let planned = directory.of_kind(kind).zip(groups).filter_map(|((_, keyspace), group)| {
         let replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
         let is_move = keyspace.is_settled() && replicas != keyspace.replicas && !replicas.is_empty();
         is_move.then_some(Placed { id: keyspace.id, replicas })
@@ -86,6 +109,7 @@ pub fn leaders(
     let replicas = |keyspace: &Keyspace| keyspace.serving().map(NodeId).collect();
     let groups: Vec<ring::Group> = directory
         .iter()
+        .filter(|(name, _)| GroupKind::of(name).has_consensus())
         .map(|(_, keyspace)| ring::Group { replicas: replicas(keyspace), ..group(keyspace) })
         .collect();
     let leaders = ring::leaders(&ring, factor(), &groups);

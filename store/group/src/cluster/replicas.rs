@@ -13,7 +13,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, Keyspace, KeyspaceChange, Move, Placed};
+use quorate_kv::{Directory, GroupKind, Keyspace, KeyspaceChange, Move, Placed};
 use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Recovered};
 
 use crate::GroupId;
@@ -114,8 +114,8 @@ impl Replicas {
     /// What to do about the directory as of this index of the first group. `is_removed`: this node has been removed from the cluster.
     /// It keeps its replicas then, since their groups may need its vote to go on without it.
     pub fn follow(&mut self, directory: &Directory, at: Index, is_removed: bool) -> Vec<(GroupId, Action)> {
-        let listed: BTreeMap<GroupId, &Keyspace> =
-            directory.iter().map(|(_, group)| (group.id, group)).collect();
+        let groups = directory.iter().filter(|(name, _)| GroupKind::of(name).has_consensus());
+        let listed: BTreeMap<GroupId, &Keyspace> = groups.map(|(_, group)| (group.id, group)).collect();
         // However old the directory is, an id that it has given out and no longer lists is deleted.
         let deleted = self.groups.extract_if(..=directory.last_id(), |id, _| !listed.contains_key(id));
         let mut actions: Vec<_> = deleted.map(|(id, _)| (id, Action::Delete)).collect();

@@ -69,6 +69,15 @@ impl<S: Storage> State<S> {
         (!version.tombstone).then(|| self.record(version.revision()))
     }
 
+    /// Visit the keys with a prefix that were live at a revision, ascending from `from` on, until `visit` returns false. Unlike
+    /// [`State::range`] it counts nothing and reads no record. The revision must not be compacted.
+    pub fn scan_keys(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
+        let only = if revision >= self.meta.revision { Only::Live } else { Only::Any };
+        self.index.ascend(from.max(prefix), only, &mut |key, versions| {
+            key.starts_with(prefix) && (!versions.was_live(revision) || visit(key))
+        });
+    }
+
     /// Execute `query` at revision `at`, which is [`LATEST`] or readable. [`LATEST`] includes changes of the running
     /// transaction.
     pub(super) fn read(&self, query: &Range, at: i64) -> RangeOutcome {
