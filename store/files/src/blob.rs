@@ -1,0 +1,95 @@
+//! Blobs, and the blocks that they are stored in.
+
+use quorate_protocol::codec::{Decode, Malformed, Reader};
+use quorate_protocol::layout;
+
+/// Names a blob within its bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BlobId {
+    pub volume: u32,
+    /// Of the bucket, when the upload began.
+    pub epoch: u32,
+    pub nonce: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Blob {
+    pub id: BlobId,
+    pub size: u64,
+    /// The size of each block but the last; never 0.
+    pub block_bytes: u32,
+}
+
+/// Ordered by volume first, so that a disk can list the blocks of one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BlockId {
+    pub volume: u32,
+    pub bucket: u32,
+    pub epoch: u32,
+    pub nonce: u64,
+    /// Within the blob, from 0.
+    pub index: u32,
+}
+
+impl BlobId {
+    pub fn block(self, bucket: u32, index: u32) -> BlockId {
+        BlockId { volume: self.volume, bucket, epoch: self.epoch, nonce: self.nonce, index }
+    }
+
+    /// Returns true if its bucket, at this epoch, takes it only if it lists it already.
+    pub fn is_fenced(self, epoch: u32) -> bool {
+        epoch.saturating_sub(self.epoch) >= FENCE_EPOCHS
+    }
+}
+
+/// Epochs after which an upload can no longer be committed. One would not do: it may end just after the upload has begun.
+pub(crate) const FENCE_EPOCHS: u32 = 2;
+
+impl Blob {
+    pub fn block_count(&self) -> u32 {
+        u32::try_from(self.size.div_ceil(self.block_bytes.into())).unwrap_or(u32::MAX)
+    }
+}
+
+impl BlockId {
+    pub fn blob(self) -> BlobId {
+        BlobId { volume: self.volume, epoch: self.epoch, nonce: self.nonce }
+    }
+
+    /// The least id in a volume.
+    pub fn first_of(volume: u32) -> BlockId {
+        BlockId { volume, ..BlockId::default() }
+    }
+
+    /// The least id after this one.
+    pub(crate) fn next(self) -> BlockId {
+        BlockId { index: self.index.saturating_add(1), ..self }
+    }
+
+    /// Its key on a disk. Keys have the order of ids.
+    pub fn to_key(self) -> [u8; 24] {
+        let high = u128::from(self.volume) << 96
+            | u128::from(self.bucket) << 64
+            | u128::from(self.epoch) << 32
+            | u128::from(self.nonce >> 32);
+        let low = self.nonce << 32 | u64::from(self.index);
+        let mut key = [0; 24];
+        key[..16].copy_from_slice(&high.to_be_bytes());
+        key[16..].copy_from_slice(&low.to_be_bytes());
+        key
+    }
+
+    pub fn from_key(key: [u8; 24]) -> BlockId {
+        let word = |at: usize| u32::from_be_bytes(core::array::from_fn(|i| key[at + i]));
+        let nonce = u64::from(word(12)) << 32 | u64::from(word(16));
+        BlockId { volume: word(0), bucket: word(4), epoch: word(8), nonce, index: word(20) }
+    }
+}
+
+layout!(struct BlobId { volume, epoch, nonce });
+layout!(struct Blob { id, size, block_bytes <- take_block_bytes });
+layout!(struct BlockId { volume, bucket, epoch, nonce, index });
+
+fn take_block_bytes(input: &mut Reader) -> Result<u32, Malformed> {
+    Some(u32::decode(input)?).filter(|bytes| *bytes > 0).ok_or(Malformed("blob: empty blocks"))
+}

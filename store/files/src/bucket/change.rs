@@ -1,0 +1,206 @@
+//! Reading a bucket's store at a revision, and gathering the writes of a command.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_kv::{self as kv, DeleteRange, KeyRange, Op, Put, State, Storage, Txn};
+use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
+
+use super::keys::{self, Settings};
+use crate::blob::{Blob, BlobId};
+use crate::error::Error;
+use crate::limits::MAX_OPERATIONS;
+
+/// The store, whatever its storage.
+trait Store {
+    fn value(&self, key: &[u8], revision: i64) -> Option<Bytes>;
+
+    fn scan(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool);
+}
+
+impl<S: Storage> Store for State<S> {
+    fn value(&self, key: &[u8], revision: i64) -> Option<Bytes> {
+        self.at(key, revision).map(|record| record.value)
+    }
+
+    fn scan(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
+        self.scan_keys(from, prefix, revision, visit);
+    }
+}
+
+/// The store at one revision.
+#[derive(Clone, Copy)]
+pub struct View<'a> {
+    store: &'a dyn Store,
+    pub revision: i64,
+}
+
+fn decode<T: Decode>(value: Option<Bytes>) -> Result<Option<T>, Error> {
+    value.map(|value| T::decode(&mut Reader::new(value))).transpose().map_err(|_| Error::Damaged)
+}
+
+impl<'a> View<'a> {
+    /// At the present, if the revision cannot be read.
+    pub fn new<S: Storage>(state: &'a State<S>, revision: i64) -> Self {
+        let is_readable = (state.compact_revision().max(1)..=state.revision()).contains(&revision);
+        View { store: state, revision: if is_readable { revision } else { state.revision() } }
+    }
+
+    /// A value, or what its layout begins with.
+    pub fn get<T: Decode>(&self, key: &[u8]) -> Result<Option<T>, Error> {
+        decode(self.store.value(key, self.revision))
+    }
+
+    /// Visit the keys with a prefix, from a key on, until `visit` returns false.
+    pub fn scan(&self, from: &[u8], prefix: &[u8], mut visit: impl FnMut(&[u8]) -> bool) {
+        self.store.scan(from, prefix, self.revision, &mut visit);
+    }
+
+    pub fn keys(&self, from: &[u8], prefix: &[u8], limit: usize) -> Vec<Vec<u8>> {
+        let mut found = Vec::new();
+        self.scan(from, prefix, |key| {
+            found.extend((found.len() < limit).then(|| key.to_vec()));
+            found.len() < limit
+        });
+        found
+    }
+
+    pub fn first(&self, from: &[u8], prefix: &[u8]) -> Option<Vec<u8>> {
+        self.keys(from, prefix, 1).pop()
+    }
+
+    /// # Errors
+    /// [`Error::NoSuchBucket`] if it is closed.
+    pub fn settings(&self) -> Result<Settings, Error> {
+        let settings: Settings = self.get(keys::SETTINGS)?.unwrap_or_default();
+        if settings.is_closed { Err(Error::NoSuchBucket) } else { Ok(settings) }
+    }
+
+    /// Returns true if a record names the blob, or an upload has reserved it.
+    pub fn is_listed(&self, id: BlobId) -> bool {
+        [keys::blob_prefix(id), keys::reservation(id)].iter().any(|key| self.first(key, key).is_some())
+    }
+}
+
+/// A command in progress. It reads its own writes, and nobody else does before it has succeeded.
+pub struct Change<'a> {
+    before: View<'a>,
+    /// `None` removes a key.
+    writes: BTreeMap<Vec<u8>, Option<Bytes>>,
+    /// By how many the records that name a blob change.
+    references: BTreeMap<Blob, i64>,
+    stored_settings: Settings,
+    pub settings: Settings,
+    pub time_ms: u64,
+    /// The number of the operation within the command.
+    pub position: u64,
+    /// Objects renamed so far.
+    pub moved: usize,
+    pub compaction: Option<i64>,
+}
+
+impl<'a> Change<'a> {
+    pub fn new<S: Storage>(state: &'a State<S>, time_ms: u64) -> Result<Self, Error> {
+        let before = View::new(state, 0);
+        let settings = before.settings()?;
+        Ok(Change {
+            before,
+            writes: BTreeMap::new(),
+            references: BTreeMap::new(),
+            stored_settings: settings.clone(),
+            settings,
+            time_ms,
+            position: 0,
+            moved: 0,
+            compaction: None,
+        })
+    }
+
+    /// The revision before the command.
+    pub fn revision(&self) -> i64 {
+        self.before.revision
+    }
+
+    /// Greater for every operation than for those before it.
+    pub fn sequence(&self) -> u64 {
+        self.revision().unsigned_abs() * MAX_OPERATIONS as u64 + self.position
+    }
+
+    pub fn get<T: Decode>(&self, key: &[u8]) -> Result<Option<T>, Error> {
+        match self.writes.get(key) {
+            Some(written) => decode(written.clone()),
+            None => self.before.get(key),
+        }
+    }
+
+    /// The first keys with a prefix.
+    pub fn keys(&self, prefix: &[u8], limit: usize) -> Vec<Vec<u8>> {
+        let written = self.writes.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
+        let mut found: Vec<_> =
+            written.filter(|(_, value)| value.is_some()).map(|(key, _)| key.clone()).take(limit).collect();
+        let most = found.len().saturating_add(limit);
+        self.before.scan(prefix, prefix, |key| {
+            found.extend((!self.writes.contains_key(key)).then(|| key.to_vec()));
+            found.len() < most
+        });
+        found.sort_unstable();
+        found.truncate(limit);
+        found
+    }
+
+    pub fn has_any(&self, prefix: &[u8]) -> bool {
+        !self.keys(prefix, 1).is_empty()
+    }
+
+    pub fn put(&mut self, key: Vec<u8>, value: &impl Encode) {
+        self.writes.insert(key, Some(Writer::whole(value)));
+    }
+
+    pub fn remove(&mut self, key: Vec<u8>) {
+        self.writes.insert(key, None);
+    }
+
+    /// Count records that begin (1) or cease (-1) to name these blobs.
+    pub fn refer(&mut self, blobs: &[Blob], by: i64) {
+        for blob in blobs.iter().filter(|blob| blob.size > 0) {
+            *self.references.entry(*blob).or_default() += by;
+        }
+    }
+
+    /// # Errors
+    /// Members may have removed the blob's blocks.
+    pub fn check_fence(&self, id: BlobId) -> Result<(), Error> {
+        match id.is_fenced(self.settings.epoch) && !self.before.is_listed(id) {
+            true => Err(Error::UploadExpired),
+            false => Ok(()),
+        }
+    }
+
+    /// The commands for the store.
+    pub fn finish(mut self) -> Result<Vec<kv::Command>, Error> {
+        for (blob, by) in core::mem::take(&mut self.references).into_iter().filter(|(_, by)| *by != 0) {
+            let key = keys::blob(&blob);
+            let before: i64 = self.get(&key)?.unwrap_or(0);
+            if before == 0 {
+                self.check_fence(blob.id)?;
+                self.remove(keys::reservation(blob.id));
+            }
+            match before + by {
+                ..=0 => self.remove(key),
+                count => self.put(key, &count),
+            }
+        }
+        if self.settings != self.stored_settings {
+            self.put(keys::SETTINGS.into(), &self.settings.clone());
+        }
+        let write = |(key, value): (Vec<u8>, Option<Bytes>)| match value {
+            Some(value) => Op::Put(Put { key: key.into(), value, ..Put::default() }),
+            None => Op::DeleteRange(DeleteRange { range: KeyRange::single(key), prev_kv: false }),
+        };
+        let txn = Txn { success: self.writes.into_iter().map(write).collect(), ..Txn::default() };
+        let compaction = self.compaction.map(|revision| kv::Command::Compact { revision });
+        Ok([kv::Command::Txn(Box::new(txn))].into_iter().chain(compaction).collect())
+    }
+}

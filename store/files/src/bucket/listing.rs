@@ -1,0 +1,146 @@
+//! Pages of objects, versions and uploads. A folder costs one seek in the index, however much it contains.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::change::View;
+use super::keys;
+use crate::error::Error;
+use crate::limits::MAX_PAGE;
+use crate::object::{Summary, Upload, VersionId};
+use crate::query::{Entry, List, Page};
+
+/// What a name has, each with what marks its place among them.
+type Entries<T> = Result<Vec<(Option<VersionId>, T)>, Error>;
+
+impl View<'_> {
+    pub fn objects(&self, list: &List) -> Result<Page<Summary>, Error> {
+        let list = &List { after_version: None, ..list.clone() };
+        self.page(list, &|from| self.next_latest(from, &list.prefix), &|name, _, _| {
+            Ok(self.get(&keys::latest(name))?.map(|summary| (None, summary)).into_iter().collect())
+        })
+    }
+
+    pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
+        let next = |from: &[u8]| {
+            let names =
+                [self.next_latest(from, &list.prefix), self.next_in(keys::NONCURRENT, from, &list.prefix)];
+            names.into_iter().flatten().min()
+        };
+        self.page(list, &next, &|name, after, limit| self.versions_of(name, after, limit))
+    }
+
+    pub fn uploads(&self, list: &List) -> Result<Page<Upload>, Error> {
+        self.page(list, &|from| self.next_in(keys::UPLOAD, from, &list.prefix), &|name, after, limit| {
+            let prefix = keys::of_name(keys::UPLOAD, name);
+            let from = match after {
+                Some(VersionId::Number(id)) => keys::after(&keys::upload(name, id)),
+                _ => prefix.clone(),
+            };
+            let read = |key: Vec<u8>| self.get::<Upload>(&key)?.ok_or(Error::Damaged);
+            let uploads = self.keys(&from, &prefix, limit).into_iter().map(read);
+            uploads.map(|upload| upload.map(|upload| (Some(VersionId::Number(upload.id)), upload))).collect()
+        })
+    }
+
+    fn next_latest(&self, from: &[u8], prefix: &str) -> Option<Vec<u8>> {
+        let mut key = self.first(&keys::latest(from), &keys::latest(prefix.as_bytes()))?;
+        key.remove(0);
+        Some(key)
+    }
+
+    fn next_in(&self, table: u8, from: &[u8], prefix: &str) -> Option<Vec<u8>> {
+        let key = self.first(&keys::from_name(table, from), &keys::from_name(table, prefix.as_bytes()))?;
+        Some(keys::name_in(&key))
+    }
+
+    /// The key of a version in the store.
+    pub fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Vec<u8>>, Error> {
+        let prefix = keys::of_name(keys::NONCURRENT, name);
+        let noncurrent = match version {
+            VersionId::Number(sequence) => [keys::noncurrent(name, sequence)].into(),
+            VersionId::Null => self.keys(&prefix, &prefix, usize::MAX),
+        };
+        for key in [keys::latest(name)].into_iter().chain(noncurrent) {
+            if self.get::<Summary>(&key)?.is_some_and(|summary| summary.version() == version) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
+    }
+
+    fn versions_of(&self, name: &[u8], after: Option<VersionId>, limit: usize) -> Entries<Entry> {
+        let below = match after {
+            Some(VersionId::Number(sequence)) => Some(sequence),
+            // If it has been removed since, the key is listed from its beginning: twice is better than never.
+            Some(VersionId::Null) => match self.find(name, VersionId::Null)? {
+                Some(key) => self.get::<Summary>(&key)?.map(|summary| summary.sequence),
+                None => None,
+            },
+            None => None,
+        };
+        let prefix = keys::of_name(keys::NONCURRENT, name);
+        let from = below.map_or_else(|| prefix.clone(), |below| keys::after(&keys::noncurrent(name, below)));
+        let latest = match self.get::<Summary>(&keys::latest(name))? {
+            Some(_) => Some(keys::latest(name)),
+            None => self.first(&prefix, &prefix),
+        };
+        let mut entries = Vec::new();
+        for key in [keys::latest(name)].into_iter().chain(self.keys(&from, &prefix, limit)) {
+            let is_next = |summary: &Summary| below.is_none_or(|below| summary.sequence < below);
+            if let Some(summary) = self.get(&key)?.filter(is_next) {
+                entries.push((Some(summary.version()), Entry { summary, is_latest: Some(key) == latest }));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// `next`: the first name with the prefix, from the given one on. `entries`: at least so many of a name, after a marker.
+    fn page<T>(
+        &self,
+        list: &List,
+        next: &dyn Fn(&[u8]) -> Option<Vec<u8>>,
+        entries: &dyn Fn(&[u8], Option<VersionId>, usize) -> Entries<T>,
+    ) -> Result<Page<T>, Error> {
+        let mut page = Page { entries: Vec::new(), folders: Vec::new(), next: None, revision: self.revision };
+        let mut room = list.limit.min(MAX_PAGE) as usize;
+        let after = list.after.as_bytes();
+        let mut from = if list.after_version.is_some() { after.to_vec() } else { keys::after(after) };
+        // The marker of the last entry; `None` after a folder.
+        let mut last = None;
+        while let Some(name) = next(&from) {
+            let name = String::from_utf8(name).map_err(|_| Error::Damaged)?;
+            if let Some(folder) = folder_of(&name, list) {
+                from = [folder.as_bytes(), &[keys::BEYOND]].concat();
+                if folder.as_bytes() > after {
+                    let Some(left) = room.checked_sub(1) else { return Ok(page.continued(last)) };
+                    page.folders.push(folder.into());
+                    (room, last) = (left, None);
+                }
+                continue;
+            }
+            from = keys::after(name.as_bytes());
+            let marker = list.after_version.filter(|_| name == list.after);
+            for (marker, entry) in entries(name.as_bytes(), marker, room + 1)? {
+                let Some(left) = room.checked_sub(1) else { return Ok(page.continued(last)) };
+                page.entries.push((name.clone(), entry));
+                (room, last) = (left, marker);
+            }
+        }
+        Ok(page)
+    }
+}
+
+impl<T> Page<T> {
+    /// A page without room for anything is the last, as at S3.
+    fn continued(mut self, marker: Option<VersionId>) -> Self {
+        let last = self.entries.last().map(|(name, _)| name).max(self.folders.last());
+        self.next = last.map(|name| (name.clone(), marker));
+        self
+    }
+}
+
+fn folder_of<'a>(name: &'a str, list: &List) -> Option<&'a str> {
+    let rest = name.strip_prefix(&list.prefix).filter(|_| !list.delimiter.is_empty())?;
+    name.get(..list.prefix.len() + rest.find(&list.delimiter)? + list.delimiter.len())
+}

@@ -1,0 +1,64 @@
+//! Multipart uploads. A part is a blob with a record of its own; completing moves the blobs to one record.
+
+use alloc::vec::Vec;
+
+use super::change::Change;
+use super::keys;
+use super::versions::check_key;
+use crate::command::{Changed, Completion, NewObject};
+use crate::error::Error;
+use crate::object::{Attributes, Content, Object, Part, Upload};
+
+impl Change<'_> {
+    pub fn begin_upload(&mut self, name: &str, attributes: Attributes) -> Result<u64, Error> {
+        check_key(name.as_bytes())?;
+        let upload = Upload { id: self.sequence(), began_ms: self.time_ms, attributes };
+        self.put(keys::upload(name.as_bytes(), upload.id), &upload);
+        Ok(upload.id)
+    }
+
+    pub fn put_part(&mut self, name: &str, upload: u64, part: Part) -> Result<(), Error> {
+        self.get::<Upload>(&keys::upload(name.as_bytes(), upload))?.ok_or(Error::NoSuchUpload)?;
+        let key = keys::part(upload, part.number);
+        if let Some(old) = self.get::<Part>(&key)? {
+            self.refer(&[old.blob], -1);
+        }
+        self.refer(&[part.blob], 1);
+        self.put(key, &Part { modified_ms: self.time_ms, ..part });
+        Ok(())
+    }
+
+    /// Remove an upload and its parts, and return them.
+    pub fn end_upload(&mut self, name: &str, id: u64) -> Result<(Upload, Vec<Part>), Error> {
+        let key = keys::upload(name.as_bytes(), id);
+        let upload = self.get(&key)?.ok_or(Error::NoSuchUpload)?;
+        self.remove(key);
+        let mut parts = Vec::new();
+        for key in self.keys(&keys::parts(id), usize::MAX) {
+            let part: Part = self.get(&key)?.ok_or(Error::Damaged)?;
+            self.refer(&[part.blob], -1);
+            self.remove(key);
+            parts.push(part);
+        }
+        Ok((upload, parts))
+    }
+
+    pub fn complete(&mut self, completion: Completion) -> Result<Changed, Error> {
+        let Completion { key, upload, parts, etag, checksum, condition } = completion;
+        if let Some(latest) = self.get::<Object>(&keys::latest(key.as_bytes()))?
+            && matches!(latest.content, Content::Parts { upload: made_of, .. } if made_of == upload)
+            && latest.summary.etag == etag
+        {
+            return Ok(self.changed(&latest.summary));
+        }
+        let (begun, uploaded) = self.end_upload(&key, upload)?;
+        let blob = |(number, etag): (u32, _)| {
+            let part = &uploaded[uploaded.binary_search_by_key(&number, |part| part.number).ok()?];
+            (part.etag == etag).then_some(part.blob)
+        };
+        let blobs = parts.into_iter().map(blob).collect::<Option<_>>().ok_or(Error::InvalidPart)?;
+        let attributes = Attributes { checksum, ..begun.attributes };
+        let object = NewObject { etag, attributes, content: Content::Parts { upload, blobs } };
+        self.write(key.as_bytes(), Some(object), &condition)
+    }
+}

@@ -1,0 +1,244 @@
+//! Writing, deleting and renaming objects, by S3's rules for versions.
+//!
+//! | versioning | a new version | and the one before |
+//! |---|---|---|
+//! | off | is the null version; a delete leaves nothing | is removed |
+//! | enabled | has a number; a delete writes a marker | stays |
+//! | suspended | is the null version; a delete writes a marker | stays, but an earlier null version is removed |
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::change::Change;
+use super::keys;
+use crate::command::{Changed, Condition, Delete, NewObject, Operation};
+use crate::error::Error;
+use crate::limits::{MAX_KEY_BYTES, MAX_OPERATIONS, MAX_RENAMED};
+use crate::object::{Attributes, Content, Object, Summary, VersionId, Versioning};
+
+/// A version, with its key in the store.
+type Stored = (Vec<u8>, Object);
+
+impl Condition {
+    /// Decide it for an object, or for none.
+    ///
+    /// # Errors
+    /// It does not hold.
+    pub fn check(&self, object: Option<&Summary>) -> Result<(), Error> {
+        let is_named = |version: &Summary| *self == Condition::Sequence(version.sequence);
+        let holds = match (self, object.filter(|version| !version.is_delete_marker || is_named(version))) {
+            (Condition::Always, _) | (Condition::Absent, None) | (Condition::Exists, Some(_)) => true,
+            (Condition::Absent, Some(_)) => false,
+            (Condition::Matches(etags), Some(object)) => etags.contains(&object.etag),
+            (Condition::Sequence(sequence), Some(object)) => *sequence == object.sequence,
+            (_, None) => return Err(Error::NoSuchKey),
+        };
+        if holds { Ok(()) } else { Err(Error::PreconditionFailed) }
+    }
+}
+
+pub fn check_key(name: &[u8]) -> Result<(), Error> {
+    if (1..=MAX_KEY_BYTES).contains(&name.len()) { Ok(()) } else { Err(Error::InvalidKey) }
+}
+
+impl Change<'_> {
+    pub fn operate(&mut self, operations: Vec<Operation>) -> Result<Vec<Changed>, Error> {
+        self.each(operations, |change, operation| match operation {
+            Operation::Put { key, object, condition } => {
+                change.write(key.as_bytes(), Some(object), &condition)
+            }
+            Operation::Delete(delete) => change.delete(&delete),
+            Operation::Rename { from, to, source, condition } => {
+                change.rename(from.as_bytes(), to.as_bytes(), &source, &condition)
+            }
+            Operation::RenameFolder { from, to, must_be_new } => {
+                change.rename_folder(from.as_bytes(), to.as_bytes(), must_be_new)
+            }
+            Operation::Check { key, condition } => {
+                let latest = change.get(&keys::latest(key.as_bytes()))?;
+                condition.check(latest.as_ref()).map(|()| Changed::default())
+            }
+        })
+    }
+
+    /// A delete fails before it writes anything, so the others can go on.
+    pub fn delete_each(&mut self, deletes: Vec<Delete>) -> Result<Vec<(Changed, Option<Error>)>, Error> {
+        self.each(deletes, |change, delete| match change.delete(&delete) {
+            Ok(changed) => Ok((changed, None)),
+            Err(Error::Damaged) => Err(Error::Damaged),
+            Err(error) => Ok((Changed::default(), Some(error))),
+        })
+    }
+
+    fn each<T, R>(
+        &mut self,
+        operations: Vec<T>,
+        operate: impl Fn(&mut Self, T) -> Result<R, Error>,
+    ) -> Result<Vec<R>, Error> {
+        if operations.len() > MAX_OPERATIONS {
+            return Err(Error::TooLarge);
+        }
+        let results = operations.into_iter().zip(0..).map(|(operation, position)| {
+            self.position = position;
+            operate(self, operation)
+        });
+        results.collect()
+    }
+
+    pub fn changed(&self, version: &Summary) -> Changed {
+        Changed {
+            version: (self.settings.versioning != Versioning::Off).then(|| version.version()),
+            is_delete_marker: version.is_delete_marker,
+            modified_ms: self.time_ms,
+            moved: 0,
+        }
+    }
+
+    /// Add the latest version of a key; `None` deletes the object.
+    pub fn write(
+        &mut self,
+        name: &[u8],
+        new: Option<NewObject>,
+        condition: &Condition,
+    ) -> Result<Changed, Error> {
+        check_key(name)?;
+        let (key, versioning) = (keys::latest(name), self.settings.versioning);
+        let old: Option<Object> = self.get(&key)?;
+        condition.check(old.as_ref().map(|old| &old.summary))?;
+        if let Some(old) = old {
+            self.remove(key.clone());
+            match old.summary.is_null && versioning != Versioning::Enabled {
+                true => self.refer(old.content.blobs(), -1),
+                false => self.put(keys::noncurrent(name, old.summary.sequence), &old),
+            }
+        }
+        if versioning == Versioning::Suspended
+            && let Some(null) = self.find(name, VersionId::Null)?
+        {
+            self.erase(null);
+        }
+        let object = self.version_of(new);
+        self.refer(object.content.blobs(), 1);
+        match object.summary.is_delete_marker {
+            false => self.put(key, &object),
+            true if versioning == Versioning::Off => return Ok(Changed::default()),
+            true => self.put(keys::noncurrent(name, object.summary.sequence), &object),
+        }
+        Ok(self.changed(&object.summary))
+    }
+
+    fn version_of(&self, new: Option<NewObject>) -> Object {
+        let is_delete_marker = new.is_none();
+        let NewObject { etag, attributes, content } = new.unwrap_or_else(|| NewObject {
+            etag: String::new(),
+            attributes: Attributes::default(),
+            content: Content::Inline(Bytes::new()),
+        });
+        let summary = Summary {
+            sequence: self.sequence(),
+            size: content.size(),
+            modified_ms: self.time_ms,
+            etag,
+            is_null: self.settings.versioning != Versioning::Enabled,
+            is_delete_marker,
+        };
+        Object { summary, attributes, content }
+    }
+
+    fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Stored>, Error> {
+        let noncurrent = match version {
+            VersionId::Number(sequence) => [keys::noncurrent(name, sequence)].into(),
+            VersionId::Null => self.keys(&keys::of_name(keys::NONCURRENT, name), usize::MAX),
+        };
+        for key in [keys::latest(name)].into_iter().chain(noncurrent) {
+            if let Some(object) =
+                self.get::<Object>(&key)?.filter(|object| object.summary.version() == version)
+            {
+                return Ok(Some((key, object)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn erase(&mut self, (key, object): Stored) {
+        self.remove(key);
+        self.refer(object.content.blobs(), -1);
+    }
+
+    fn delete(&mut self, Delete { key, version, condition }: &Delete) -> Result<Changed, Error> {
+        let name = key.as_bytes();
+        let Some(version) = *version else { return self.write(name, None, condition) };
+        let found = self.find(name, version)?;
+        condition.check(found.as_ref().map(|(_, object)| &object.summary))?;
+        let Some(found) = found else { return Ok(Changed { version: Some(version), ..Changed::default() }) };
+        let changed = self.changed(&found.1.summary);
+        self.erase(found);
+        // The version before may be the latest now.
+        if self.get::<Summary>(&keys::latest(name))?.is_none()
+            && let Some(key) = self.keys(&keys::of_name(keys::NONCURRENT, name), 1).pop()
+            && let Some(object) = self.get::<Object>(&key)?.filter(|object| !object.summary.is_delete_marker)
+        {
+            self.remove(key);
+            self.put(keys::latest(name), &object);
+        }
+        Ok(changed)
+    }
+
+    fn rename(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        source: &Condition,
+        condition: &Condition,
+    ) -> Result<Changed, Error> {
+        if from == to {
+            return Err(Error::Overlap);
+        }
+        let Object { summary, attributes, content } =
+            self.get(&keys::latest(from))?.ok_or(Error::NoSuchKey)?;
+        self.write(from, None, source)?;
+        let changed =
+            self.write(to, Some(NewObject { etag: summary.etag, attributes, content }), condition)?;
+        self.moved += 1;
+        Ok(Changed { moved: 1, ..changed })
+    }
+
+    fn rename_folder(&mut self, from: &[u8], to: &[u8], must_be_new: bool) -> Result<Changed, Error> {
+        if from.starts_with(to) || to.starts_with(from) {
+            return Err(Error::Overlap);
+        }
+        let most = MAX_RENAMED.saturating_sub(self.moved);
+        let found = self.keys(&keys::latest(from), most + 1);
+        match found.len() {
+            0 => return Err(Error::NoSuchKey),
+            _ if must_be_new && self.has_any(&keys::latest(to)) => return Err(Error::PreconditionFailed),
+            count if count > most => return Err(Error::TooLarge),
+            _ => {}
+        }
+        for name in found.iter().map(|key| &key[1..]) {
+            self.rename(name, &[to, &name[from.len()..]].concat(), &Condition::Always, &Condition::Always)?;
+        }
+        Ok(Changed { modified_ms: self.time_ms, moved: found.len() as u32, ..Changed::default() })
+    }
+
+    pub fn set_tags(
+        &mut self,
+        name: &str,
+        version: Option<VersionId>,
+        tags: Vec<(String, String)>,
+    ) -> Result<Changed, Error> {
+        let latest = keys::latest(name.as_bytes());
+        let (key, mut object) = match version {
+            Some(version) => self.find(name.as_bytes(), version)?.ok_or(Error::NoSuchVersion)?,
+            None => self.get(&latest)?.map(|object| (latest, object)).ok_or(Error::NoSuchKey)?,
+        };
+        if object.summary.is_delete_marker {
+            return Err(Error::NoSuchKey);
+        }
+        object.attributes.tags = tags;
+        self.put(key, &object);
+        Ok(self.changed(&object.summary))
+    }
+}

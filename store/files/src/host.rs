@@ -1,0 +1,115 @@
+//! Everything that [`Files`](crate::Files) needs of the world.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::pin::Pin;
+use core::task::Waker;
+
+use bytes::Bytes;
+use quorate_kv::{Directory, KeyspaceChange, Members};
+
+use crate::blob::BlockId;
+use crate::command::{Command, Outcome};
+use crate::error::Error;
+use crate::message::{Report, Request, Response};
+use crate::query::{Answer, Query};
+
+pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Whether a member's disks have room. They may be the same disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Room {
+    pub for_records: bool,
+    pub for_blocks: bool,
+}
+
+/// A member's clock, disk, connections and replicas. Every task ends in bounded time.
+pub trait Host: Send + Sync {
+    /// This member's id.
+    fn member(&self) -> u64;
+
+    /// As this member has applied them; like the directory, they can be old.
+    fn members(&self) -> Arc<Members>;
+
+    /// Call [`Files::on_directory`](crate::Files::on_directory) when it has changed.
+    fn directory(&self) -> Arc<Directory>;
+
+    /// Afterwards, the directory has every change that was complete before.
+    fn confirm_directory(&self) -> Task<'_, Result<(), Error>>;
+
+    /// Ends when the change is applied here. The errors of the directory become [`Error::BucketExists`] and
+    /// [`Error::TooManyBuckets`].
+    fn change_directory(&self, change: KeyspaceChange) -> Task<'_, Result<(), Error>>;
+
+    /// That of the cluster, for new groups.
+    fn write_quorum(&self) -> u32;
+
+    /// Returns true if this member believes that it leads a group.
+    fn leads(&self, group: u32) -> bool;
+
+    /// A linearizable [`query`](crate::bucket::query) of this member's replica; [`Error::NotHere`] without one.
+    fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
+
+    /// Propose a command to this member's replica, once, and wait until it is applied; [`Error::NotHere`] without one.
+    fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;
+
+    fn is_connected(&self, member: u64) -> bool;
+
+    /// Have a member, which may be this one, [`serve`](crate::Files::serve) a request. That begins at once, and goes on whether or
+    /// not the task is polled. [`Error::Unavailable`] if it was not sent, [`Error::OutcomeUnknown`] if no answer came.
+    fn call(&self, member: u64, request: Request) -> Task<'static, Result<Response, Error>>;
+
+    /// Ends when the block is durable. [`Error::Full`], or [`Error::Unavailable`] if the disk fails.
+    fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;
+
+    /// [`Error::NotHere`]; or [`Error::Damaged`] if it fails its checksum, after which the disk does not have it.
+    fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>>;
+
+    fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>>;
+
+    /// Returns true if it is durable here.
+    fn has_block(&self, block: BlockId) -> bool;
+
+    /// The durable blocks from this one on, ascending.
+    fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
+
+    /// The number of blocks, and their bytes.
+    fn usage(&self) -> (u64, u64);
+
+    fn room(&self) -> Room;
+
+    /// Counted from this call.
+    fn sleep(&self, ms: u64) -> Task<'static, ()>;
+
+    fn now(&self) -> quorate_group::Now;
+
+    /// A number that no member has had before, in any of its lives, but for a negligible chance.
+    fn nonce(&self) -> u64;
+
+    /// Call `change` under a lock. It calls nothing of the host.
+    fn with_shared(&self, change: &mut dyn FnMut(&mut Shared));
+}
+
+/// What the tasks of a member share. It is lost with the process.
+#[derive(Debug, Default)]
+pub struct Shared {
+    pub(crate) report: Report,
+    /// Volumes of which the last round of repair left nothing missing here.
+    pub(crate) complete: BTreeSet<u32>,
+    /// The volume whose blocks this member is about to remove. Nobody may rely on them meanwhile.
+    pub(crate) handing_over: Option<u32>,
+    /// Members with a full disk, and when they said so.
+    pub(crate) full: BTreeMap<u64, (Room, u64)>,
+    pub(crate) repair: Signal,
+    pub(crate) scrub: Signal,
+    pub(crate) directory: Signal,
+}
+
+/// Wakes one task.
+#[derive(Debug, Default)]
+pub(crate) struct Signal {
+    pub is_set: bool,
+    pub waker: Option<Waker>,
+}

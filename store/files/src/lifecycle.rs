@@ -1,0 +1,84 @@
+//! When versions and uploads expire: S3's lifecycle rules, without transitions. A day is 24 hours.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_protocol::layout;
+
+use crate::object::Summary;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// After which a multipart upload is aborted, unless a rule is for it.
+const DEFAULT_UPLOAD_DAYS: u32 = 7;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rule {
+    pub id: String,
+    pub is_enabled: bool,
+    /// This and the next three: what it is for. All must hold.
+    pub prefix: String,
+    pub tags: Vec<(String, String)>,
+    pub larger_than: Option<u64>,
+    pub smaller_than: Option<u64>,
+    /// The latest version is deleted at this age.
+    pub days: Option<u32>,
+    /// Or at this time, since 1970.
+    pub date_ms: Option<u64>,
+    /// A delete marker is removed once it is the only version.
+    pub removes_delete_markers: bool,
+    /// Other versions are removed this long after the next one was written.
+    pub noncurrent_days: Option<u32>,
+    /// But this many of the newest of them are kept.
+    pub keeps_noncurrent: u32,
+    pub upload_days: Option<u32>,
+}
+
+/// Where a version stands among those of its key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Rank {
+    Latest { is_only: bool },
+    Noncurrent { since_ms: u64, newer_noncurrent: u32 },
+}
+
+fn is_older(days: Option<u32>, since_ms: u64, now_ms: u64) -> bool {
+    days.is_some_and(|days| now_ms.saturating_sub(since_ms) >= u64::from(days) * DAY_MS)
+}
+
+impl Rule {
+    /// Returns true if the version expires, provided that it has the rule's tags.
+    pub(crate) fn is_due(&self, key: &str, version: &Summary, rank: Rank, now_ms: u64) -> bool {
+        let applies = self.is_enabled
+            && key.starts_with(&self.prefix)
+            && self.larger_than.is_none_or(|bytes| version.size > bytes)
+            && self.smaller_than.is_none_or(|bytes| version.size < bytes);
+        let is_old = is_older(self.days, version.modified_ms, now_ms)
+            || self.date_ms.is_some_and(|date| now_ms >= date);
+        applies
+            && match rank {
+                Rank::Latest { is_only } if version.is_delete_marker => {
+                    is_only && (is_old || self.removes_delete_markers)
+                }
+                Rank::Latest { .. } => is_old,
+                Rank::Noncurrent { since_ms, newer_noncurrent } => {
+                    newer_noncurrent >= self.keeps_noncurrent
+                        && is_older(self.noncurrent_days, since_ms, now_ms)
+                }
+            }
+    }
+
+    pub(crate) fn is_for_versions(&self) -> bool {
+        let has_age = self.days.is_some() || self.date_ms.is_some() || self.noncurrent_days.is_some();
+        self.is_enabled && (has_age || self.removes_delete_markers)
+    }
+}
+
+pub(crate) fn is_upload_due(rules: &[Rule], key: &str, began_ms: u64, now_ms: u64) -> bool {
+    let own = rules.iter().filter(|rule| rule.is_enabled && key.starts_with(&rule.prefix));
+    is_older(own.filter_map(|rule| rule.upload_days).min().or(Some(DEFAULT_UPLOAD_DAYS)), began_ms, now_ms)
+}
+
+layout!(struct Rule {
+    id, prefix, tags, larger_than, smaller_than, days, date_ms, noncurrent_days, keeps_noncurrent, upload_days;
+    flags is_enabled, removes_delete_markers
+});

@@ -1,0 +1,33 @@
+//! A member's part in the object store. Every member can serve every request.
+//!
+//! | module | does |
+//! |---|---|
+//! | `buckets` | creates, finds and deletes buckets, and takes requests to one of their replicas |
+//! | `writer`, `download` | blobs to the replicas of a volume, and from them |
+//! | `serve` | answers other members |
+//! | `repair` | fetches the blocks that this member lacks; runs the next two |
+//! | `garbage` | removes blocks that no bucket lists |
+//! | `moves` | hands over the blocks of volumes that have left, and ends moves |
+//! | `scrub` | reads all blocks to find damage |
+//! | `expiry` | applies lifecycle rules |
+//! | `upkeep` | runs all that, sweeps the buckets that this member leads, and watches its disks |
+//! | `admin` | what an operator asks of all members |
+
+mod admin;
+mod buckets;
+mod download;
+mod expiry;
+mod files;
+mod garbage;
+mod moves;
+mod repair;
+mod scrub;
+mod serve;
+mod tasks;
+mod upkeep;
+mod writer;
+
+pub use buckets::Bucket;
+pub use download::Download;
+pub use files::{Files, Options};
+pub use writer::Writer;

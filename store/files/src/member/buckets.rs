@@ -1,0 +1,261 @@
+//! Buckets by name, and the way to their replicas.
+//!
+//! A bucket exists from when the directory lists it until it is closed. The directory is told afterwards, by whoever finds it closed.
+//! So a request needs no read of the directory: if this member's copy is old, the name is missing or leads to a closed bucket, and
+//! only then is it read.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_group::cluster::placement;
+use quorate_kv::{GroupKind, Keyspace, KeyspaceChange};
+
+use super::files::Files;
+use crate::command::{Changed, Command, Operation, Outcome};
+use crate::error::Error;
+use crate::lifecycle::Rule;
+use crate::message::{Request, Response};
+use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
+use crate::query::{Answer, Entry, List, Page, Query};
+
+/// For how long a request looks for a replica, and how long it pauses after it has tried all.
+const TIMEOUT_MS: u64 = 5_000;
+const RETRY_MS: u64 = 20;
+
+/// A bucket for the time of a request. Once it has answered, the handle stays with it, even if its name is used again.
+#[derive(Clone)]
+pub struct Bucket {
+    pub(super) files: Files,
+    /// In the directory.
+    name: String,
+    pub(super) id: u32,
+    has_answered: bool,
+}
+
+impl Files {
+    /// Names that begin with a dot are none of S3's, and are not [listed](Self::buckets): they are for the store's own use.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchBucket`], here or at the first request.
+    pub async fn bucket(&self, name: &str) -> Result<Bucket, Error> {
+        let name = GroupKind::Bucket.name(name);
+        if self.host.directory().get(&name).is_none() {
+            self.host.confirm_directory().await?;
+        }
+        let id = self.host.directory().get(&name).ok_or(Error::NoSuchBucket)?.id;
+        Ok(Bucket { files: self.clone(), name, id, has_answered: false })
+    }
+
+    /// All buckets in this member's directory, with their names.
+    pub(super) fn known_buckets(&self) -> Vec<(String, Bucket)> {
+        let handle = |(name, group): (&str, &Keyspace)| {
+            let bucket = Bucket {
+                files: self.clone(),
+                name: GroupKind::Bucket.name(name),
+                id: group.id,
+                has_answered: true,
+            };
+            (name.into(), bucket)
+        };
+        self.host.directory().of_kind(GroupKind::Bucket).map(handle).collect()
+    }
+
+    /// By name. One that does not answer has no [`Info`].
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub async fn buckets(&self) -> Result<Vec<(String, Option<Info>)>, Error> {
+        self.host.confirm_directory().await?;
+        let mut listed = Vec::new();
+        for (name, mut bucket) in self.known_buckets().into_iter().filter(|(name, _)| !name.starts_with('.'))
+        {
+            match bucket.info().await {
+                Err(Error::NoSuchBucket) => {}
+                info => listed.push((name, info.ok())),
+            }
+        }
+        Ok(listed)
+    }
+
+    /// The first bucket brings the volumes.
+    ///
+    /// # Errors
+    /// [`Error::BucketExists`], for example.
+    pub async fn create_bucket(&self, name: &str) -> Result<(), Error> {
+        match async { self.bucket(name).await?.info().await }.await {
+            Ok(_) => return Err(Error::BucketExists),
+            Err(Error::NoSuchBucket) => {}
+            Err(error) => return Err(error),
+        }
+        if self.host.directory().of_kind(GroupKind::Volume).next().is_none() {
+            let names = (0..self.options.volumes).map(|number| alloc::format!("{number}")).collect();
+            match self.create(GroupKind::Volume, names).await {
+                Ok(()) | Err(Error::BucketExists) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.create(GroupKind::Bucket, [name.into()].into()).await?;
+        // It exists already. This waits for its first leader, so that the client's next request need not.
+        _ = async { self.bucket(name).await?.execute(Command::Open).await }.await;
+        Ok(())
+    }
+
+    async fn create(&self, kind: GroupKind, names: Vec<String>) -> Result<(), Error> {
+        let replicas = placement::choose_all(&self.host.members(), &self.host.directory(), kind, names.len());
+        let (write_quorum, groups) = (self.host.write_quorum(), names.into_iter().zip(replicas).collect());
+        self.host.change_directory(KeyspaceChange::CreateAll { kind, write_quorum, groups }).await
+    }
+
+    /// Uploads in progress end with it.
+    ///
+    /// # Errors
+    /// [`Error::BucketNotEmpty`], for example.
+    pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
+        let mut bucket = self.bucket(name).await?;
+        bucket.execute(Command::Close).await?;
+        // If this fails, the next request for the bucket repeats it.
+        _ = self.host.change_directory(KeyspaceChange::Remove { id: bucket.id }).await;
+        Ok(())
+    }
+}
+
+/// Ask a query, and take the answer of its kind.
+macro_rules! ask {
+    ($bucket:ident, $query:expr, $answer:pat => $value:expr) => {
+        match $bucket.query($query).await? {
+            $answer => Ok($value),
+            _ => Err(Error::Damaged),
+        }
+    };
+}
+
+/// Each of these is linearizable, and is described at its [`Query`] or [`Command`].
+impl Bucket {
+    pub async fn info(&mut self) -> Result<Info, Error> {
+        ask!(self, Query::Info, Answer::Info(info) => info)
+    }
+
+    pub async fn object(&mut self, key: &str, version: Option<VersionId>) -> Result<Object, Error> {
+        ask!(self, Query::Object { key: key.into(), version }, Answer::Object(object) => object)
+    }
+
+    pub async fn objects(&mut self, list: List) -> Result<Page<Summary>, Error> {
+        ask!(self, Query::Objects(list), Answer::Objects(page) => page)
+    }
+
+    pub async fn versions(&mut self, list: List) -> Result<Page<Entry>, Error> {
+        ask!(self, Query::Versions(list), Answer::Versions(page) => page)
+    }
+
+    pub async fn uploads(&mut self, list: List) -> Result<Page<Upload>, Error> {
+        ask!(self, Query::Uploads(list), Answer::Uploads(page) => page)
+    }
+
+    /// With true if there are more.
+    pub async fn parts(
+        &mut self,
+        key: &str,
+        upload: u64,
+        after: u32,
+        limit: u32,
+    ) -> Result<(Upload, Vec<Part>, bool), Error> {
+        let query = Query::Parts { key: key.into(), upload, after, limit };
+        ask!(self, query, Answer::Parts { upload, parts, has_more } => (upload, parts, has_more))
+    }
+
+    pub async fn lifecycle(&mut self) -> Result<Vec<Rule>, Error> {
+        ask!(self, Query::Lifecycle, Answer::Lifecycle(rules) => rules)
+    }
+
+    pub async fn document(&mut self, name: &str) -> Result<Option<Bytes>, Error> {
+        ask!(self, Query::Document(name.into()), Answer::Document(text) => text)
+    }
+
+    /// A [`Command::Change`] of one operation.
+    pub async fn change(&mut self, operation: Operation) -> Result<Changed, Error> {
+        match self.execute(Command::Change([operation].into())).await? {
+            Outcome::Changed(changes) => changes.first().copied().ok_or(Error::Damaged),
+            _ => Err(Error::Damaged),
+        }
+    }
+
+    pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
+        let has_room = |member: &u64| self.files.room_of(*member).for_records;
+        if command.is_growth() && self.entry().is_some_and(|group| !group.replicas.iter().all(has_room)) {
+            return Err(Error::Full);
+        }
+        match self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await? {
+            Response::Outcome(outcome) => Ok(outcome),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    pub(super) async fn query(&mut self, query: Query) -> Result<Answer, Error> {
+        match self.request(&|bucket| Request::Query { bucket, query: query.clone() }, true).await? {
+            Response::Answer(answer) => Ok(answer),
+            _ => Err(Error::Damaged),
+        }
+    }
+
+    fn entry(&self) -> Option<Keyspace> {
+        self.files.host.directory().get(&self.name).filter(|group| group.id == self.id).cloned()
+    }
+
+    /// `is_read`: it may be repeated even if it has arrived.
+    async fn request(
+        &mut self,
+        request: &(dyn Fn(u32) -> Request + Sync),
+        is_read: bool,
+    ) -> Result<Response, Error> {
+        let deadline = self.files.now_ms() + TIMEOUT_MS;
+        loop {
+            match self.try_replicas(request, is_read, deadline).await {
+                Err(Error::NoSuchBucket) => {
+                    self.files.host.confirm_directory().await?;
+                    if self.entry().is_some() {
+                        self.files.host.change_directory(KeyspaceChange::Remove { id: self.id }).await?;
+                    }
+                    let successor = self.files.host.directory().get(&self.name).map(|group| group.id);
+                    self.id = successor.filter(|_| !self.has_answered).ok_or(Error::NoSuchBucket)?;
+                }
+                Err(Error::Unavailable) if self.files.now_ms() < deadline => {
+                    // The bucket may be new, or have moved.
+                    self.files.host.sleep(RETRY_MS).await;
+                    self.files.host.confirm_directory().await?;
+                }
+                result => {
+                    self.has_answered |= result.is_ok();
+                    return result;
+                }
+            }
+        }
+    }
+
+    async fn try_replicas(
+        &self,
+        request: &(dyn Fn(u32) -> Request + Sync),
+        is_read: bool,
+        deadline: u64,
+    ) -> Result<Response, Error> {
+        let (files, own) = (&self.files, self.files.host.member());
+        let mut replicas: Vec<u64> = self.entry().ok_or(Error::NoSuchBucket)?.serving().collect();
+        // This member first; the others in an order that differs between members.
+        replicas.sort_unstable_by_key(|member| member ^ own);
+        for member in replicas {
+            let result = match member == own {
+                true => files.serve(request(self.id)).await,
+                false => files.call(member, request(self.id)).await,
+            };
+            match result {
+                Err(Error::NotHere | Error::Unavailable) => {}
+                Err(Error::OutcomeUnknown) if is_read => {}
+                result => return result,
+            }
+            if files.now_ms() >= deadline {
+                break;
+            }
+        }
+        Err(Error::Unavailable)
+    }
+}

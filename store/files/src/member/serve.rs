@@ -1,0 +1,108 @@
+//! Answers the requests of members, this one included.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::files::Files;
+use crate::blob::BlockId;
+use crate::error::Error;
+use crate::host::Room;
+use crate::message::{Report, Request, Response};
+
+impl Files {
+    /// # Errors
+    /// [`Error::NotHere`], or those of the bucket or the disk.
+    pub async fn serve(&self, request: Request) -> Result<Response, Error> {
+        Ok(match request {
+            Request::Query { bucket, query } => Response::Answer(self.host.query(bucket, query).await?),
+            Request::Execute { bucket, command } => {
+                Response::Outcome(self.host.execute(bucket, command).await?)
+            }
+            Request::Store { block, data } => self.store(block, data).await.map(|()| Response::Done)?,
+            Request::Read { block, offset, length } => {
+                Response::Data(self.read(block, offset, length).await?)
+            }
+            Request::Lacks(blocks) => Response::Blocks(self.lacks(blocks)?),
+            Request::Moved { joining, leaving } => Response::Volumes(self.moved(joining, leaving).await?),
+            Request::Full { member, for_records, for_blocks } => {
+                let said = (Room { for_records: !for_records, for_blocks: !for_blocks }, self.now_ms());
+                self.shared(|shared| shared.full.insert(member, said));
+                Response::Done
+            }
+            Request::Report => Response::Report(self.report()),
+            Request::Repair => {
+                let report = self.report();
+                self.signal(|shared| &mut shared.repair);
+                Response::Report(report)
+            }
+            Request::Scrub => {
+                self.shared(|shared| (shared.report.is_scrubbing, shared.report.scrubbed) = (true, 0));
+                self.signal(|shared| &mut shared.scrub);
+                Response::Report(self.report())
+            }
+        })
+    }
+
+    /// How this member is.
+    pub fn report(&self) -> Report {
+        let ((blocks, bytes), room) = (self.host.usage(), self.room_of(self.host.member()));
+        let is_full = !(room.for_blocks && room.for_records);
+        Report { blocks, bytes, is_full, ..self.shared(|shared| shared.report.clone()) }
+    }
+
+    /// Returns true if others may rely on the blocks that this member has of a volume.
+    fn is_keeping(&self, volume: u32) -> bool {
+        self.volume(volume).is_some_and(|volume| volume.replicas.contains(&self.host.member()))
+            && self.shared(|shared| shared.handing_over != Some(volume))
+    }
+
+    async fn store(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
+        if !self.is_keeping(block.volume) {
+            // The sender may know of a move before this member does.
+            self.host.confirm_directory().await?;
+        }
+        if self.is_keeping(block.volume) {
+            self.host.write_block(block, data).await?;
+        }
+        // Again: a member that has said that it has nothing of a volume any more acknowledges nothing afterwards.
+        if self.lacks([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
+    }
+
+    /// A member hands over only what it has confirmed before it began, so the disk is looked at last.
+    fn lacks(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
+        if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
+            return Err(Error::NotHere);
+        }
+        blocks.retain(|block| !self.host.has_block(*block));
+        Ok(blocks)
+    }
+
+    pub(super) async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
+        let data = self.host.read_block(block, offset, length).await;
+        if data == Err(Error::Damaged) {
+            self.shared(|shared| shared.report.damaged += 1);
+            self.signal(|shared| &mut shared.repair);
+        }
+        data
+    }
+
+    async fn moved(&self, mut joining: Vec<u32>, mut leaving: Vec<u32>) -> Result<Vec<u32>, Error> {
+        self.host.confirm_directory().await?;
+        let own = self.own_volumes();
+        self.shared(|shared| {
+            joining.retain(|volume| own.contains(volume) && shared.complete.contains(volume))
+        });
+        leaving.retain(|volume| {
+            !own.contains(volume) && self.blocks_of(BlockId::first_of(*volume), 1).is_empty()
+        });
+        Ok([joining, leaving].concat())
+    }
+
+    /// The blocks here from this one on, as far as they are of its volume.
+    pub(super) fn blocks_of(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
+        let mut blocks = self.host.blocks(from, limit);
+        blocks.retain(|block| block.volume == from.volume);
+        blocks
+    }
+}

@@ -1,0 +1,230 @@
+//! Takes the bytes of an object or a part, and stores them as a blob.
+//!
+//! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk. The others get a moment
+//! more, so that a slower disk slows the upload down instead of falling ever further behind. One that misses it is left out for the
+//! rest of the blob, and its repair fetches what it lacks.
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::future::poll_fn;
+use core::task::Poll;
+
+use bytes::{Bytes, BytesMut};
+use quorate_kv::{GroupKind, Keyspace};
+
+use super::buckets::Bucket;
+use super::files::Files;
+use crate::blob::{Blob, BlobId, BlockId};
+use crate::command::Command;
+use crate::error::Error;
+use crate::host::Task;
+use crate::message::{Request, Response};
+use crate::object::Content;
+
+/// Blocks of one upload that are on their way at a time.
+const WINDOW: usize = 4;
+
+/// How long replicas may take after a majority has a block.
+const GRACE_MS: u64 = 1_000;
+
+/// See the [module](self). If it is dropped, what it has stored is swept.
+pub struct Writer {
+    bucket: Bucket,
+    /// The announced size; 0 if unknown.
+    expected: u64,
+    size: u64,
+    buffer: BytesMut,
+    /// Once the first block is sent.
+    id: Option<BlobId>,
+    next_index: u32,
+    sent: VecDeque<Sent>,
+    left_out: BTreeSet<u64>,
+    /// When the bucket's epoch was read, or the blob was last reserved.
+    fenced_since_ms: u64,
+}
+
+/// A block on its way.
+struct Sent {
+    block: BlockId,
+    data: Bytes,
+    calls: Vec<(u64, Task<'static, Result<Response, Error>>)>,
+    majority: usize,
+}
+
+impl Bucket {
+    /// `expected`: the size if it is known, otherwise 0. It only saves copies.
+    pub fn writer(self, expected: u64) -> Writer {
+        Writer {
+            bucket: self,
+            expected,
+            size: 0,
+            buffer: BytesMut::new(),
+            id: None,
+            next_index: 0,
+            sent: VecDeque::new(),
+            left_out: BTreeSet::new(),
+            fenced_since_ms: 0,
+        }
+    }
+}
+
+fn majority(volume: &Keyspace) -> usize {
+    volume.replicas.len() / 2 + 1
+}
+
+impl Writer {
+    /// Must be called at least every [`sweep_ms`](crate::Options::sweep_ms) / 3, or the upload may expire.
+    ///
+    /// # Errors
+    /// The upload cannot go on.
+    pub async fn write(&mut self, mut data: &[u8]) -> Result<(), Error> {
+        let block_bytes = self.files().options.block_bytes as usize;
+        while !data.is_empty() {
+            if self.buffer.is_empty() {
+                self.buffer.reserve(self.expected.saturating_sub(self.size).min(block_bytes as u64) as usize);
+            }
+            let (taken, rest) = data.split_at(data.len().min(block_bytes - self.buffer.len()));
+            self.buffer.extend_from_slice(taken);
+            (data, self.size) = (rest, self.size + taken.len() as u64);
+            if self.buffer.len() == block_bytes {
+                self.send_buffer().await?;
+            }
+        }
+        self.keep_reserved().await
+    }
+
+    /// The content of an object. It must be committed through the returned handle, since its blob belongs to that very bucket.
+    ///
+    /// # Errors
+    /// Too few replicas have taken a block.
+    pub async fn finish(self) -> Result<(Bucket, Content), Error> {
+        if self.id.is_none() && self.buffer.len() <= self.files().options.inline_bytes {
+            return Ok((self.bucket, Content::Inline(self.buffer.freeze())));
+        }
+        self.finish_part().await.map(|(bucket, blob)| (bucket, Content::Blob(blob)))
+    }
+
+    /// [`finish`](Self::finish) for a part, which is a blob however small it is.
+    pub async fn finish_part(mut self) -> Result<(Bucket, Blob), Error> {
+        if !self.buffer.is_empty() {
+            self.send_buffer().await?;
+        }
+        while !self.sent.is_empty() {
+            self.finish_oldest().await?;
+        }
+        let block_bytes = self.files().options.block_bytes;
+        Ok((self.bucket, Blob { id: self.id.unwrap_or_default(), size: self.size, block_bytes }))
+    }
+
+    fn files(&self) -> &Files {
+        &self.bucket.files
+    }
+
+    async fn keep_reserved(&mut self) -> Result<(), Error> {
+        let now = self.files().now_ms();
+        if let Some(id) = self.id.filter(|_| now >= self.fenced_since_ms + self.files().options.sweep_ms / 3)
+        {
+            match self.bucket.execute(Command::Reserve(id)).await {
+                Ok(_) => self.fenced_since_ms = now,
+                Err(error @ (Error::UploadExpired | Error::NoSuchBucket)) => return Err(error),
+                // There is time for another attempt.
+                Err(_) => self.fenced_since_ms += self.files().options.sweep_ms / 30,
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_buffer(&mut self) -> Result<(), Error> {
+        let id = match self.id {
+            Some(id) => id,
+            None => self.begin().await?,
+        };
+        if self.sent.len() >= WINDOW {
+            self.finish_oldest().await?;
+        }
+        let (block, data) =
+            (id.block(self.bucket.id, self.next_index), core::mem::take(&mut self.buffer).freeze());
+        self.next_index = self.next_index.checked_add(1).ok_or(Error::TooLarge)?;
+        let sent = self.send(block, data)?;
+        self.sent.push_back(sent);
+        Ok(())
+    }
+
+    async fn begin(&mut self) -> Result<BlobId, Error> {
+        self.fenced_since_ms = self.files().now_ms();
+        let epoch = self.bucket.info().await?.epoch;
+        let nonce = self.files().host.nonce();
+        Ok(*self.id.insert(BlobId { volume: self.files().choose_volume(nonce)?, epoch, nonce }))
+    }
+
+    fn send(&self, block: BlockId, data: Bytes) -> Result<Sent, Error> {
+        let files = self.files();
+        let volume = files.volume(block.volume).ok_or(Error::Unavailable)?;
+        let replicas =
+            volume.replicas.iter().filter(|member| files.is_up(**member) && !self.left_out.contains(member));
+        let store = |&member| (member, files.host.call(member, Request::Store { block, data: data.clone() }));
+        Ok(Sent { calls: replicas.map(store).collect(), block, data, majority: majority(&volume) })
+    }
+
+    async fn finish_oldest(&mut self) -> Result<(), Error> {
+        let Some(mut sent) = self.sent.pop_front() else { return Ok(()) };
+        if self.wait_for(&mut sent).await.is_ok() {
+            return Ok(());
+        }
+        // The volume may have moved, and those that were left out may be needed now.
+        self.files().host.confirm_directory().await?;
+        self.left_out.clear();
+        let mut again = self.send(sent.block, sent.data)?;
+        self.wait_for(&mut again).await
+    }
+
+    async fn wait_for(&mut self, sent: &mut Sent) -> Result<(), Error> {
+        let (mut stored, mut error, mut grace) = (0, Error::Unavailable, None);
+        let (files, left_out) = (&self.bucket.files, &mut self.left_out);
+        poll_fn(|context| {
+            sent.calls.retain_mut(|(member, call)| {
+                let Poll::Ready(result) = call.as_mut().poll(context) else { return true };
+                match result {
+                    Ok(_) => stored += 1,
+                    Err(reason) => {
+                        left_out.insert(*member);
+                        error = if reason == Error::Full { reason } else { error };
+                    }
+                }
+                false
+            });
+            let awaited = sent.calls.iter().any(|(member, _)| !left_out.contains(member));
+            match stored >= sent.majority {
+                true if awaited => {
+                    grace.get_or_insert_with(|| files.host.sleep(GRACE_MS)).as_mut().poll(context)
+                }
+                false if !sent.calls.is_empty() => Poll::Pending,
+                _ => Poll::Ready(()),
+            }
+        })
+        .await;
+        left_out.extend(sent.calls.iter().map(|(member, _)| *member));
+        if stored >= sent.majority { Ok(()) } else { Err(error) }
+    }
+}
+
+impl Files {
+    /// One of the volumes with the fewest replicas that are down or full. So such a member costs nothing while enough others are well.
+    fn choose_volume(&self, draw: u64) -> Result<u32, Error> {
+        let (directory, members) = (self.host.directory(), self.host.members());
+        let is_full = |member: &u64| !self.room_of(*member).for_blocks;
+        let usable: Vec<u64> =
+            members.voters().filter(|member| self.is_up(*member) && !is_full(member)).collect();
+        let volumes = directory.of_kind(GroupKind::Volume).filter_map(|(_, volume)| {
+            let count = volume.replicas.iter().filter(|member| usable.contains(member)).count();
+            (count >= majority(volume)).then_some((volume.replicas.len() - count, volume.id))
+        });
+        let mut best: Vec<(usize, u32)> = volumes.collect();
+        match best.iter().map(|(unusable, _)| *unusable).min() {
+            Some(fewest) => best.retain(|(unusable, _)| *unusable == fewest),
+            None if members.voters().any(|member| is_full(&member)) => return Err(Error::Full),
+            None => return Err(Error::Unavailable),
+        }
+        Ok(best[(draw % best.len() as u64) as usize].1)
+    }
+}
