@@ -25,6 +25,7 @@ pub mod port;
 mod relay;
 mod reply;
 pub mod routing;
+mod s3;
 mod socket;
 pub mod tls;
 mod websocket;

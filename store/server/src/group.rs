@@ -8,6 +8,7 @@ pub mod inputs;
 pub mod leases;
 pub mod levels;
 pub mod members;
+pub mod object_store;
 pub mod quota;
 pub mod requests;
 pub mod routes;
@@ -36,6 +37,7 @@ use crate::replica::{MAX_REQUESTS, Replica};
 use authenticator::Authenticator;
 use capacity::Capacity;
 use inputs::WatchInput;
+use object_store::ObjectStore;
 use routes::Keyspaces;
 use write_limit::WriteLimit;
 
@@ -68,6 +70,7 @@ pub struct Group {
     pub replica: Arc<Replica>,
     pub scope: Scope,
     pub keyspaces: Keyspaces,
+    object_store: RwLock<Option<Arc<ObjectStore>>>,
     /// Written when entries are applied, and in steps by compaction and checkpoints.
     pub state: RwLock<StateMachine>,
     pub machine: SharedMachine<Group>,
@@ -117,6 +120,7 @@ impl Group {
         Group {
             scope,
             keyspaces: Keyspaces::default(),
+            object_store: RwLock::default(),
             machine: SharedMachine::new(
                 Executor::new(Config::new(replica.id, config.election_timeout_ms)),
                 &state,

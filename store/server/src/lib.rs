@@ -11,6 +11,7 @@
 //! | [`start`] | opens ports and files, finds the node's identity, puts everything together, and stops it again |
 //! | [`edge`] | client connections: HTTP/2, plain HTTP, metrics |
 //! | [`services`] | etcd's gRPC services; every call is admitted at one place |
+//! | [`files`] | the object store: buckets with their clients, blocks, and the tunnels for them |
 //! | [`group`] | a keyspace with its clients: requests, leases, users, watches, transactions |
 //! | [`replica`] | runs the orderer and the machine of a group of any kind; checkpoints and images |
 //! | [`node`] | what all groups share: log, peers, mailboxes, metrics |
@@ -22,6 +23,7 @@
 //! | to a peer, from a peer | a socket | [`node::peers`] |
 //! | edge | HTTP/2 connections, and the batch of their frequent calls | [`edge::worker`], [`edge::batch`] |
 //! | clients (tokio) | tasks of services, HTTP/1 connections | [`edge::listener`], [`services`] |
+//! | files (tokio) | S3 connections, repair, and the threads that wait for the disk of blocks | [`edge::s3`], [`files`] |
 //! | consensus, one for each group | the core's clock, and the core when there is much to do | [`replica::consensus`] |
 //! | apply, one for each group | large batches for the state machine | [`replica::apply`] |
 //! | watch, one for each group | the hub of watchers | [`group::watches`] |
@@ -33,6 +35,7 @@
 
 pub mod config;
 mod edge;
+mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod group;

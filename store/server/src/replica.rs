@@ -21,6 +21,7 @@ pub mod consensus_handle;
 pub mod handles;
 pub mod leadership;
 mod links;
+mod proposals;
 mod reads;
 mod snapshots;
 pub mod ticks;

@@ -11,6 +11,7 @@ pub mod connection;
 pub mod consistency;
 pub mod credentials;
 mod election;
+mod files;
 mod health;
 mod keyspace_admin;
 mod kv;
@@ -46,7 +47,7 @@ use reflection::Reflection;
 /// The name of a service, and the function that finds its handlers.
 type Route<T> = (&'static str, fn(Arc<T>, Call) -> ResponseFuture);
 
-const SERVICES: [Route<Service>; 10] = [
+const SERVICES: [Route<Service>; 11] = [
     (pb::kv_server::NAME, pb::kv_server::dispatch),
     (pb::watch_server::NAME, pb::watch_server::dispatch),
     (pb::lease_server::NAME, pb::lease_server::dispatch),
@@ -57,6 +58,7 @@ const SERVICES: [Route<Service>; 10] = [
     (v3electionpb::election_server::NAME, v3electionpb::election_server::dispatch),
     (quorate::keyspaces_server::NAME, quorate::keyspaces_server::dispatch),
     (quorate::transactions_server::NAME, quorate::transactions_server::dispatch),
+    (quorate::files_server::NAME, quorate::files_server::dispatch),
 ];
 
 /// Older tools use another name for the same messages.

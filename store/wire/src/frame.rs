@@ -46,12 +46,14 @@ pub enum Kind {
     Pong = 7,
     /// From here on the connection carries clients' calls.
     Tunnel = 8,
+    /// From here on it carries requests of the object store. Level 5.
+    FileTunnel = 9,
 }
 
 impl Kind {
     fn from_byte(byte: u8) -> Option<Kind> {
         use Kind::*;
-        [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel]
+        [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel, FileTunnel]
             .into_iter()
             .find(|kind| *kind as u8 == byte)
     }

@@ -7,6 +7,7 @@
 //! | `Request`, `Response` | node ↔ node | see [`peer_request`](crate::peer_request); a token pairs them |
 //! | `Ping`, `Pong` | node ↔ node | round-trip time and liveness of the connection |
 //! | `Tunnel` | node → node | the last packet: the receiver answers with one byte, and then both speak HTTP/2 |
+//! | `FileTunnel` | node → node | the same, but `Request` and `Response` frames of the object store follow |
 //!
 //! The body of a message or a question is the rest of the payload, undecoded: the host passes it to its receiver. A
 //! question unknown to this release is answered with [`PeerResponse::Unsupported`], without closing the
@@ -59,6 +60,7 @@ pub enum Packet {
         token: u64,
     },
     Tunnel,
+    FileTunnel,
 }
 
 /// The frame of a consensus core's message, encoded in place without an intermediate buffer.
@@ -115,6 +117,7 @@ impl Packet {
                 (Kind::Pong, None)
             }
             Packet::Tunnel => (Kind::Tunnel, None),
+            Packet::FileTunnel => (Kind::FileTunnel, None),
         };
         let mut segments = out.into_segments();
         segments.extend(body.filter(|body| !body.is_empty()).cloned());
@@ -152,6 +155,7 @@ impl Packet {
             Kind::Ping => Packet::Ping { token: input.u64()? },
             Kind::Pong => Packet::Pong { token: input.u64()? },
             Kind::Tunnel => Packet::Tunnel,
+            Kind::FileTunnel => Packet::FileTunnel,
         };
         match input.remaining() {
             0 => Ok(packet),

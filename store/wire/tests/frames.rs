@@ -24,6 +24,7 @@ fn packet() -> impl Strategy<Value = Packet> {
         strategy!(Packet::Ping { token }),
         strategy!(Packet::Pong { token }),
         Just(Packet::Tunnel),
+        Just(Packet::FileTunnel),
     ]
 }
 

@@ -8,7 +8,7 @@ use crate::scan::{Source, line_of, words};
 use crate::tree::{CRATE_FOLDERS, Tree};
 
 /// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product lists them.
-const EDGES: [(&str, &[&str]); 30] = [
+const EDGES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("synod", &["protocol"]),
     ("raft", &["protocol"]),
@@ -30,13 +30,14 @@ const EDGES: [(&str, &[&str]); 30] = [
     ("client", &["api", "tls"]),
     ("checker", &[]),
     ("keyspace", &["protocol", "commit", "kv", "group"]),
+    ("files", &["protocol", "kv", "group"]),
     ("golden", &["protocol"]),
     ("harness", &["protocol", "api", "client", "checker", "wire"]),
     (
         "server",
         &[
             "protocol", "raft", "paxos", "zab", "kv", "group", "wal", "storage", "wire", "api", "snapshot",
-            "tls", "commit", "keyspace",
+            "tls", "commit", "keyspace", "blocks", "files", "s3",
         ],
     ),
     (
@@ -54,8 +55,10 @@ const EDGES: [(&str, &[&str]); 30] = [
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 11] =
-    ["protocol", "synod", "raft", "paxos", "zab", "ring", "chord", "commit", "kv", "keyspace", "group"];
+const PURE: [&str; 12] = [
+    "protocol", "synod", "raft", "paxos", "zab", "ring", "chord", "commit", "kv", "keyspace", "group",
+    "files",
+];
 
 /// JavaScript finds functions by their names, and an attribute that keeps a name counts as unsafe code. So this crate has `deny`,
 /// with one exception for the file that has them.

@@ -20,8 +20,16 @@ use paths::Modules;
 const LARGEST_CYCLE: usize = 4;
 
 /// The server's folders from top to bottom. Takes effect once all of them exist.
-const LAYERS: [(&str, u8); 7] =
-    [("start", 0), ("edge", 1), ("services", 1), ("group", 2), ("replica", 3), ("node", 4), ("config", 5)];
+const LAYERS: [(&str, u8); 8] = [
+    ("start", 0),
+    ("edge", 1),
+    ("services", 1),
+    ("files", 2),
+    ("group", 3),
+    ("replica", 4),
+    ("node", 5),
+    ("config", 6),
+];
 
 const SERVER: &str = "server";
 
@@ -187,6 +195,7 @@ mod tests {
             ("src/config/url.rs", ""),
             ("src/group/apply.rs", ""),
             ("src/replica/apply.rs", ""),
+            ("src/files/host.rs", ""),
         ];
         let upward = found(&files);
         assert!(upward.len() == 1 && upward[0].starts_with("store/server/src/node/log.rs:2: "), "{upward:?}");

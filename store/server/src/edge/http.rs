@@ -41,6 +41,8 @@ pub fn app(group: &Arc<Group>, content: Content) -> App {
         Content::Clients => services(group).merge(plain(group)).fallback(not_found),
         Content::Http => plain(group).fallback(not_found),
         Content::Metrics => observation(group).fallback(not_found),
+        // Its connections never come here.
+        Content::S3 => Router::new().fallback(not_found),
     }
 }
 

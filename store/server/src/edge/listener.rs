@@ -23,13 +23,14 @@ use super::http1;
 use super::lenient::PREFACE;
 use super::port::{Content, Port};
 use super::routing::KeyspaceRouter;
+use super::s3;
 use super::socket::Socket;
 use super::tls::Acceptor;
 use super::worker::{self, Accepted};
 use crate::group::Group;
 use crate::node::descriptors::Slots;
 use crate::node::groups::GroupId;
-use crate::node::peers::tunnel::TakeTunnel;
+use crate::node::peers::tunnel::{Purpose, TakeTunnel};
 
 /// Threads that own HTTP/2 connections.
 const EDGE_THREADS: usize = 1;
@@ -116,7 +117,7 @@ impl ClientPorts {
         let (connection_closer, open_connection) = open();
         for port in ports {
             let slots = match port.content {
-                Content::Clients | Content::Http => &group.node.client_slots,
+                Content::Clients | Content::Http | Content::S3 => &group.node.client_slots,
                 Content::Metrics => &group.node.monitor_slots,
             };
             let service = Service::of(&port, &server, router.clone());
@@ -129,7 +130,8 @@ impl ClientPorts {
             acceptor: Acceptor::plain(),
             content: Content::Clients,
         };
-        group.node.peers.set_tunnels(take_tunnels(tunnels, runtime.clone(), open_connection.downgrade()));
+        let take = take_tunnels(tunnels, runtime.clone(), open_connection.downgrade());
+        group.node.peers.set_tunnels(Purpose::Calls, Some(take));
         let opener = PortOpener {
             server: Arc::clone(&server),
             router,
@@ -236,6 +238,11 @@ async fn connect(service: Service, socket: Socket, mut open: DrainGuard) {
             let turn = server.accepted.fetch_add(1, Ordering::Relaxed);
             // An error means that the thread has ended, and the node with it.
             let _ = server.workers[turn % server.workers.len()].send(Accepted { socket, info, open, router });
+        }
+        Ok((socket, ..)) if content == Content::S3 => {
+            if let Some(store) = router.cluster.object_store() {
+                s3::serve(&store, socket, open);
+            }
         }
         Ok((socket, info, begun)) => http1::serve(router, content, socket, info, begun, open).await,
         Err(error) => tracing::debug!("a client's connection ends: {error}"),

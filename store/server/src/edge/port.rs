@@ -18,6 +18,8 @@ pub enum Content {
     Http,
     /// Of `--listen-metrics-urls`: metrics and health.
     Metrics,
+    /// Of `--listen-s3-urls`.
+    S3,
 }
 
 #[derive(Debug)]

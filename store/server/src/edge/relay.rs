@@ -31,6 +31,7 @@ use super::socket::Socket;
 use super::{console, gateway, websocket};
 use crate::group::routes::RemoteKeyspace;
 use crate::node::NodeContext;
+use crate::node::peers::tunnel::Purpose;
 use crate::services::cluster::AskedHost;
 use crate::services::connection::{CERTIFICATE_NAME, ConnectionInfo};
 
@@ -106,7 +107,7 @@ impl Relay {
 }
 
 async fn open(node: Arc<NodeContext>, to: NodeId) -> io::Result<TokioIo<Socket>> {
-    let tunnel = tokio::task::spawn_blocking(move || node.peers.open_tunnel(to)).await??;
+    let tunnel = tokio::task::spawn_blocking(move || node.peers.open_tunnel(to, Purpose::Calls)).await??;
     Socket::from_tunnel(tunnel).map(TokioIo::new)
 }
 

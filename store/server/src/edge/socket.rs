@@ -85,6 +85,14 @@ impl AsyncWrite for Socket {
         below!(self, stream => Pin::new(stream).poll_write(cx, buf))
     }
 
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        below!(self, stream => Pin::new(stream).poll_write_vectored(cx, bufs))
+    }
+
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         below!(self, stream => Pin::new(stream).poll_flush(cx))
     }

@@ -41,8 +41,8 @@ pub fn run(data: &[u8]) {
 
 /// The packets, with checksums.
 fn frames(mut rest: &[u8]) -> Vec<u8> {
-    use Kind::{Hello, Message, Ping, Pong, Request, Response, SnapshotChunk, Tunnel};
-    let kinds = [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel];
+    use Kind::{FileTunnel, Hello, Message, Ping, Pong, Request, Response, SnapshotChunk, Tunnel};
+    let kinds = [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel, FileTunnel];
     let mut frames = Vec::new();
     while let Some((&[kind, high, low], more)) = rest.split_first_chunk() {
         let (payload, later) = more.split_at(usize::from(u16::from_be_bytes([high, low])).min(more.len()));

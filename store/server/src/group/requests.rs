@@ -3,8 +3,6 @@
 //! A write without an answer in time may still be committed later. The error's text tells the client so, as etcd's does.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
@@ -15,12 +13,6 @@ use quorate_kv::{Applied, Command, Principal};
 use super::{Group, ProposalError, StateMachine};
 use crate::replica::conditions::{Deadline, Waited, wait_for};
 use crate::replica::waiters::{Inbox, Sent};
-
-/// How long proposals that went to an earlier leader may still arrive after a new leader's first entry.
-const FORWARDING_GRACE: Duration = Duration::from_millis(500);
-
-/// Entries committed and not yet applied above which new writes are refused.
-const MAX_UNAPPLIED: u64 = 5_000;
 
 /// What a proposal comes to.
 pub type Proposed = Result<Applied, ProposalError>;
@@ -146,19 +138,6 @@ impl Group {
         Ok(())
     }
 
-    /// A new leader's first entry is applied, and with it everything that its predecessors have committed. A proposal that
-    /// was sent to one of them and is not among that is probably lost: its client is told so, without waiting for the
-    /// request timeout. There is a short grace period, because a leader that transferred its leadership may still be
-    /// forwarding proposals.
-    pub fn fail_lost_proposals(self: &Arc<Self>, leader: u64) {
-        let (group, before) = (Arc::clone(self), self.proposals.next());
-        self.node.runtime.spawn(async move {
-            tokio::time::sleep(FORWARDING_GRACE).await;
-            let lost = group.proposals.sent_to_others(before, leader);
-            group.proposals.complete(lost.into_iter().map(|number| (number, Err(ProposalError::Lost))));
-        });
-    }
-
     /// Read the state as soon as no transaction blocks that. `read` returns `None` while one does.
     ///
     /// # Errors
@@ -184,9 +163,7 @@ impl Group {
         if self.is_stopping() {
             return Err(ApiError::Stopped);
         }
-        let (committed, applied) =
-            (self.committed.load(Ordering::Relaxed), self.applied.load(Ordering::Relaxed));
-        if committed > applied + MAX_UNAPPLIED {
+        if self.is_overloaded() {
             return Err(ApiError::TooManyRequests);
         }
         if !self.write_limit.allows(command, self.node.started.elapsed()) {

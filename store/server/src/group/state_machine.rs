@@ -111,7 +111,7 @@ impl Host for Group {
     }
 
     fn on_new_leader(self: &Arc<Self>, leader: NodeId) {
-        self.fail_lost_proposals(leader.0);
+        self.replica.fail_lost_proposals(self, |group| &group.proposals, leader, ProposalError::Lost);
     }
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {

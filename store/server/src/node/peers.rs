@@ -8,7 +8,7 @@
 //!
 //! Four kinds of traffic: messages of consensus cores; questions (about leases, members, promotions) with their answers;
 //! snapshots, each on a connection of its own so that heartbeats never wait behind one (see [`images`]); and clients' calls
-//! to keyspaces that only the other member has (see [`tunnel`]).
+//! to keyspaces that only the other member has, and the object store's requests (see [`tunnel`]).
 //!
 //! Links follow the members tables ([`Peers::follow`](registry::Peers::follow)). A node that is not in the table may still
 //! dial: this node may not have applied its addition yet. It is accepted, and since both ends first send their roster, it can

@@ -105,9 +105,11 @@ unary! {
 }
 
 unary! {
-    quorate, writes: TransactionCommitRequest;
+    quorate, writes: TransactionCommitRequest, AccessKeyCreateRequest, FilesRenameRequest;
     others: KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, TransactionListRequest,
+        AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
+        FilesStatusRequest,
 }
 
 impl UnaryRequest for pb::RangeRequest {

@@ -8,7 +8,7 @@ use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::placement;
 use quorate_kv::{
-    Command, Directory, Keyspace, KeyspaceChange, KeyspaceSettings, Member, NodeSettings, Placed,
+    Command, Directory, GroupKind, Keyspace, KeyspaceChange, KeyspaceSettings, Member, NodeSettings, Placed,
 };
 use quorate_wire::{PeerRequest, PeerResponse};
 use tonic::{Request, Response, Status, Streaming, async_trait};
@@ -80,7 +80,7 @@ impl Caller<'_> {
 
     async fn keyspace(&self, name: &str) -> Result<pb::Keyspace, ApiError> {
         let directory = self.directory();
-        let keyspace = directory.get(name).ok_or(ApiError::KeyspaceNotFound)?;
+        let keyspace = directory.keyspace(name).ok_or(ApiError::KeyspaceNotFound)?;
         Ok(self.describe(name, keyspace).await)
     }
 
@@ -164,7 +164,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         caller.check_cluster()?;
         caller.confirm_read().await?;
         let (directory, mut keyspaces) = (caller.directory(), Vec::new());
-        for (name, keyspace) in directory.iter() {
+        for (name, keyspace) in directory.of_kind(GroupKind::Keyspace) {
             keyspaces.push(caller.describe(name, keyspace).await);
         }
         Ok(Response::new(pb::KeyspaceListResponse { keyspaces }))
@@ -200,7 +200,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
     ) -> Result<Response<pb::KeyspaceMoveResponse>, Status> {
         let (caller, pb::KeyspaceMoveRequest { name, members: mut replicas }) = self.admit(request)?;
         let directory = caller.directory();
-        let keyspace = directory.get(&name).ok_or(ApiError::KeyspaceNotFound)?;
+        let keyspace = directory.keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?;
         replicas.sort_unstable();
         replicas.dedup();
         let wanted = keyspace.settings.wanted_replicas().min(caller.members().voters().count());

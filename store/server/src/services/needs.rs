@@ -64,7 +64,10 @@ needs! {
     Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest,
-        TransactionCommitRequest, TransactionListRequest
+        TransactionCommitRequest, TransactionListRequest,
+        AccessKeyCreateRequest, AccessKeyListRequest, AccessKeyDeleteRequest,
+        BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
+        FilesRenameRequest, FilesStatusRequest, FilesSweepRequest, FilesScrubRequest
     }
 }
 

@@ -7,15 +7,16 @@ use std::time::Instant;
 
 use crossbeam_channel::{bounded, unbounded};
 use parking_lot::Mutex;
+use quorate_blocks::DiskBlocks;
 use quorate_protocol::NodeId;
 use quorate_wal::{RealDisk, Wal};
 use tokio::runtime::Handle;
 
 use super::bootstrap::{Bootstrap, bootstrap};
 use super::data_dir::{self, Opened};
-use super::error::StartError;
+use super::error::{StartError, io};
 use super::force_new;
-use super::groups::{RunningGroup, StartGroup, Threads};
+use super::groups::{RunningGroup, StartGroup, Threads, entropy};
 use super::keyspace_manager::KeyspaceManager;
 use super::kinds;
 use super::ports::{self, Ports};
@@ -23,6 +24,7 @@ use super::running::Node;
 use super::tls;
 use crate::config::{AuthToken, Config};
 use crate::edge::listener::ClientPorts;
+use crate::files::{self, RunningFiles};
 use crate::group::Scope;
 use crate::node::descriptors::Descriptors;
 use crate::node::identity::Identity;
@@ -63,6 +65,8 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     let Ports { runtime, clients, peers, handshakes } = Ports::bind(&config)?;
     let found = asked.map_or_else(|| bootstrap(&config, protocol), Ok)?;
     let Opened { identity, wal, groups, promises } = open_data(&config, protocol, found)?;
+    let blocks = DiskBlocks::open_directory(&config.files_directory(), identity.cluster)?;
+    let files_runtime = files::runtime().map_err(io("cannot start the threads of the object store"))?;
 
     let level = Arc::new(Level::new(wal.level()));
     let (node, inputs) = context(config, protocol, identity, level, signer, peer_tls, runtime.handle());
@@ -74,11 +78,20 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     let first = start_group(replica, recovered, service, false);
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.update_links();
+    let files = RunningFiles::start(&cluster, files_runtime, blocks, entropy());
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
     let (ports, opener, edge_threads) = ClientPorts::open(&cluster, runtime.handle(), clients);
     edge_threads.into_iter().for_each(|work| threads.spawn("edge", work));
     let groups = Arc::new(Mutex::new(vec![first]));
-    let manager = KeyspaceManager::new(&cluster, found, promises, &groups, start_group, opener, handshakes);
+    let manager = KeyspaceManager::new(
+        (&cluster, &files.buckets),
+        found,
+        promises,
+        &groups,
+        start_group,
+        opener,
+        handshakes,
+    );
     let manager = std::thread::Builder::new()
         .name(format!("keyspaces {}", node.config.name))
         .spawn(move || manager.run(&inputs.keyspaces));
@@ -86,6 +99,7 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
         node,
         cluster,
         groups,
+        files,
         runtime: Some(runtime),
         clients: Some(ports),
         threads: threads.list,

@@ -19,6 +19,8 @@ pub enum StartError {
     State(#[from] StorageError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
+    #[error(transparent)]
+    Blocks(#[from] quorate_blocks::BlockError),
     /// Of `--force-new-cluster`.
     #[error(transparent)]
     Entry(#[from] UnknownEntry),

@@ -13,10 +13,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_files::bucket::Buckets;
 use quorate_group::machine::{UnknownEntry, decode};
-use quorate_group::{Machine, Now, Replicated, applied_id};
+use quorate_group::{FIRST_GROUP, Kind, Machine, Now, Replicated, applied_id};
 use quorate_keyspace::Executor;
-use quorate_kv::{Directory, Member, Members, Meta, Storage};
+use quorate_kv::{Directory, GroupKind, Member, Members, Meta, State, Storage};
 use quorate_protocol::{Ballot, Index, Levels, LogId, Membership, NodeId, Recovered, WriteOp};
 use quorate_storage::Store;
 
@@ -38,10 +39,27 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
     let has_data = |group: &OpenedGroup| group.state.meta().applied_index > 0;
     let here: BTreeSet<GroupId> =
         groups.iter().filter(|group| has_data(group)).map(|group| group.id).collect();
+    // The first group comes first, and its directory says what the others are.
+    let mut directory: Option<Arc<Directory>> = None;
     for OpenedGroup { id, state, files, recovered, .. } in groups {
-        let mut state: StateMachine = files.restore(state)?;
-        let end = apply_log(id, &mut state, recovered)?;
-        state.save();
+        let listed =
+            directory.iter().flat_map(|directory| directory.iter()).find(|(_, group)| group.id == id);
+        let kind = listed.map(|(name, _)| GroupKind::of(name));
+        let (mut keyspace, mut bucket): (StateMachine, State<Store>);
+        let (end, state) = match kind {
+            Some(GroupKind::Bucket) => {
+                bucket = state;
+                (apply_log(Buckets::default(), &mut bucket, recovered)?, &mut bucket)
+            }
+            // It is deleted, and is removed at the start.
+            None if id != FIRST_GROUP => continue,
+            _ => {
+                keyspace = files.restore(state)?;
+                let executor = Executor::new(quorate_keyspace::Config::new(id, 0));
+                (apply_log(executor, &mut keyspace, recovered)?, keyspace.store_mut())
+            }
+        };
+        directory = directory.or_else(|| state.meta().directory.clone());
         let only = Membership::new([NodeId(identity.member)], []);
         let former = state.members().len().saturating_sub(1);
         let meta = Meta {
@@ -50,7 +68,7 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
             directory: state.meta().directory.as_deref().map(|found| reduced(found, identity.member, &here)),
             ..state.meta().clone()
         };
-        let store = state.store_mut().storage_mut();
+        let store = state.storage_mut();
         store.set_meta(&meta);
         store.checkpoint(true)?;
         wal.append(id, &[WriteOp::Reset { id: end }])?;
@@ -66,27 +84,24 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
 }
 
 /// Apply what the log holds, and end it with an entry after everything that it has ever held.
-fn apply_log(id: GroupId, state: &mut StateMachine, recovered: Recovered) -> Result<LogId, UnknownEntry> {
-    let applied = applied_id(state.meta());
+fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<LogId, UnknownEntry> {
+    let applied = applied_id(state.store().meta());
     let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);
     let (ballot, last) = ids.fold((Ballot::default(), Index(0)), |(ballot, index), id| {
         (ballot.max(id.ballot), index.max(id.index))
     });
-    let mut machine = Machine::new(Executor::new(quorate_keyspace::Config::new(id, 0)), state);
+    let mut machine = Machine::new(kind, state);
     for entry in recovered.entries.into_iter().filter(|entry| entry.id.index > applied.index) {
-        if entry.id.index.0 != state.meta().applied_index + 1 {
-            tracing::warn!(after = state.meta().applied_index, "the log has a hole: what follows is lost");
+        let after = state.store().meta().applied_index;
+        if entry.id.index.0 != after + 1 {
+            tracing::warn!(after, "the log has a hole: what follows is lost");
             break;
         }
-        machine.apply(
-            state,
-            [decode::<Executor<Store>>(entry, Levels::OWN.max)?],
-            Now::default(),
-            &mut Vec::new(),
-        );
+        machine.apply(state, [decode::<K>(entry, Levels::OWN.max)?], Now::default(), &mut Vec::new());
     }
     let end = LogId { ballot, index: last.next() };
     state.store_mut().apply_noop(end.index.0, (ballot.round, ballot.node.0));
+    state.save();
     Ok(end)
 }
 

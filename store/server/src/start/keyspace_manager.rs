@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
 use quorate_group::cluster::{Action, Balancer, Cluster, Origin, Replicas, Stored};
-use quorate_kv::{Command, Directory, Keyspace, KeyspaceChange};
+use quorate_kv::{Command, Directory, GroupKind, Keyspace, KeyspaceChange};
 use quorate_protocol::{Index, NodeId, Recovered};
 use tokio::task::{AbortHandle, JoinHandle};
 
@@ -21,6 +21,7 @@ use super::kinds;
 use super::ports::bind_keyspace;
 use crate::edge::listener::PortOpener;
 use crate::edge::tls::Handshakes;
+use crate::files::BucketReplicas;
 use crate::group::Group;
 use crate::group::routes::RemoteKeyspace;
 use crate::node::KeyspacesInput;
@@ -45,6 +46,7 @@ struct Port {
 
 pub struct KeyspaceManager {
     cluster: Arc<Group>,
+    buckets: Arc<BucketReplicas>,
     groups: RunningGroups,
     start_group: StartGroup,
     replicas: Replicas,
@@ -66,7 +68,7 @@ pub struct KeyspaceManager {
 
 impl KeyspaceManager {
     pub fn new(
-        cluster: &Arc<Group>,
+        (cluster, buckets): (&Arc<Group>, &Arc<BucketReplicas>),
         found: impl Iterator<Item = OpenedGroup>,
         promises: BTreeMap<GroupId, Recovered>,
         groups: &RunningGroups,
@@ -78,6 +80,7 @@ impl KeyspaceManager {
         let stored = found.values().map(|group| (group.id, Stored::of(&group.recovered, true)));
         KeyspaceManager {
             cluster: Arc::clone(cluster),
+            buckets: Arc::clone(buckets),
             groups: Arc::clone(groups),
             start_group,
             replicas: Replicas::new(
@@ -144,8 +147,9 @@ impl KeyspaceManager {
             tracing::info!(keyspace = name, "deleted");
         }
         // Before a replica ends here, clients are sent elsewhere; after it has begun, they are served.
-        let (here, remote): (Vec<_>, Vec<_>) =
-            directory.iter().partition(|(_, keyspace)| keyspace.serving().any(|id| id == own));
+        let (here, remote): (Vec<_>, Vec<_>) = directory
+            .of_kind(GroupKind::Keyspace)
+            .partition(|(_, keyspace)| keyspace.serving().any(|id| id == own));
         for (name, keyspace) in remote {
             cluster
                 .keyspaces
@@ -170,7 +174,10 @@ impl KeyspaceManager {
             }
         }
         here.iter().for_each(|(name, _)| cluster.keyspaces.set_elsewhere(name, None));
-        directory.iter().for_each(|(name, keyspace)| self.apply_settings(name, keyspace));
+        directory
+            .of_kind(GroupKind::Keyspace)
+            .for_each(|(name, keyspace)| self.apply_settings(name, keyspace));
+        cluster.object_store().inspect(|store| store.files.on_directory());
         if self.replicas.begin_read() {
             self.cluster.node.runtime.spawn(async move {
                 let is_confirmed = cluster.confirm_read().await.is_ok();
@@ -197,7 +204,7 @@ impl KeyspaceManager {
             (None, _) => data_dir::create_keyspace(&node.config, id, None)?,
         };
         let (replica, store, recovered) = opened.into_replica(node, Some(first));
-        let service = kinds::listed(&self.cluster, name, keyspace, &replica, store)?;
+        let service = kinds::listed(&self.cluster, &self.buckets, name, keyspace, &replica, store)?;
         let running = (self.start_group)(
             Arc::clone(&replica),
             self.promises.remove(&id).unwrap_or(recovered),

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate_kv::{Keyspace, State};
+use quorate_kv::{GroupKind, Keyspace, State};
 use quorate_storage::{StorageError, Store};
 
 use super::groups::{Service, Task, entropy};
 use super::publish::publish;
+use crate::files::{BucketReplica, BucketReplicas};
 use crate::group::inputs::WatchInput;
 use crate::group::watches::Watches;
 use crate::group::{Group, Scope, compaction, corruption, leases, levels, members, quota};
@@ -16,6 +17,7 @@ use crate::replica::{Replica, apply};
 /// The service of a group that the directory lists.
 pub fn listed(
     cluster: &Arc<Group>,
+    buckets: &Arc<BucketReplicas>,
     name: &str,
     listed: &Keyspace,
     replica: &Arc<Replica>,
@@ -25,10 +27,24 @@ pub fn listed(
     if name.starts_with(super::tests::another_kind::PREFIX) {
         return Ok(super::tests::another_kind::service(replica, store));
     }
+    if GroupKind::of(name) == GroupKind::Bucket {
+        return Ok(bucket(buckets, replica, store));
+    }
     let (name, cluster, quota_bytes) = (name.to_owned(), Arc::clone(cluster), listed.settings.quota_bytes);
     let scope = Scope::Keyspace { name: name.clone(), cluster: Arc::clone(&cluster), quota_bytes };
     let (group, service) = keyspace(scope, replica, store)?;
     Ok(Service { on_start: Box::new(move || cluster.keyspaces.insert(&name, group)), ..service })
+}
+
+fn bucket(buckets: &Arc<BucketReplicas>, replica: &Arc<Replica>, store: State<Store>) -> Service {
+    let (id, bucket) = (replica.id, Arc::new(BucketReplica::new(replica, store, entropy())));
+    let (service, started, stopped) =
+        (Service::new(apply::start(&bucket)), Arc::clone(buckets), Arc::clone(buckets));
+    Service {
+        on_start: Box::new(move || _ = started.write().insert(id, bucket)),
+        on_stop: Box::new(move || _ = stopped.write().remove(&id)),
+        ..service
+    }
 }
 
 pub fn keyspace(

@@ -31,15 +31,15 @@ impl Ports {
     /// # Errors
     /// A port is in use, or needs permissions that the process lacks; or a certificate cannot be used.
     pub fn bind(config: &Config) -> Result<Ports, StartError> {
-        let handshakes = match tls::for_clients(config)? {
-            Some(server) => {
-                let handshakes = Handshakes::new(server, config.client_tls.client_cert_auth);
-                Some(Arc::new(handshakes.map_err(io("cannot start threads for TLS"))?))
-            }
-            None => None,
+        let tls = tls::for_clients(config)?;
+        let start = |server: Option<_>| {
+            let started = server
+                .map(|server| Handshakes::new(server, config.client_tls.client_cert_auth).map(Arc::new));
+            started.transpose().map_err(io("cannot start threads for TLS"))
         };
+        let (handshakes, s3_handshakes) = (start(tls.clients)?, start(tls.s3)?);
         let runtime = runtime().map_err(io("cannot start the client runtime"))?;
-        let clients = bind_clients(config, &runtime, handshakes.as_ref())?;
+        let clients = bind_clients(config, &runtime, handshakes.as_ref(), s3_handshakes.as_ref())?;
         let peers = bind_peers(config)?;
         Ok(Ports { runtime, clients, peers, handshakes })
     }
@@ -150,11 +150,13 @@ fn bind_clients(
     config: &Config,
     runtime: &Runtime,
     handshakes: Option<&Arc<Handshakes>>,
+    s3_handshakes: Option<&Arc<Handshakes>>,
 ) -> Result<Vec<Port>, StartError> {
     let _entered = runtime.enter();
-    let contents = [Content::Clients, Content::Http, Content::Metrics];
+    let contents = [Content::Clients, Content::Http, Content::Metrics, Content::S3];
     let mut ports = Vec::new();
     for ((flag, urls), content) in config.client_listeners().into_iter().zip(contents) {
+        let handshakes = if content == Content::S3 { s3_handshakes } else { handshakes };
         bind_urls(config, (flag, urls), content, handshakes, &mut ports)?;
     }
     Ok(ports)

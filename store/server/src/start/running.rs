@@ -16,6 +16,7 @@ use super::groups::{RunningGroup, RunningGroups};
 use super::protocols;
 use crate::config::{Config, Url};
 use crate::edge::listener::ClientPorts;
+use crate::files::RunningFiles;
 use crate::group::Group;
 use crate::node::log_input::LogInput;
 use crate::node::stop_signal::StopReason;
@@ -41,6 +42,7 @@ pub struct Node {
     /// The first group.
     pub(super) cluster: Arc<Group>,
     pub(super) groups: RunningGroups,
+    pub(super) files: RunningFiles,
     pub(super) runtime: Option<Runtime>,
     pub(super) threads: Vec<JoinHandle<()>>,
     /// Starts and ends the groups of keyspaces.
@@ -172,6 +174,7 @@ impl Node {
         }
         let transferred = self.transfer_leadership();
         self.drain_clients();
+        self.files.stop();
         if let Some(at) = transferred {
             let heartbeat = Duration::from_millis(self.node.config.heartbeat_interval_ms);
             let end = at + FAREWELL_HEARTBEATS * heartbeat;

@@ -1,6 +1,6 @@
 //! What the node's ports need for TLS, made from the configuration.
 
-use quorate_tls::{Client, KeyPair, Server, issue};
+use quorate_tls::{Client, KeyPair, Server, ServerSettings, issue};
 
 use super::error::StartError;
 use crate::config::{Config, Tls, Url};
@@ -9,11 +9,19 @@ use crate::node::peers::stream::PeerTls;
 /// Application protocols for clients. Those in Go refuse a server that does not name `h2`.
 const CLIENT_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-/// `None` if no client URL has TLS.
+/// For the ports of etcd's clients, and for those of S3 if one has TLS. S3 has the same certificate and asks for none: its requests
+/// are signed, and most of its clients cannot show one.
+#[derive(Default)]
+pub struct ClientTls {
+    pub clients: Option<Server>,
+    pub s3: Option<Server>,
+}
+
+/// Without any if no client URL has TLS.
 ///
 /// # Errors
 /// A file cannot be read or used.
-pub fn for_clients(config: &Config) -> Result<Option<Server>, StartError> {
+pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
     let listeners = config.client_listeners();
     let urls: Vec<Url> = listeners.iter().flat_map(|(_, urls)| *urls).cloned().collect();
     if !urls.iter().any(Url::is_secure) {
@@ -22,7 +30,7 @@ pub fn for_clients(config: &Config) -> Result<Option<Server>, StartError> {
                 "certificates for clients are ignored: no URL in --listen-client-urls begins with https"
             );
         }
-        return Ok(None);
+        return Ok(ClientTls::default());
     }
     // Metrics are often meant to be there for all, and give away no data.
     let data = config.listen_client_urls.iter().chain(&config.listen_client_http_urls);
@@ -32,8 +40,12 @@ pub fn for_clients(config: &Config) -> Result<Option<Server>, StartError> {
     warn_of_weak_suites(config);
     let made = certificate(config, &config.client_tls, "client", &urls)?;
     let settings = config.client_tls.server(made, &config.tls_policy, CLIENT_PROTOCOLS);
-    let server = settings.map(Server::new).transpose();
-    server.map_err(|error| StartError::Tls { who: "clients", error })
+    let s3 = settings.clone().filter(|_| config.listen_s3_urls.iter().any(Url::is_secure));
+    let s3 = s3.map(|settings| ServerSettings { trusted_ca_file: None, crl_file: None, ..settings });
+    let server = |settings: Option<ServerSettings>| {
+        settings.map(Server::new).transpose().map_err(|error| StartError::Tls { who: "clients", error })
+    };
+    Ok(ClientTls { clients: server(settings)?, s3: server(s3)? })
 }
 
 /// For connections in both directions. Without a peer URL with TLS there is none.

@@ -70,6 +70,16 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("node/set", "quorate.v1.Keyspaces", "NodeSet"),
     ("transaction/commit", "quorate.v1.Transactions", "TransactionCommit"),
     ("transaction/list", "quorate.v1.Transactions", "TransactionList"),
+    ("files/key/create", "quorate.v1.Files", "AccessKeyCreate"),
+    ("files/key/list", "quorate.v1.Files", "AccessKeyList"),
+    ("files/key/delete", "quorate.v1.Files", "AccessKeyDelete"),
+    ("files/bucket/create", "quorate.v1.Files", "BucketCreate"),
+    ("files/bucket/list", "quorate.v1.Files", "BucketList"),
+    ("files/bucket/delete", "quorate.v1.Files", "BucketDelete"),
+    ("files/rename", "quorate.v1.Files", "FilesRename"),
+    ("files/status", "quorate.v1.Files", "FilesStatus"),
+    ("files/sweep", "quorate.v1.Files", "FilesSweep"),
+    ("files/scrub", "quorate.v1.Files", "FilesScrub"),
 ];
 
 /// The methods of this schema by path, without the prefix.

@@ -9,7 +9,7 @@ use prometheus_client::metrics::histogram;
 use quorate_api::version::{CLUSTER_VERSION, VERSION};
 use quorate_kv::Storage;
 
-use super::{calls, peers, replicas};
+use super::{calls, files, peers, replicas};
 use crate::group::Group;
 use crate::group::capacity::shown_bytes;
 use crate::node::NodeContext;
@@ -43,6 +43,7 @@ impl Readings {
         let mut families = store(group);
         families.extend(consensus(group));
         families.extend(replicas::families(group));
+        families.extend(files::families(group));
         families.extend(node(&group.node));
         families.extend(peers::families(&group.node));
         families.extend(usage());
@@ -91,7 +92,7 @@ impl Value {
     }
 }
 
-fn one(kind: MetricType, name: &'static str, help: &'static str, value: i64) -> Family {
+pub fn one(kind: MetricType, name: &'static str, help: &'static str, value: i64) -> Family {
     Family { name, help, kind, samples: vec![(Labels::new(), Value::Number(value))] }
 }
 

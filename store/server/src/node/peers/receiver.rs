@@ -18,7 +18,7 @@ use super::link::cork;
 use super::registry::{Peers, UNREQUESTED};
 use super::socket::{TIMEOUT, read_hello, read_some, write_all};
 use super::stream::Stream;
-use super::tunnel::Tunnel;
+use super::tunnel::{Purpose, Tunnel};
 use crate::node::groups::{FIRST_GROUP, GroupHandle, GroupId};
 
 const READ_BYTES: usize = 64 << 10;
@@ -80,11 +80,12 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let mut connection = InboundConnection { peers, from, incoming: None, staged: None };
     let count = |bytes| peers.count_received(from, bytes);
     let end = for_each_packet(&mut socket, FrameDecoder::default(), count, |packet, socket| match packet {
-        Packet::Tunnel => socket.write_all(&[1]).map(ControlFlow::Break),
+        Packet::Tunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Calls)),
+        Packet::FileTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Files)),
         packet => connection.take(packet, socket).map(ControlFlow::Continue),
     })?;
     match end {
-        ControlFlow::Break(()) => peers.take_tunnel(Tunnel::over(socket)?),
+        ControlFlow::Break(purpose) => peers.take_tunnel(purpose, Tunnel::over(socket)?),
         ControlFlow::Continue(()) => Ok(()),
     }
 }
@@ -94,8 +95,8 @@ fn for_each_packet(
     socket: &mut Stream,
     mut decoder: FrameDecoder,
     count: impl Fn(usize),
-    mut take: impl FnMut(Packet, &mut Stream) -> io::Result<ControlFlow<()>>,
-) -> io::Result<ControlFlow<()>> {
+    mut take: impl FnMut(Packet, &mut Stream) -> io::Result<ControlFlow<Purpose>>,
+) -> io::Result<ControlFlow<Purpose>> {
     let mut chunk = vec![0; READ_BYTES];
     loop {
         let mut corked = None;
@@ -106,8 +107,8 @@ fn for_each_packet(
                 // An answer may need other members.
                 _ => corked = None,
             }
-            if take(packet, socket)?.is_break() {
-                return Ok(ControlFlow::Break(()));
+            if let ControlFlow::Break(purpose) = take(packet, socket)? {
+                return Ok(ControlFlow::Break(purpose));
             }
         }
         drop(corked);
@@ -242,7 +243,9 @@ impl InboundConnection<'_> {
                 self.peers.take_pong(self.from, token);
                 Ok(())
             }
-            Packet::Tunnel => Err(io::Error::other(Malformed("packet: a tunnel within a connection"))),
+            Packet::Tunnel | Packet::FileTunnel => {
+                Err(io::Error::other(Malformed("packet: a tunnel within a connection")))
+            }
         }
     }
 

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use super::link::Link;
 use super::rate_limit::RateLimit;
 use super::stream::PeerTls;
-use super::tunnel::{TakeTunnel, Tunnel};
+use super::tunnel::{Purpose, TakeTunnel, Tunnel};
 use crate::node::descriptors::Slots;
 use crate::node::groups::{FIRST_GROUP, GroupId, Groups};
 use crate::node::level::Level;
@@ -96,7 +96,8 @@ pub struct Peers {
     pub(super) sockets: Mutex<HashMap<u64, (NodeId, TcpStream)>>,
     /// Room for connections that others have dialled.
     pub(super) slots: Arc<Slots>,
-    tunnels: RwLock<Option<TakeTunnel>>,
+    /// By purpose.
+    tunnels: RwLock<[Option<TakeTunnel>; 2]>,
     /// Pings carry the time since then.
     started: Instant,
 }
@@ -291,14 +292,14 @@ impl Peers {
     }
 
     /// Give the tunnels that peers open to `take`, until the node stops.
-    pub fn set_tunnels(&self, take: TakeTunnel) {
-        *self.tunnels.write() = Some(take);
+    pub fn set_tunnels(&self, purpose: Purpose, take: Option<TakeTunnel>) {
+        self.tunnels.write()[purpose as usize] = take;
     }
 
     /// # Errors
     /// This node takes no calls.
-    pub(super) fn take_tunnel(&self, tunnel: Tunnel) -> io::Result<()> {
-        match &*self.tunnels.read() {
+    pub(super) fn take_tunnel(&self, purpose: Purpose, tunnel: Tunnel) -> io::Result<()> {
+        match &self.tunnels.read()[purpose as usize] {
             Some(take) => {
                 take(tunnel);
                 Ok(())
@@ -310,7 +311,7 @@ impl Peers {
     /// End every connection, and wait for the links' threads.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::SeqCst);
-        let tunnels = self.tunnels.write().take();
+        let tunnels = std::mem::take(&mut *self.tunnels.write());
         drop(tunnels);
         for (_, socket) in self.sockets.lock().values() {
             let _ = socket.shutdown(std::net::Shutdown::Both);

@@ -1,9 +1,9 @@
-//! Connections between members that carry clients' calls: from a member without a replica of a keyspace to one that has it.
+//! Connections between members for a [`Purpose`] other than consensus.
 //!
-//! They begin like every connection to a peer, so only members can open one. Then both ends speak HTTP/2, in tasks. TLS of peers is
+//! They begin like every connection to a peer, so only members can open one. Then both ends serve them in tasks. TLS of peers is
 //! on blocking sockets, so where there is TLS, two threads at each end seal and open the bytes on their way.
 //!
-//! The other member's client port would not do: there, nobody may say on behalf of a client whom its certificate names. Nor would
+//! For clients' calls, the other member's client port would not do: there, nobody may say on behalf of a client whom its certificate names. Nor would
 //! copying a client's connection: its calls may be for several keyspaces, by host name or metadata.
 
 use std::io::{self, Read, Write};
@@ -24,6 +24,14 @@ use super::stream::Stream;
 /// Bytes that are sealed or opened at a time; a record of TLS has as many at most.
 const PIECE_BYTES: usize = 16 << 10;
 
+#[derive(Clone, Copy, Debug)]
+pub enum Purpose {
+    /// Clients' calls as HTTP/2, from a member without a replica of their keyspace to one that has it.
+    Calls,
+    /// Requests of the object store.
+    Files,
+}
+
 /// The end of a connection where calls come out in the clear. Not blocking.
 #[derive(Debug)]
 pub enum Tunnel {
@@ -40,10 +48,14 @@ impl Peers {
     ///
     /// # Errors
     /// It cannot be reached, or does not take calls.
-    pub fn open_tunnel(&self, to: NodeId) -> io::Result<Tunnel> {
+    pub fn open_tunnel(&self, to: NodeId, purpose: Purpose) -> io::Result<Tunnel> {
         let link = self.link(to).ok_or(io::ErrorKind::NotConnected)?;
         let mut stream = dial(self, to, &link.addresses())?;
-        write_all(&mut stream, &Packet::Tunnel.encode().map_err(io::Error::other)?)?;
+        let packet = match purpose {
+            Purpose::Calls => Packet::Tunnel,
+            Purpose::Files => Packet::FileTunnel,
+        };
+        write_all(&mut stream, &packet.encode().map_err(io::Error::other)?)?;
         match read_some(&mut stream, &mut [0])? {
             0 => Err(io::Error::other("the peer takes no calls")),
             _ => Tunnel::over(stream),

@@ -1,0 +1,35 @@
+//! This member's part in the object store. The series exist before the first bucket does, so that no alert has to wait for them.
+
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
+
+use super::readings::{Family, one};
+use crate::group::Group;
+
+/// None for a keyspace.
+pub fn families(cluster: &Group) -> Vec<Family> {
+    let Some(store) = cluster.object_store() else { return Vec::new() };
+    let report = store.files.report();
+    let rows = [
+        (Gauge, "quorate_files_blocks", "Blocks on this member's disk", report.blocks),
+        (Gauge, "quorate_files_stored_bytes", "Size of these blocks", report.bytes),
+        (Gauge, "quorate_files_full", "Whether this member has no room for objects", report.is_full.into()),
+        (
+            Gauge,
+            "quorate_files_missing_blocks",
+            "Blocks that this member ought to have and has not",
+            report.missing,
+        ),
+        (
+            Gauge,
+            "quorate_files_scrubbing",
+            "Whether a requested scrub is running",
+            report.is_scrubbing.into(),
+        ),
+        (Counter, "quorate_files_fetched_blocks", "Blocks fetched from other members", report.fetched),
+        (Counter, "quorate_files_handed_over_blocks", "Blocks removed after a move", report.handed_over),
+        (Counter, "quorate_files_swept_blocks", "Blocks removed as garbage", report.swept),
+        (Counter, "quorate_files_damaged_blocks", "Blocks that failed their checksum", report.damaged),
+        (Counter, "quorate_files_repair_rounds", "Rounds of repair that have ended", report.repairs_ended),
+    ];
+    rows.into_iter().map(|(kind, name, help, value)| one(kind, name, help, value as i64)).collect()
+}

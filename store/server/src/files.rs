@@ -1,0 +1,75 @@
+//! The object store on a node: the world around [`quorate_files::Files`], which decides everything.
+//!
+//! It has threads of its own, so that hashing and copying uploads never stands in a queue before a client of a keyspace.
+
+mod bucket;
+mod disk;
+mod frames;
+mod host;
+mod links;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_blocks::DiskBlocks;
+use tokio::runtime::Runtime;
+
+use crate::group::Group;
+pub use crate::group::object_store::ObjectStore;
+use crate::node::peers::tunnel::Purpose;
+pub use bucket::{BucketReplica, BucketReplicas};
+use host::NodeHost;
+
+/// Threads that wait for the disk, at most.
+const DISK_THREADS: usize = 64;
+
+/// How long a write of a block may take to end when the node stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// # Errors
+/// The system has no room for threads.
+pub fn runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
+        .max_blocking_threads(DISK_THREADS)
+        .thread_name("files")
+        .enable_all()
+        .build()
+}
+
+/// The object store of a running node.
+pub struct RunningFiles {
+    cluster: Arc<Group>,
+    runtime: Option<Runtime>,
+    pub buckets: Arc<BucketReplicas>,
+}
+
+impl RunningFiles {
+    /// Serve other members at once, and begin to repair when the node is ready. `cluster`: the first group.
+    pub fn start(cluster: &Arc<Group>, runtime: Runtime, blocks: DiskBlocks, first_nonce: u64) -> Self {
+        let (node, buckets) = (&cluster.node, Arc::default());
+        let files = NodeHost::files(cluster, &buckets, runtime.handle(), blocks, first_nonce);
+        for task in files.tasks() {
+            let node = Arc::clone(node);
+            runtime.spawn(async move {
+                node.readiness.wait().await;
+                task.await;
+            });
+        }
+        let (served, handle) = (files.clone(), runtime.handle().clone());
+        let serve = move |tunnel| drop(handle.spawn(links::serve(served.clone(), tunnel)));
+        node.peers.set_tunnels(Purpose::Files, Some(Box::new(serve)));
+        let (root_key, domains) = (node.config.s3_root_key.clone(), node.config.s3_domains.clone());
+        let s3 = quorate_s3::Service::new(files.clone(), quorate_s3::Options { root_key, domains });
+        cluster.set_object_store(Some(ObjectStore { files, s3, runtime: runtime.handle().clone() }));
+        RunningFiles { cluster: Arc::clone(cluster), runtime: Some(runtime), buckets }
+    }
+
+    /// End its tasks and close its disk. Node and object store hold each other until then.
+    pub fn stop(&mut self) {
+        self.cluster.node.peers.set_tunnels(Purpose::Files, None);
+        self.cluster.set_object_store(None);
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_timeout(STOP_TIMEOUT);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Numbered messages on a tunnel between two members, as frames of the peer protocol.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+
+use bytes::{Buf, Bytes};
+use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
+use quorate_wire::{FrameDecoder, Kind, encode_frame};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::mpsc;
+
+use crate::node::peers::tunnel::Tunnel;
+
+/// Room for a read, at least.
+const READ_BYTES: usize = 4 << 10;
+
+/// Segments of one write, at most.
+const MAX_SEGMENTS: usize = 64;
+
+/// In segments: a block is not copied.
+pub type Frame = Vec<Bytes>;
+
+pub fn encode(kind: Kind, token: u64, message: &impl Encode) -> io::Result<Frame> {
+    let mut out = Writer::new();
+    (token, message).encode(&mut out);
+    encode_frame(kind, out).map_err(io::Error::other)
+}
+
+pub struct Incoming {
+    socket: Box<dyn AsyncRead + Send + Unpin>,
+    decoder: FrameDecoder,
+}
+
+pub struct Outgoing(Box<dyn AsyncWrite + Send + Unpin>);
+
+/// Call it within the runtime that is to serve the tunnel.
+pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
+    let (read, write): (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>) = match tunnel
+    {
+        Tunnel::Tcp(socket) => {
+            let (read, write) = TcpStream::from_std(socket)?.into_split();
+            (Box::new(read), Box::new(write))
+        }
+        Tunnel::Unix(socket) => {
+            let (read, write) = UnixStream::from_std(socket)?.into_split();
+            (Box::new(read), Box::new(write))
+        }
+    };
+    Ok((Incoming { socket: read, decoder: FrameDecoder::default() }, Outgoing(write)))
+}
+
+impl Incoming {
+    /// The next message with its number. The end of the tunnel is an error, too.
+    pub async fn next<T: Decode>(&mut self) -> io::Result<(u64, T)> {
+        loop {
+            if let Some(frame) = self.decoder.next_frame().map_err(io::Error::other)? {
+                return Reader::whole(frame.payload).map_err(io::Error::other);
+            }
+            let buffer = self.decoder.buffer();
+            // The decoder makes room for a frame whose length it knows. More would move what has arrived of it.
+            if buffer.len() == buffer.capacity() {
+                buffer.reserve(READ_BYTES);
+            }
+            if self.socket.read_buf(buffer).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+}
+
+impl Outgoing {
+    /// Write frames as they come, all that have gathered at once. What comes with one is dropped when it is written.
+    pub async fn send_all<G>(mut self, mut queue: mpsc::Receiver<(Frame, G)>) -> io::Result<()> {
+        let mut taken = Vec::new();
+        while queue.recv_many(&mut taken, MAX_SEGMENTS).await > 0 {
+            let mut left: VecDeque<Bytes> = taken.iter_mut().flat_map(|(frame, _)| frame.drain(..)).collect();
+            while !left.is_empty() {
+                let slices: Vec<_> =
+                    left.iter().take(MAX_SEGMENTS).map(|bytes| IoSlice::new(bytes)).collect();
+                let mut written = self.0.write_vectored(&slices).await?;
+                while let Some(sent) = left.pop_front_if(|bytes| bytes.len() <= written) {
+                    written -= sent.len();
+                }
+                left.front_mut().into_iter().for_each(|bytes| bytes.advance(written));
+            }
+            taken.clear();
+        }
+        Ok(())
+    }
+}

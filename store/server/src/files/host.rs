@@ -1,0 +1,181 @@
+//! The node as the [`Host`] of its object store.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_blocks::DiskBlocks;
+use quorate_files::{
+    Answer, BlockId, Command, Error, Files, Host, Options, Outcome, Query, Request, Response, Room, Shared,
+    Task,
+};
+use quorate_group::Now;
+use quorate_keyspace::request::level_of;
+use quorate_kv::{Directory, KeyspaceChange, Members};
+use quorate_protocol::NodeId;
+use tokio::runtime::Handle;
+
+use super::bucket::{BucketReplica, BucketReplicas, unavailable};
+use super::disk::Disk;
+use super::links::Links;
+use crate::group::Group;
+use crate::node::groups::FIRST_GROUP;
+use crate::replica::ticks;
+
+/// How long a change of the directory waits for its level: that of a new cluster is still rising.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
+const LEVEL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub struct NodeHost {
+    own: Weak<NodeHost>,
+    /// The first group.
+    cluster: Arc<Group>,
+    buckets: Arc<BucketReplicas>,
+    runtime: Handle,
+    disk: Disk,
+    links: Links,
+    next_nonce: AtomicU64,
+    shared: Mutex<Shared>,
+}
+
+impl NodeHost {
+    /// `first_nonce` is random.
+    pub fn files(
+        cluster: &Arc<Group>,
+        buckets: &Arc<BucketReplicas>,
+        runtime: &Handle,
+        blocks: DiskBlocks,
+        first_nonce: u64,
+    ) -> Files {
+        let host = Arc::new_cyclic(|own| NodeHost {
+            own: own.clone(),
+            cluster: Arc::clone(cluster),
+            buckets: Arc::clone(buckets),
+            runtime: runtime.clone(),
+            disk: Disk::new(blocks, &cluster.node.config, runtime),
+            links: Links::new(&cluster.node.peers, cluster.request_timeout()),
+            next_nonce: first_nonce.into(),
+            shared: Mutex::default(),
+        });
+        Files::new(host, Options::default())
+    }
+
+    fn bucket(&self, id: u32) -> Result<Arc<BucketReplica>, Error> {
+        self.buckets.read().get(&id).cloned().ok_or(Error::NotHere)
+    }
+}
+
+impl Host for NodeHost {
+    fn member(&self) -> u64 {
+        self.cluster.member()
+    }
+
+    fn members(&self) -> Arc<Members> {
+        self.cluster.view.table()
+    }
+
+    fn directory(&self) -> Arc<Directory> {
+        self.cluster.state.read().meta().directory.clone().unwrap_or_default()
+    }
+
+    fn confirm_directory(&self) -> Task<'_, Result<(), Error>> {
+        Box::pin(async { self.cluster.confirm_read().await.map_err(unavailable) })
+    }
+
+    fn change_directory(&self, change: KeyspaceChange) -> Task<'_, Result<(), Error>> {
+        Box::pin(async {
+            let (cluster, command) = (&self.cluster, quorate_kv::Command::Keyspace(change));
+            let deadline = cluster.deadline(Some(LEVEL_TIMEOUT));
+            while cluster.node.level.get() < level_of(&command) {
+                cluster.pause(LEVEL_INTERVAL, deadline).await.map_err(|_| Error::NotAllUpgraded)?;
+            }
+            match cluster.propose_as_node(&command).await.map_err(|_| Error::OutcomeUnknown)?.outcome {
+                Ok(_) => Ok(()),
+                Err(quorate_kv::Error::KeyspaceExists) => Err(Error::BucketExists),
+                Err(quorate_kv::Error::TooManyKeyspaces) => Err(Error::TooManyBuckets),
+                Err(_) => Err(Error::Unavailable),
+            }
+        })
+    }
+
+    fn write_quorum(&self) -> u32 {
+        self.cluster.view.write_quorum()
+    }
+
+    fn leads(&self, group: u32) -> bool {
+        match group {
+            FIRST_GROUP => self.cluster.leadership.is_leader(),
+            group => self.cluster.other(group).is_some_and(|replica| replica.leadership.is_leader()),
+        }
+    }
+
+    fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>> {
+        Box::pin(async move { self.bucket(bucket)?.query(&query).await })
+    }
+
+    fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
+        Box::pin(async move { self.bucket(bucket)?.execute(command).await })
+    }
+
+    fn is_connected(&self, member: u64) -> bool {
+        self.cluster.node.peers.is_connected(NodeId(member))
+    }
+
+    fn call(&self, member: u64, request: Request) -> Task<'static, Result<Response, Error>> {
+        let host = self.own.upgrade();
+        let call = self.runtime.spawn(async move {
+            match host.ok_or(Error::Unavailable)? {
+                host if member == host.member() => Files::new(host, Options::default()).serve(request).await,
+                host => host.links.call(member, request).await,
+            }
+        });
+        Box::pin(async { call.await.unwrap_or(Err(Error::OutcomeUnknown)) })
+    }
+
+    fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {
+        Box::pin(self.disk.write(block, data))
+    }
+
+    fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>> {
+        Box::pin(self.disk.read(block, offset, length))
+    }
+
+    fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>> {
+        Box::pin(self.disk.remove(blocks))
+    }
+
+    fn has_block(&self, block: BlockId) -> bool {
+        self.disk.blocks.contains(block.to_key())
+    }
+
+    fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
+        self.disk.blocks.keys(from.to_key(), limit).into_iter().map(BlockId::from_key).collect()
+    }
+
+    fn usage(&self) -> (u64, u64) {
+        let usage = self.disk.blocks.usage();
+        (usage.blocks, usage.bytes)
+    }
+
+    fn room(&self) -> Room {
+        self.disk.room()
+    }
+
+    fn sleep(&self, ms: u64) -> Task<'static, ()> {
+        Box::pin(tokio::time::sleep(Duration::from_millis(ms)))
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic_ms: self.cluster.node.now_ms(), wall_us: ticks::wall_us() }
+    }
+
+    fn nonce(&self) -> u64 {
+        self.next_nonce.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn with_shared(&self, change: &mut dyn FnMut(&mut Shared)) {
+        change(&mut self.shared.lock());
+    }
+}

@@ -1,0 +1,42 @@
+//! What the hosts of all kinds do about their clients' proposals.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_protocol::NodeId;
+
+use super::Replica;
+use super::waiters::Waiters;
+
+/// How long proposals that went to an earlier leader may still arrive after a new leader's first entry.
+const FORWARDING_GRACE: Duration = Duration::from_millis(500);
+
+/// Entries committed and not yet applied above which new writes are refused.
+const MAX_UNAPPLIED: u64 = 5_000;
+
+impl Replica {
+    /// Returns true if a write would only queue up.
+    pub fn is_overloaded(&self) -> bool {
+        self.committed.load(Ordering::Relaxed) > self.applied.load(Ordering::Relaxed) + MAX_UNAPPLIED
+    }
+
+    /// A new leader's first entry is applied, and with it everything that its predecessors have committed. A proposal that
+    /// was sent to one of them and is not among that is probably lost: its client gets `error`, without waiting for the
+    /// request timeout. There is a short grace period, because a leader that transferred its leadership may still be
+    /// forwarding proposals.
+    pub fn fail_lost_proposals<H: Send + Sync + 'static, T: Send + 'static, E: Copy + Send + 'static>(
+        &self,
+        host: &Arc<H>,
+        proposals: fn(&H) -> &Waiters<Result<T, E>>,
+        leader: NodeId,
+        error: E,
+    ) {
+        let (host, before) = (Arc::clone(host), proposals(host).next());
+        self.node.runtime.spawn(async move {
+            tokio::time::sleep(FORWARDING_GRACE).await;
+            let lost = proposals(&host).sent_to_others(before, leader.0);
+            proposals(&host).complete(lost.into_iter().map(|number| (number, Err(error))));
+        });
+    }
+}

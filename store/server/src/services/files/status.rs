@@ -1,0 +1,124 @@
+//! What the members store, once or as the progress of long work.
+//!
+//! Invariants of a stream of progress: its first message is from before the work, and the one that says `done` from after it; it holds
+//! one message for a client that does not read; and it ends when the client has gone or the member stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_files::{Error, Files, Report};
+use quorate_kv::{Directory, GroupKind, Keyspace};
+use tokio::sync::mpsc::{self, Sender};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use crate::files::ObjectStore;
+use crate::group::Group;
+
+pub type ProgressStream = ReceiverStream<Result<pb::FilesProgress, Status>>;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a status waits for a majority. Without one it shows the directory as this member has it.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub fn directory(group: &Group) -> Arc<Directory> {
+    group.state.read().meta().directory.clone().unwrap_or_default()
+}
+
+fn message(report: Report) -> pb::FilesReport {
+    pb::FilesReport {
+        blocks: report.blocks,
+        bytes: report.bytes,
+        full: report.is_full,
+        missing: report.missing,
+        fetched: report.fetched,
+        handed_over: report.handed_over,
+        swept: report.swept,
+        damaged: report.damaged,
+        repairs: report.repairs_begun,
+        scrubbing: report.is_scrubbing,
+        scrubbed: report.scrubbed,
+    }
+}
+
+pub async fn current(group: &Group, files: &Files) -> pb::FilesStatusResponse {
+    let _ = group.confirm_read_by(group.deadline(Some(CONFIRM_TIMEOUT))).await;
+    let reports = files.reports().await;
+    let (directory, table) = (directory(group), group.view.table());
+    let count = |is_counted: &dyn Fn(&Keyspace) -> bool| {
+        directory.of_kind(GroupKind::Volume).filter(|(_, volume)| is_counted(volume)).count() as u32
+    };
+    let member = |(id, report): (u64, Option<Report>)| pb::FilesMember {
+        id,
+        name: table
+            .iter()
+            .find(|member| member.id == id)
+            .map(|member| member.name.clone())
+            .unwrap_or_default(),
+        volumes: count(&|volume| volume.replicas.contains(&id)),
+        joining: count(&|volume| volume.joining.contains(&id)),
+        leaving: count(&|volume| volume.leaving.contains(&id)),
+        report: report.map(message),
+    };
+    pb::FilesStatusResponse {
+        members: reports.into_iter().map(member).collect(),
+        volumes: count(&|_| true),
+        moving: count(&|volume| !volume.is_settled()),
+    }
+}
+
+/// Run work that takes as long as there are data, for as long as the client listens.
+pub fn with_progress(
+    group: &Arc<Group>,
+    store: &ObjectStore,
+    work: impl Future<Output = Result<(), Error>> + Send + 'static,
+) -> ProgressStream {
+    let (answers, stream) = mpsc::channel(1);
+    let progress = Progress { group: Arc::clone(group), files: store.files.clone(), answers };
+    store.runtime.spawn(async move {
+        let result = tokio::select! {
+            result = progress.run(work) => result,
+            () = progress.group.shutdown.draining() => Err(ApiError::Stopped.into()),
+            () = progress.answers.closed() => Ok(()),
+        };
+        // The client may take its time, and must not keep the group alive meanwhile.
+        let Progress { answers, group, files } = progress;
+        drop((group, files));
+        if let Err(status) = result {
+            let _ = answers.send(Err(status)).await;
+        }
+    });
+    ReceiverStream::new(stream)
+}
+
+struct Progress {
+    group: Arc<Group>,
+    files: Files,
+    answers: Sender<Result<pb::FilesProgress, Status>>,
+}
+
+impl Progress {
+    async fn run(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Status> {
+        self.send(false).await;
+        let meanwhile = async {
+            loop {
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+                self.send(false).await;
+            }
+        };
+        tokio::select! {
+            result = work => result.map_err(super::status_of)?,
+            () = meanwhile => {}
+        }
+        self.send(true).await;
+        Ok(())
+    }
+
+    async fn send(&self, done: bool) {
+        let status = Some(current(&self.group, &self.files).await);
+        let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;
+    }
+}
