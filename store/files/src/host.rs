@@ -1,7 +1,7 @@
 //! Everything that [`Files`](crate::Files) needs of the world.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::pin::Pin;
@@ -96,8 +96,9 @@ pub trait Host: Send + Sync {
 #[derive(Debug, Default)]
 pub struct Shared {
     pub(crate) report: Report,
-    /// Volumes of which the last round of repair left nothing missing here.
-    pub(crate) complete: BTreeSet<u32>,
+    /// Volumes of which the last round of repair left nothing missing here, each with its generation when that round began. After a
+    /// later move that says nothing: the volume may have been elsewhere meanwhile.
+    pub(crate) complete: BTreeMap<u32, u64>,
     /// The volume whose blocks this member is about to remove. Nobody may rely on them meanwhile.
     pub(crate) handing_over: Option<u32>,
     /// Members with a full disk, and when they said so.

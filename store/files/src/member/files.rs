@@ -1,7 +1,7 @@
 //! The handle that all tasks of a member share.
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::future::poll_fn;
 use core::task::Poll;
 
@@ -123,14 +123,12 @@ impl Files {
         directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume).find(|volume| volume.id == id).cloned()
     }
 
-    /// The volumes of which this member is to have a replica, ascending.
-    pub(super) fn own_volumes(&self) -> Vec<u32> {
+    /// The volumes of which this member is to have a replica, each with its generation.
+    pub(super) fn own_volumes(&self) -> BTreeMap<u32, u64> {
         let (directory, own) = (self.host.directory(), self.host.member());
         let volumes =
             directory.of_kind(GroupKind::Volume).filter(|(_, volume)| volume.replicas.contains(&own));
-        let mut ids: Vec<u32> = volumes.map(|(_, volume)| volume.id).collect();
-        ids.sort_unstable();
-        ids
+        volumes.map(|(_, volume)| (volume.id, volume.generation)).collect()
     }
 
     /// [`Host::call`], but without waiting for a member that is known to be down.

@@ -55,8 +55,8 @@ impl Files {
     }
 
     async fn fill(&self) -> bool {
-        let volumes = self.own_volumes();
-        self.shared(|shared| shared.complete.retain(|volume| volumes.contains(volume)));
+        let mut complete = self.own_volumes();
+        let volumes: Vec<u32> = complete.keys().copied().collect();
 
         // Counted first, so that the operator sees how far it is.
         let (mut incomplete, mut missing, mut has_all_lists) = (BTreeSet::new(), 0, true);
@@ -82,7 +82,7 @@ impl Files {
             has_all_lists &= !pages.has_failed;
         }
         if has_all_lists {
-            let complete = volumes.into_iter().filter(|volume| !incomplete.contains(volume)).collect();
+            complete.retain(|volume, _| !incomplete.contains(volume));
             self.shared(|shared| (shared.complete, shared.report.missing) = (complete, failed));
         }
         has_all_lists && incomplete.is_empty()

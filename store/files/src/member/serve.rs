@@ -91,10 +91,11 @@ impl Files {
         self.host.confirm_directory().await?;
         let own = self.own_volumes();
         self.shared(|shared| {
-            joining.retain(|volume| own.contains(volume) && shared.complete.contains(volume))
+            joining
+                .retain(|volume| own.contains_key(volume) && own.get(volume) == shared.complete.get(volume))
         });
         leaving.retain(|volume| {
-            !own.contains(volume) && self.blocks_of(BlockId::first_of(*volume), 1).is_empty()
+            !own.contains_key(volume) && self.blocks_of(BlockId::first_of(*volume), 1).is_empty()
         });
         Ok([joining, leaving].concat())
     }
