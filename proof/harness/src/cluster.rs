@@ -1,5 +1,6 @@
 //! A cluster of members, each a process.
 
+mod files;
 mod operator;
 
 use std::io::{Read, Write};
@@ -29,6 +30,8 @@ pub struct Setup {
     /// `http` or `https`.
     pub client_scheme: &'static str,
     pub peer_scheme: &'static str,
+    /// `None`: the members have no S3 port.
+    pub s3_scheme: Option<&'static str>,
 }
 
 impl Setup {
@@ -43,6 +46,7 @@ impl Setup {
             proxied: false,
             client_scheme: "http",
             peer_scheme: "http",
+            s3_scheme: None,
         }
     }
 
@@ -157,6 +161,7 @@ impl Cluster {
             format!("--initial-advertise-peer-urls={}", self.peer_url(at)),
             self.initial_cluster(&self.all()),
         ];
+        words.extend(self.setup.s3_scheme.map(|_| format!("--listen-s3-urls={}", self.s3_url(at))));
         words.extend(self.setup.flags.iter().cloned());
         words
     }

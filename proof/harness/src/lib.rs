@@ -7,6 +7,7 @@
 //! | [`cluster`] | members as processes: start, kill, stop, restart; the leader; equal hashes; an operator's commands |
 //! | [`etcd`] | a genuine etcd, if this machine has one |
 //! | [`raw`] | gRPC calls for requests that a client library cannot express |
+//! | [`s3`] | an S3 client that says whether a failed request may have taken effect |
 //! | [`records`] | records made of this machine's files |
 //! | [`load`] | concurrent writers that retry and record their answers |
 //! | [`follow`] | a watch that resumes after every loss and records its events |
@@ -38,6 +39,7 @@ pub mod proxy;
 pub mod raw;
 pub mod records;
 pub mod rot;
+pub mod s3;
 pub mod storm;
 pub mod tmpfs;
 pub mod upgrade;
