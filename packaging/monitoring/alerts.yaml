@@ -75,6 +75,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail."
+      - alert: QuorateBlocksMissing
+        # A member that is being filled lacks blocks, too, but fetches them.
+        expr: quorate_files_missing_blocks > 0 and rate(quorate_files_fetched_blocks_total[5m]) == 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks {{ $value }} blocks of objects and cannot fetch them: see quorate files status."
+      - alert: QuorateBlocksDamaged
+        expr: increase(quorate_files_damaged_blocks_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has damaged blocks of objects: check it."
+      - alert: QuorateObjectStoreFull
+        expr: quorate_files_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} is full, and takes no more objects: delete some, or add members."
       - alert: QuorateFilesNearlyUsed
         expr: process_open_fds{job=~".*quorate.*"} / process_max_fds > 0.8
         for: 10m

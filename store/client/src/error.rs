@@ -76,7 +76,7 @@ fn lines(refusals: &[String]) -> String {
 }
 
 /// Parts of etcd's texts and of TLS errors, and what helps.
-const REMEDIES: [(&str, &str); 25] = [
+const REMEDIES: [(&str, &str); 27] = [
     ("UnknownIssuer", "name the authority that has signed the server's certificate with --cacert"),
     ("BadSignature", "another authority of the same name has signed the server's certificate: see --cacert"),
     ("NotValidForName", "use a name or address in --endpoints that is in the server's certificate"),
@@ -111,6 +111,8 @@ const REMEDIES: [(&str, &str); 25] = [
     ("member not found", "`quorate member list` shows the ids"),
     ("bad leader transferee", "name a voting member; `quorate member list` shows the ids"),
     ("etcdserver: no leader", "a majority of the members must run; `quorate status` shows them"),
+    ("there is no such bucket", "`quorate files bucket list` shows those there are"),
+    ("the new name is taken", "--replace replaces what is there"),
 ];
 
 fn remedy(message: &str) -> String {

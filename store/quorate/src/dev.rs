@@ -2,7 +2,7 @@
 //!
 //! The nodes are the same as with `quorate serve`: each has its own log and state on disk and talks to the others over
 //! TCP; only the process is shared. Member i (from 0) serves clients on the client port plus 10 i and peers on the port
-//! after that. Without `--data-dir` the data lives in a new temporary directory that is removed at the end. With `--tls`,
+//! after that; and [`s3`] on a third. Without `--data-dir` the data lives in a new temporary directory that is removed at the end. With `--tls`,
 //! certificates are made there, and the nodes take no connection without one. With a [`command`], the cluster ends with it.
 
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ use tls::Certificates;
 mod cluster;
 mod command;
 mod home;
+mod s3;
 mod tls;
 
 /// Distance between the client ports of two nodes.
@@ -54,6 +55,9 @@ pub(crate) struct Dev {
     /// Client port of the first node; the others use steps of 10, peer ports are one higher
     #[arg(long, default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65_400))]
     client_port: u16,
+    /// S3 port of the first node; the others use steps of 10 [default: the client port plus 7, or any free one]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_400))]
+    s3_port: Option<u16>,
     /// Make certificates, and ask clients and peers for them
     #[arg(long)]
     tls: bool,
@@ -66,6 +70,9 @@ pub(crate) struct Dev {
     /// Least severe level of log lines to show
     #[arg(long, value_enum, default_value_t = Level::Error)]
     log_level: Level,
+    /// Give COMMAND the endpoint and the key of S3 in AWS's variables, instead of its own credentials
+    #[arg(long, requires = "command")]
+    aws_env: bool,
     /// End the cluster with this command, which finds it in ETCDCTL_ENDPOINTS; for example: quorate put a b
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -112,6 +119,9 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     if let Some(certificates) = &certificates {
         configs.iter_mut().for_each(|config| certificates.secure(config));
     }
+    if dev.s3_port.is_none() {
+        s3::avoid_taken_ports(&mut configs)?;
+    }
     configs.iter().try_for_each(Config::validate).map_err(|error| error.to_string())?;
     move_members(&mut configs)?;
     let mut cluster = Cluster::start(home, &endings, configs)?;
@@ -127,7 +137,7 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
                 let _ = std::io::stdout().lock().write_all(text.as_bytes());
                 cluster.wait()
             } else {
-                let variables = variables(&cluster.nodes, certificates.as_ref());
+                let variables = dev.variables(&cluster.nodes, certificates.as_ref());
                 match command::run(&dev.command, variables, &mut cluster) {
                     Ok(code) => {
                         cluster.stop();
@@ -151,15 +161,6 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     }
 }
 
-/// Returns etcdctl's variables for this cluster.
-fn variables(nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> Vec<(&'static str, OsString)> {
-    let urls: Vec<String> =
-        nodes.iter().map(|(config, _)| config.advertise_client_urls[0].to_string()).collect();
-    let mut variables = certificates.map(Certificates::variables).unwrap_or_default();
-    variables.push(("ETCDCTL_ENDPOINTS", urls.join(",").into()));
-    variables
-}
-
 /// The members of a cluster that has run before may have had other ports, or other certificates: tell each node where all are
 /// now.
 fn move_members(configs: &mut [Config]) -> Result<(), String> {
@@ -181,12 +182,15 @@ impl Dev {
         let nodes = if found.is_empty() { &new } else { found };
         let client = |at: u16| Url::http(HOST, self.client_port + at * PORT_STEP);
         let peer = |at: u16| Url::http(HOST, self.client_port + at * PORT_STEP + 1);
+        let s3_port = self.s3_port.unwrap_or(self.client_port + s3::PORT_DISTANCE);
         let cluster: Vec<(String, Vec<Url>)> = nodes.iter().map(|&at| (name(at), vec![peer(at)])).collect();
         let config = |&at: &u16| Config {
             name: name(at),
             data_dir: home.join(name(at)),
             listen_client_urls: vec![client(at)],
             advertise_client_urls: vec![client(at)],
+            listen_s3_urls: vec![Url::http(HOST, s3_port + at * PORT_STEP)],
+            s3_root_key: Some((s3::KEY_ID.into(), s3::SECRET.into())),
             listen_peer_urls: vec![peer(at)],
             initial_advertise_peer_urls: vec![peer(at)],
             initial_cluster: cluster.clone(),
@@ -210,6 +214,19 @@ impl Dev {
         })
     }
 
+    /// Returns the variables by which a command finds this cluster.
+    fn variables(&self, nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> command::Variables {
+        let urls: Vec<String> =
+            nodes.iter().map(|(config, _)| config.advertise_client_urls[0].to_string()).collect();
+        let mut variables = certificates.map(Certificates::variables).unwrap_or_default();
+        variables.push(("ETCDCTL_ENDPOINTS", Some(urls.join(",").into())));
+        if let Some((config, _)) = nodes.first().filter(|_| self.aws_env) {
+            variables
+                .extend(s3::variables(&config.listen_s3_urls[0], certificates.map(Certificates::authority)));
+        }
+        variables
+    }
+
     /// Returns the text that is printed once all nodes serve.
     fn text(&self, home: &Home, nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> String {
         let rows: Vec<Row> = nodes
@@ -217,23 +234,25 @@ impl Dev {
             .map(|(config, node)| Row {
                 name: config.name.clone(),
                 endpoint: config.advertise_client_urls[0].to_string(),
+                s3_endpoint: config.listen_s3_urls[0].to_string(),
                 leads: node.leader() == Some(node.id()),
             })
             .collect();
-        let flags = certificates.map(Certificates::flags).unwrap_or_default();
-        self.announcement(&format!("{} ({})", home.path().display(), home.fate()), &rows, &flags)
+        self.announcement(&format!("{} ({})", home.path().display(), home.fate()), &rows, certificates)
     }
 
-    /// `flags`: what every client command needs.
-    fn announcement(&self, data: &str, rows: &[Row], flags: &str) -> String {
+    fn announcement(&self, data: &str, rows: &[Row], certificates: Option<&Certificates>) -> String {
+        let flags = certificates.map(Certificates::flags).unwrap_or_default();
         let mut out = format!("{} nodes serve client requests; data in {data}\n\n", rows.len());
         for row in rows {
             let _ =
                 writeln!(out, "  {}  {}{}", row.name, row.endpoint, if row.leads { "  leads" } else { "" });
         }
+        let s3_endpoints: Vec<&str> = rows.iter().map(|row| row.s3_endpoint.as_str()).collect();
+        let _ = write!(out, "\nS3: {}\n", s3_endpoints.join(" "));
         // With certificates, a browser would need one.
         if let Some(row) = rows.first().filter(|_| !self.tls) {
-            let _ = write!(out, "\nIn a browser: {}/console/\n", row.endpoint);
+            let _ = writeln!(out, "In a browser: {}/console/", row.endpoint);
         }
         let program = std::env::args().next().unwrap_or_else(|| "quorate".into());
         let endpoints: Vec<&str> = rows.iter().map(|row| row.endpoint.as_str()).collect();
@@ -254,6 +273,9 @@ impl Dev {
         if self.tls {
             out.push_str("etcdctl takes the same flags.\n\n");
         }
+        if let Some(endpoint) = s3_endpoints.first() {
+            out.push_str(&s3::examples(endpoint, certificates.map(Certificates::authority)));
+        }
         out.push_str("Ctrl-C ends it.\n");
         out
     }
@@ -263,6 +285,7 @@ impl Dev {
 struct Row {
     name: String,
     endpoint: String,
+    s3_endpoint: String,
     leads: bool,
 }
 
@@ -276,6 +299,8 @@ mod tests {
             protocol: Protocol::default(),
             write_quorum: None,
             client_port,
+            s3_port: None,
+            aws_env: false,
             tls: false,
             keyspaces: Vec::new(),
             data_dir: None,
@@ -304,13 +329,14 @@ mod tests {
     #[test]
     fn the_announcement_says_who_leads_and_what_to_try() {
         let rows = |port: u16| {
-            [Row { name: "n1".into(), endpoint: format!("http://127.0.0.1:{port}"), leads: true }]
+            let url = |port| format!("http://127.0.0.1:{port}");
+            [Row { name: "n1".into(), endpoint: url(port), s3_endpoint: url(port + 7), leads: true }]
         };
-        let text = dev(1, 2379).announcement("/d (kept)", &rows(2379), "");
+        let text = dev(1, 2379).announcement("/d (kept)", &rows(2379), None);
         assert!(text.contains("http://127.0.0.1:2379  leads"), "{text}");
         assert!(text.contains("In a browser: http://127.0.0.1:2379/console/\n"), "{text}");
         assert!(text.contains("put greeting hello\n") && text.contains("get greeting\n"), "{text}");
-        let text = dev(1, 9).announcement("/d (kept)", &rows(9), "");
+        let text = dev(1, 9).announcement("/d (kept)", &rows(9), None);
         assert!(text.contains("get greeting --endpoints http://127.0.0.1:9"), "{text}");
     }
 }

@@ -17,6 +17,7 @@ mod del;
 mod elect;
 mod endpoint;
 mod fields;
+mod files;
 pub(crate) mod follow;
 mod get;
 mod json;
@@ -28,6 +29,7 @@ mod maintenance;
 mod member;
 mod node;
 mod output;
+mod progress;
 mod put;
 mod role;
 mod session;
@@ -57,6 +59,7 @@ pub(crate) enum Verb {
     Member(member::Members),
     MoveLeader(member::MoveLeader),
     Keyspace(keyspace::Keyspaces),
+    Files(files::Files),
     Node(node::Nodes),
     Alarm(maintenance::Alarm),
     Defrag(maintenance::Defrag),
@@ -87,18 +90,19 @@ impl Context {
         done: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
         let time = self.client.whole_timeout().unwrap_or(MOVE_TIMEOUT);
-        tokio::time::timeout(time, done).await.unwrap_or_else(|_| {
-            Err(ClientError::Input(format!(
-                "this is not done after {time:?} (--command-timeout); the members go on with it, and the same command \
-                 waits again"
-            )))
-        })
+        tokio::time::timeout(time, done).await.unwrap_or_else(|_| Err(not_done(time)))
     }
 
     /// Returns the same for a command that goes on: each answer has its own time.
     fn without_end(&self) -> Context {
         Context { client: self.client.without_end(), ..*self }
     }
+}
+
+fn not_done(time: Duration) -> ClientError {
+    ClientError::Input(format!(
+        "this is not done after {time:?} (--command-timeout); the members go on with it, and the same command waits again"
+    ))
 }
 
 /// Runs a command and returns the exit code. A closed pipe (`| head`) is no error.
@@ -145,6 +149,7 @@ impl Verb {
             Verb::Member(member) => member.run(context).await,
             Verb::MoveLeader(leader) => leader.run(context).await,
             Verb::Keyspace(keyspace) => keyspace.run(context).await,
+            Verb::Files(files) => files.run(context).await,
             Verb::Node(node) => node.run(context).await,
             Verb::Alarm(alarm) => alarm.run(context).await,
             Verb::Defrag(defrag) => defrag.run(context).await,

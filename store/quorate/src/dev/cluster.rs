@@ -110,13 +110,18 @@ impl<'a> Cluster<'a> {
 
 /// Looks at all ports before the first node writes anything.
 fn check_ports(configs: &[Config]) -> Result<(), String> {
-    for url in
-        configs.iter().flat_map(|config| [&config.listen_client_urls, &config.listen_peer_urls]).flatten()
+    let clients = configs.iter().flat_map(|config| [&config.listen_client_urls, &config.listen_peer_urls]);
+    let s3 = configs.iter().flat_map(|config| &config.listen_s3_urls);
+    // Kept open, since the ports of two nodes can meet, too.
+    let mut open = Vec::new();
+    for (url, flag) in clients.flatten().map(|url| (url, "client-port")).chain(s3.map(|url| (url, "s3-port")))
     {
         let free = url.bind_address().map(TcpListener::bind).transpose();
-        free.map_err(|error| {
-            format!("cannot listen on {url}: {error}; choose other ports with --client-port")
-        })?;
+        open.push(
+            free.map_err(|error| {
+                format!("cannot listen on {url}: {error}; choose other ports with --{flag}")
+            })?,
+        );
     }
     Ok(())
 }

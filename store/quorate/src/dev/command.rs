@@ -17,15 +17,20 @@ const POLL: Duration = Duration::from_millis(20);
 /// How long a command may take to end after a signal.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Changes to a command's environment. `None` removes a variable.
+pub(super) type Variables = Vec<(&'static str, Option<OsString>)>;
+
 /// Runs a command to its end, or until the cluster cannot go on. `variables`: how it reaches the cluster.
-pub(super) fn run(
-    words: &[OsString],
-    variables: Vec<(&str, OsString)>,
-    cluster: &mut Cluster<'_>,
-) -> Result<u8, End> {
+pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluster<'_>) -> Result<u8, End> {
     let Some((program, arguments)) = words.split_first() else { return Ok(0) };
     let mut command = Command::new(program);
-    command.args(arguments).envs(variables).env("PATH", path());
+    command.args(arguments).env("PATH", path());
+    for (name, value) in variables {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
     let failed = |error| {
         eprintln!("quorate dev: cannot run {}: {error}", program.display());
         // As a shell does it.

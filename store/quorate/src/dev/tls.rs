@@ -1,11 +1,12 @@
 //! Certificates for `quorate dev --tls`: an authority, one certificate for all members, and one for clients.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use quorate_server::config::{Config, Tls, Url};
 use quorate_tls::issue::{Authority, Subject};
 use quorate_tls::{KeyPair, TlsError};
+
+use super::command::Variables;
 
 /// The common name of the client's certificate. Once authentication is on, it may do everything.
 const CLIENT_NAME: &str = "root";
@@ -54,16 +55,22 @@ impl Certificates {
             |urls: &mut Vec<Url>| urls.iter_mut().for_each(|url| *url = Url::https(url.host(), url.port()));
         secure(&mut config.listen_client_urls);
         secure(&mut config.advertise_client_urls);
+        secure(&mut config.listen_s3_urls);
         secure(&mut config.listen_peer_urls);
         secure(&mut config.initial_advertise_peer_urls);
         config.initial_cluster.iter_mut().for_each(|(_, urls)| secure(urls));
     }
 
+    /// The file of the authority's certificate.
+    pub(super) fn authority(&self) -> &Path {
+        &self.authority
+    }
+
     /// The variables for clients, `etcdctl` as well as `quorate`.
-    pub(super) fn variables(&self) -> Vec<(&'static str, OsString)> {
+    pub(super) fn variables(&self) -> Variables {
         let (ca, KeyPair { cert_file, key_file }) = (&self.authority, &self.client);
         [("ETCDCTL_CACERT", ca), ("ETCDCTL_CERT", cert_file), ("ETCDCTL_KEY", key_file)]
-            .map(|(name, file)| (name, file.into()))
+            .map(|(name, file)| (name, Some(file.into())))
             .into()
     }
 

@@ -210,18 +210,17 @@ fn row(keyspace: &pb::Keyspace) -> Vec<String> {
         unless_0(settings.port.into(), settings.port.to_string()),
         unless_0(settings.quota_bytes, bytes(settings.quota_bytes)),
         unless_0(keyspace.leader, format!("{:x}", keyspace.leader)),
-        replicas(keyspace),
+        replicas(&keyspace.replicas, &keyspace.joining, &keyspace.leaving),
         keyspace.revision.to_string(),
         bytes(keyspace.in_use_bytes),
     ]
 }
 
-fn replicas(keyspace: &pb::Keyspace) -> String {
+pub(super) fn replicas(replicas: &[u64], joining: &[u64], leaving: &[u64]) -> String {
     let moving = |what, members: &[u64]| match members {
         [] => String::new(),
         members => format!(" ({what} {})", ids(members)),
     };
-    let pb::Keyspace { replicas, joining, leaving, .. } = keyspace;
     ids(replicas) + &moving("joining", joining) + &moving("leaving", leaving)
 }
 

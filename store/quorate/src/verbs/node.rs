@@ -1,18 +1,19 @@
-//! `quorate node`: which members have replicas of keyspaces, and which are to have none.
+//! `quorate node`: which members have replicas of keyspaces, buckets and volumes, and which are to have none.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
 use super::output::with_commas;
-use super::{Context, id, incomplete, keyspace};
+use super::progress::Progress;
+use super::{Context, MOVE_TIMEOUT, files, id, incomplete, keyspace, not_done};
 
 /// Between two looks at a node that is being drained.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Show where the replicas of keyspaces are, and take them away from a member
+/// Show where the replicas of keyspaces, buckets and volumes are, and take them away from a member
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Nodes {
     #[command(subcommand)]
@@ -23,8 +24,8 @@ pub(crate) struct Nodes {
 enum Action {
     /// List the members with their zones, replicas and leaderships
     List,
-    /// Move all replicas of keyspaces away from a member, and wait until that is done, or for --command-timeout
-    /// [default: an hour]
+    /// Move all replicas and blocks away from a member, and wait until that is done, or for --command-timeout
+    /// [default: until nothing has moved for an hour]
     Drain {
         /// Member id, as in member list
         #[arg(value_parser = id)]
@@ -52,12 +53,17 @@ impl Nodes {
             Action::List => show(context).await,
             Action::Drain { member } => {
                 set(context, member, |settings| settings.drained = true).await?;
-                let node = context.until_moved(wait_until_empty(context, member)).await?;
-                done(context, &node, "has no replicas of keyspaces")
+                let time = context.client.whole_timeout().unwrap_or(Duration::MAX);
+                let drained = tokio::time::timeout(time, wait_until_empty(context, member)).await;
+                done(
+                    context,
+                    &drained.map_err(|_| not_done(time))??,
+                    "has no replicas of keyspaces, buckets or volumes",
+                )
             }
             Action::Undrain { member } => {
                 let node = set(context, member, |settings| settings.drained = false).await?;
-                done(context, &node, "may have replicas of keyspaces")
+                done(context, &node, "may have replicas of keyspaces, buckets and volumes")
             }
             Action::Zone { member, zone } => {
                 let node = set(context, member, |settings| settings.zone = zone).await?;
@@ -89,20 +95,38 @@ async fn set(
     context.client.write(&request).await?.node.ok_or_else(|| incomplete("node"))
 }
 
+/// Waits for as long as replicas or blocks move. That is as long as the member has data, so only a standstill ends it.
 async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, ClientError> {
     let context = &context.without_end();
-    let mut shown = u32::MAX;
+    let (mut progress, mut last, mut changed) = (Progress::default(), String::new(), Instant::now());
     loop {
         let node = find(context, id).await?;
         let left = node.replicas + node.moving;
         if left == 0 {
             return Ok(node);
         }
-        if left < shown {
-            eprintln!("{left} replicas are left on {id:x}");
-            shown = left;
+        let state = format!("{left} replicas are left on {id:x}{}", blocks_left(context, id).await);
+        if state != last {
+            (last, changed) = (state.clone(), Instant::now());
+        } else if changed.elapsed() > MOVE_TIMEOUT && context.client.whole_timeout().is_none() {
+            return Err(ClientError::Input(format!(
+                "nothing has moved for {MOVE_TIMEOUT:?}: see `quorate node list` and `quorate files status`"
+            )));
         }
+        progress.show(state);
         tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// What a member has of the object store, and what the others lack. Empty if that is nothing, or not known.
+async fn blocks_left(context: &Context, id: u64) -> String {
+    let status = context.client.read(&pb::FilesStatusRequest {}).await.unwrap_or_default();
+    let own = status.members.iter().find(|member| member.id == id).and_then(|member| member.report);
+    match (own.unwrap_or_default().bytes, files::total(&status, |report| report.missing)) {
+        (0, 0) => String::new(),
+        (bytes, missing) => {
+            format!(", with {}; {} to fetch", files::bytes(bytes), files::counted(missing, "block"))
+        }
     }
 }
 

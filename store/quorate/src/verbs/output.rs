@@ -69,11 +69,19 @@ impl Output {
         rows: &[Vec<String>],
         simple: fn(&[String]) -> String,
     ) -> Result<(), ClientError> {
-        let lines = || rows.iter().map(|row| simple(row) + "\n").collect::<String>();
-        match (self.encoded(answer), self.write_out) {
-            (Some(bytes), _) => print(&bytes),
-            (None, None | Some(Format::Table)) => print(table(columns, rows).as_bytes()),
-            (None, _) => print(lines().as_bytes()),
+        self.show(answer, self.rows(columns, rows, simple))
+    }
+
+    /// Formats rows as a table, or with `simple` if lines were asked for.
+    pub(super) fn rows(
+        self,
+        columns: &[&str],
+        rows: &[Vec<String>],
+        simple: fn(&[String]) -> String,
+    ) -> String {
+        match self.write_out {
+            None | Some(Format::Table) => table(columns, rows),
+            Some(_) => rows.iter().map(|row| simple(row) + "\n").collect(),
         }
     }
 }

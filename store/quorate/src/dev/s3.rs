@@ -1,0 +1,66 @@
+//! S3 in `quorate dev`: its ports, its key, and how clients reach it.
+//!
+//! The key is a setting of the nodes and is stored nowhere, so a cluster whose S3 is not used stays as it is without.
+//!
+//! A command gets AWS's variables only with `--aws-env`. It may have credentials that nothing here can see, such as the role of its
+//! machine, and the variables would replace them and redirect its requests.
+
+use std::net::TcpListener;
+use std::path::Path;
+
+use quorate_server::config::{Config, Url};
+
+use super::HOST;
+use super::command::Variables;
+
+pub(super) const KEY_ID: &str = "quorate";
+pub(super) const SECRET: &str = "quorate-dev-secret";
+
+/// From a node's client port to its port for S3. Those between are left for keyspaces and proxies.
+pub(super) const PORT_DISTANCE: u16 = 7;
+
+/// Replaces the ports for S3 that are in use by free ones.
+pub(super) fn avoid_taken_ports(configs: &mut [Config]) -> Result<(), String> {
+    // Kept open, so that no two nodes get the same.
+    let mut reserved = Vec::new();
+    for url in configs.iter_mut().flat_map(|config| &mut config.listen_s3_urls) {
+        let listener = TcpListener::bind((HOST, url.port())).or_else(|_| TcpListener::bind((HOST, 0)));
+        let bound = listener.and_then(|listener| Ok((listener.local_addr()?, listener)));
+        let (address, listener) = bound.map_err(|error| format!("cannot find a port for S3: {error}"))?;
+        *url = url.with_port(address.port());
+        reserved.push(listener);
+    }
+    Ok(())
+}
+
+/// The variables of AWS's clients. `authority`: that of the nodes' certificates.
+pub(super) fn variables(endpoint: &Url, authority: Option<&Path>) -> Variables {
+    let endpoint = endpoint.to_string();
+    let values = [
+        ("AWS_ENDPOINT_URL_S3", endpoint.as_str()),
+        // For clients that know only this one.
+        ("AWS_ENDPOINT_URL", &endpoint),
+        ("AWS_ACCESS_KEY_ID", KEY_ID),
+        ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ("AWS_REGION", "us-east-1"),
+    ];
+    let mut variables: Vec<_> = values.into_iter().map(|(name, value)| (name, Some(value.into()))).collect();
+    // They belong to other credentials.
+    variables.extend([("AWS_SESSION_TOKEN", None), ("AWS_PROFILE", None)]);
+    variables.extend(authority.map(|file| ("AWS_CA_BUNDLE", Some(file.into()))));
+    variables
+}
+
+/// Commands to try. Each names the endpoint, so that none reaches Amazon if it is copied alone.
+pub(super) fn examples(endpoint: &str, authority: Option<&Path>) -> String {
+    let [aws, python, rclone] = authority.map(Path::display).map_or_else(Default::default, |file| {
+        [format!(" --ca-bundle {file}"), format!(", verify=\"{file}\""), format!(" --ca-cert {file}")]
+    });
+    format!(
+        "The object store, with any client of S3:\n\n  \
+         export AWS_ACCESS_KEY_ID={KEY_ID} AWS_SECRET_ACCESS_KEY={SECRET}\n  \
+         aws s3 mb s3://demo --endpoint-url {endpoint}{aws}\n  \
+         python3 -c 'import boto3; print(boto3.client(\"s3\", endpoint_url=\"{endpoint}\"{python}).list_buckets()[\"Buckets\"])'\n  \
+         rclone lsd :s3,provider=Other,env_auth: --s3-endpoint {endpoint}{rclone}\n\n"
+    )
+}

@@ -1,0 +1,40 @@
+//! The progress of long work, on standard error: one line that is rewritten on a terminal, and elsewhere a line now and then.
+
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+/// Between two lines that do not replace each other, at least.
+const LINE_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The text that was shown last, and when.
+    shown: Option<(String, Instant)>,
+}
+
+impl Progress {
+    /// `text` should fit into a line of a terminal.
+    pub(super) fn show(&mut self, text: String) {
+        let is_terminal = std::io::stderr().is_terminal();
+        let is_due = |(shown, at): &(String, Instant)| {
+            *shown != text && (is_terminal || at.elapsed() >= LINE_INTERVAL)
+        };
+        if self.shown.as_ref().is_none_or(is_due) {
+            if is_terminal {
+                eprint!("\r\x1b[K{text}");
+            } else {
+                eprintln!("{text}");
+            }
+            self.shown = Some((text, Instant::now()));
+        }
+    }
+}
+
+impl Drop for Progress {
+    /// Clears the line for the result.
+    fn drop(&mut self) {
+        if self.shown.is_some() && std::io::stderr().is_terminal() {
+            eprint!("\r\x1b[K");
+        }
+    }
+}
