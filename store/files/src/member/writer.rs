@@ -24,6 +24,9 @@ use crate::object::Content;
 /// Blocks of one upload that are on their way at a time.
 const WINDOW: usize = 4;
 
+/// A block that too few replicas have taken is sent once more; up to this often if its volume goes on moving.
+const MAX_RESENDS: u32 = 8;
+
 /// How long replicas may take after a majority has a block.
 const GRACE_MS: u64 = 1_000;
 
@@ -49,6 +52,8 @@ struct Sent {
     data: Bytes,
     calls: Vec<(u64, Task<'static, Result<Response, Error>>)>,
     majority: usize,
+    /// Of the volume, when its replicas were looked up.
+    generation: u64,
 }
 
 impl Bucket {
@@ -163,19 +168,33 @@ impl Writer {
         let replicas =
             volume.replicas.iter().filter(|member| files.is_up(**member) && !self.left_out.contains(member));
         let store = |&member| (member, files.host.call(member, Request::Store { block, data: data.clone() }));
-        Ok(Sent { calls: replicas.map(store).collect(), block, data, majority: majority(&volume) })
+        Ok(Sent {
+            calls: replicas.map(store).collect(),
+            block,
+            data,
+            majority: majority(&volume),
+            generation: volume.generation,
+        })
     }
 
     async fn finish_oldest(&mut self) -> Result<(), Error> {
         let Some(mut sent) = self.sent.pop_front() else { return Ok(()) };
-        if self.wait_for(&mut sent).await.is_ok() {
-            return Ok(());
+        let mut result = self.wait_for(&mut sent).await;
+        for attempt in 0..MAX_RESENDS {
+            if result.is_ok() {
+                break;
+            }
+            // The volume may have moved, and those that were left out may be needed now.
+            self.files().host.confirm_directory().await?;
+            let generation = self.files().volume(sent.block.volume).map(|volume| volume.generation);
+            if attempt > 0 && generation == Some(sent.generation) {
+                break;
+            }
+            self.left_out.clear();
+            sent = self.send(sent.block, sent.data)?;
+            result = self.wait_for(&mut sent).await;
         }
-        // The volume may have moved, and those that were left out may be needed now.
-        self.files().host.confirm_directory().await?;
-        self.left_out.clear();
-        let mut again = self.send(sent.block, sent.data)?;
-        self.wait_for(&mut again).await
+        result
     }
 
     async fn wait_for(&mut self, sent: &mut Sent) -> Result<(), Error> {
