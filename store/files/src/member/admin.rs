@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::files::Files;
+use super::tasks::first;
 use crate::command::Command;
 use crate::error::Error;
 use crate::message::{Report, Request, Response};
@@ -14,6 +15,21 @@ impl Files {
     /// Of every voter, by id; `None` if it does not answer.
     pub async fn reports(&self) -> Vec<(u64, Option<Report>)> {
         self.ask_all(&Request::Report).await
+    }
+
+    /// The same, but a member that hangs is not waited for longer than this.
+    pub async fn reports_within(&self, ms: u64) -> Vec<(u64, Option<Report>)> {
+        let ask = |member| (member, self.host.call(member, Request::Report), self.host.sleep(ms));
+        let calls: Vec<_> = self.host.members().voters().map(ask).collect();
+        let mut reports = Vec::new();
+        for (member, call, timeout) in calls {
+            let mut report = None;
+            if self.is_up(member) {
+                first(async { report = report_in(call.await) }, timeout).await;
+            }
+            reports.push((member, report));
+        }
+        reports
     }
 
     /// A round of repair at every member that answers.

@@ -24,6 +24,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a status waits for a majority. Without one it shows the directory as this member has it.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
+const REPORT_TIMEOUT_MS: u64 = 2_000;
+
 pub fn directory(group: &Group) -> Arc<Directory> {
     group.state.read().meta().directory.clone().unwrap_or_default()
 }
@@ -44,9 +46,13 @@ fn message(report: Report) -> pb::FilesReport {
     }
 }
 
+/// Ends soon, also if members hang.
 pub async fn current(group: &Group, files: &Files) -> pb::FilesStatusResponse {
     let _ = group.confirm_read_by(group.deadline(Some(CONFIRM_TIMEOUT))).await;
-    let reports = files.reports().await;
+    describe(group, files.reports_within(REPORT_TIMEOUT_MS).await)
+}
+
+fn describe(group: &Group, reports: Vec<(u64, Option<Report>)>) -> pb::FilesStatusResponse {
     let (directory, table) = (directory(group), group.view.table());
     let count = |is_counted: &dyn Fn(&Keyspace) -> bool| {
         directory.of_kind(GroupKind::Volume).filter(|(_, volume)| is_counted(volume)).count() as u32
@@ -117,8 +123,9 @@ impl Progress {
         Ok(())
     }
 
+    /// It waits for members as long as the work does: one that is only slow must not pass for absent.
     async fn send(&self, done: bool) {
-        let status = Some(current(&self.group, &self.files).await);
+        let status = Some(describe(&self.group, self.files.reports().await));
         let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;
     }
 }
