@@ -82,3 +82,64 @@ layout!(struct Rule {
     id, prefix, tags, larger_than, smaller_than, days, date_ms, noncurrent_days, keeps_noncurrent, upload_days;
     flags is_enabled, removes_delete_markers
 });
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LATEST: Rank = Rank::Latest { is_only: false };
+
+    /// The first day on which a version of 10 bytes, written on day 0, is due.
+    fn day(rule: Rule, rank: Rank, is_delete_marker: bool) -> Option<u64> {
+        let version = Summary {
+            sequence: 1,
+            size: 10,
+            modified_ms: 0,
+            etag: String::new(),
+            is_null: false,
+            is_delete_marker,
+        };
+        (0..20).find(|day| rule.is_due("a/b", &version, rank, day * DAY_MS))
+    }
+
+    fn enabled() -> Rule {
+        Rule { is_enabled: true, ..Rule::default() }
+    }
+
+    #[test]
+    fn an_object_expires_only_if_every_filter_holds() {
+        let aged = || Rule { days: Some(3), ..enabled() };
+        let filtered = Rule { prefix: "a/".into(), larger_than: Some(9), smaller_than: Some(11), ..aged() };
+        assert_eq!(day(filtered, LATEST, false), Some(3));
+        assert_eq!(day(Rule { date_ms: Some(2 * DAY_MS), ..enabled() }, LATEST, false), Some(2));
+        for rule in [
+            Rule { is_enabled: false, ..aged() },
+            Rule { prefix: "b".into(), ..aged() },
+            Rule { larger_than: Some(10), ..aged() },
+            Rule { smaller_than: Some(10), ..aged() },
+            Rule { noncurrent_days: Some(1), removes_delete_markers: true, ..enabled() },
+        ] {
+            assert_eq!(day(rule.clone(), Rank::Latest { is_only: true }, false), None, "{rule:?}");
+        }
+    }
+
+    #[test]
+    fn an_older_version_counts_from_its_successor() {
+        let rule = || Rule { days: Some(1), noncurrent_days: Some(2), keeps_noncurrent: 1, ..enabled() };
+        let rank = |newer_noncurrent| Rank::Noncurrent { since_ms: 5 * DAY_MS, newer_noncurrent };
+        assert_eq!([0, 1].map(|newer| day(rule(), rank(newer), false)), [None, Some(7)]);
+    }
+
+    #[test]
+    fn a_delete_marker_stays_while_it_hides_a_version() {
+        let rule = || Rule { days: Some(1), removes_delete_markers: true, ..enabled() };
+        assert_eq!([false, true].map(|is_only| day(rule(), Rank::Latest { is_only }, true)), [None, Some(0)]);
+    }
+
+    #[test]
+    fn an_upload_ends_after_a_week_unless_a_rule_is_for_it() {
+        let rules = [Rule { prefix: "a/".into(), upload_days: Some(9), ..enabled() }];
+        let day = |key| (0..20).find(|day| is_upload_due(&rules, key, 0, day * DAY_MS));
+        assert_eq!([day("a/b"), day("b")], [Some(9), Some(7)]);
+    }
+}

@@ -152,6 +152,12 @@ fn keyspace_change() -> impl Strategy<Value = KeyspaceChange> {
         placed().prop_map(KeyspaceChange::Place),
         placed().prop_map(KeyspaceChange::Settle),
         vec(strategy!(Move { id, generation }), 0..3).prop_map(KeyspaceChange::SettleMoves),
+        strategy!(KeyspaceChange::CreateAll {
+            kind: proptest::sample::select(GroupKind::ALL.to_vec()),
+            write_quorum,
+            groups: vec((name(), members()), 0..3)
+        }),
+        strategy!(KeyspaceChange::Remove { id }),
         strategy!(KeyspaceChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

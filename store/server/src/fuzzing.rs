@@ -12,6 +12,7 @@
 
 mod client;
 mod cores;
+mod files;
 mod image;
 mod json;
 mod peer;
@@ -31,9 +32,10 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 10] = [
     Target { name: "client", run: client::run, seeds: client::seeds },
     Target { name: "cores", run: cores::run, seeds: cores::seeds },
+    Target { name: "files", run: files::run, seeds: files::seeds },
     Target { name: "image", run: image::run, seeds: image::seeds },
     Target { name: "json", run: json::run, seeds: json::seeds },
     Target { name: "peer", run: peer::run, seeds: peer::seeds },

@@ -434,7 +434,9 @@ fn an_encoding_never_changes() {
         encode: |packet: &Packet| packet.encode().expect("a small packet").concat().into(),
         decode: |bytes| Packet::decode(decode(&bytes, &[99]).expect("a frame").remove(0)).expect("a packet"),
     };
-    encodings::check("tests/encodings/packets-level-3.txt", &frames, samples(packet()));
+    let older = packet().prop_filter("of level 5", |packet| *packet != Packet::FileTunnel);
+    encodings::check("tests/encodings/packets-level-3.txt", &frames, samples(older));
+    encodings::check("tests/encodings/packets-level-5.txt", &frames, [Packet::FileTunnel]);
     let hellos = Form {
         kind: variant,
         encode: |hello: &Hello| hello.to_frame().concat().into(),

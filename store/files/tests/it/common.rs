@@ -1,0 +1,60 @@
+//! A bucket in memory.
+
+use quorate_files::{
+    Answer, Attributes, Blob, BlobId, Command, Condition, Content, Error, NewObject, Operation, Outcome,
+    Query, bucket,
+};
+use quorate_kv::{MemoryStorage, State};
+
+pub struct Bucket(pub State<MemoryStorage>);
+
+impl Bucket {
+    pub fn new() -> Self {
+        Bucket(State::restore(MemoryStorage::default()))
+    }
+
+    /// Also checks that a command is at most one revision, and none if it fails.
+    pub fn apply(&mut self, command: Command) -> Result<Outcome, Error> {
+        let before = self.0.revision();
+        let outcome = bucket::apply(&mut self.0, 1, 1_700_000_000_000, command);
+        assert!(self.0.revision() - before <= i64::from(outcome.is_ok()), "{outcome:?}");
+        while self.0.compact_step(100) {}
+        outcome
+    }
+
+    pub fn change(&mut self, operation: Operation) -> Result<(), Error> {
+        self.apply(Command::Change(vec![operation])).map(drop)
+    }
+
+    pub fn query(&self, query: Query) -> Result<Answer, Error> {
+        bucket::query(&self.0, &query)
+    }
+
+    /// The nonces of the blobs that it lists, ascending.
+    pub fn blobs(&self) -> Vec<u64> {
+        let (mut nonces, mut after) = (Vec::new(), None);
+        while let Ok(Answer::Blobs(page)) = self.query(Query::Blobs { volumes: vec![2, 3, 4], after })
+            && let Some((last, _)) = page.last()
+        {
+            after = Some(*last);
+            nonces.extend(page.iter().map(|(blob, _)| blob.nonce));
+        }
+        nonces.sort_unstable();
+        nonces
+    }
+}
+
+/// With so many blocks that a few fill a page.
+pub fn blob(nonce: u64, epoch: u32) -> Blob {
+    Blob { id: BlobId { volume: 2 + (nonce % 3) as u32, epoch, nonce }, size: 1500, block_bytes: 1 }
+}
+
+/// Its ETag is its blob's nonce.
+pub fn put(key: &str, blob: Blob, condition: Condition) -> Operation {
+    let (etag, content) = (blob.id.nonce.to_string(), Content::Blob(blob));
+    Operation::Put {
+        key: key.into(),
+        object: NewObject { etag, attributes: Attributes::default(), content },
+        condition,
+    }
+}

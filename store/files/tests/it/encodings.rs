@@ -1,0 +1,135 @@
+//! What buckets store and members exchange keeps its bytes.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use quorate_files::*;
+use quorate_golden::encodings::{self, Form};
+use quorate_kv::{KeyRange, Range};
+use quorate_protocol::codec::{Decode, Encode};
+
+use crate::common::{Bucket, blob, put};
+
+/// Each sample is a kind of its own.
+fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
+    let form = Form::of(|sample| format!("{sample:?}"));
+    encodings::check(&format!("tests/encodings/{name}-level-5.txt"), &form, samples);
+}
+
+/// In an order in which they can be applied, so that they leave every kind of record.
+fn commands() -> Vec<Command> {
+    let (key, pairs) = (|| String::from("k"), || vec![("n".to_owned(), "v".to_owned())]);
+    let checksum = Some(Checksum { algorithm: "CRC32".into(), value: "AAAAAA==".into() });
+    let attributes = Attributes { headers: pairs(), tags: pairs(), checksum: checksum.clone() };
+    let object =
+        NewObject { etag: "e".into(), attributes: attributes.clone(), content: Content::Inline("x".into()) };
+    let part = |nonce| Part {
+        number: 1,
+        modified_ms: 2,
+        etag: "p".into(),
+        checksum: checksum.clone(),
+        blob: blob(nonce, 0),
+    };
+    let delete = |version, condition| Delete { key: "d".into(), version, condition };
+    let (upload, parts, etag, condition) = (3000, vec![(1, "p".into())], "m".into(), Condition::Always);
+    let rule = Rule {
+        id: key(),
+        is_enabled: true,
+        tags: pairs(),
+        days: Some(1),
+        keeps_noncurrent: 2,
+        ..Rule::default()
+    };
+    vec![
+        Command::Open,
+        Command::SetVersioning(Versioning::Enabled),
+        Command::BeginUpload { key: key(), attributes: attributes.clone() },
+        Command::BeginUpload { key: "u".into(), attributes },
+        Command::PutPart { key: key(), upload, part: part(1) },
+        Command::PutPart { key: "u".into(), upload: 4000, part: part(2) },
+        Command::Complete(Completion { key: key(), upload, parts, etag, checksum, condition }),
+        Command::Change(vec![
+            Operation::Put { key: "i".into(), object, condition: Condition::Absent },
+            put("a/b", blob(3, 0), Condition::Always),
+            Operation::Check { key: "i".into(), condition: Condition::Matches(vec!["e".into()]) },
+        ]),
+        Command::Change(vec![
+            Operation::Rename {
+                from: "i".into(),
+                to: "j".into(),
+                source: Condition::Exists,
+                condition: Condition::Always,
+            },
+            Operation::RenameFolder { from: "a/".into(), to: "c/".into(), must_be_new: true },
+            Operation::Delete(delete(Some(VersionId::Null), Condition::Always)),
+        ]),
+        Command::DeleteEach(vec![delete(Some(VersionId::Number(7)), Condition::Sequence(7))]),
+        Command::SetTags { key: key(), version: None, tags: Vec::new() },
+        Command::SetLifecycle(vec![rule]),
+        Command::SetDocument { name: "policy".into(), text: Some("{}".into()) },
+        Command::Reserve(blob(4, 0).id),
+        Command::Sweep,
+        Command::Abort { key: key(), upload },
+        Command::Close,
+    ]
+}
+
+#[test]
+fn commands_records_and_messages() {
+    let proposal = |command| Proposal { origin: 1, request: 2, time_ms: 3, command };
+    check("commands", commands().into_iter().map(proposal));
+
+    let mut bucket = Bucket::new();
+    let outcomes: Vec<_> = commands().into_iter().flat_map(|command| bucket.apply(command)).collect();
+    assert_eq!(outcomes.len(), commands().len() - 2, "only the last two fail");
+    let range = KeyRange { key: Bytes::from_static(&[0]), end: Bytes::from_static(&[0]) };
+    let records = bucket.0.range(&Range { range, ..Range::default() }).expect("the present").kvs;
+    check("records", records.into_iter().map(|record| (record.key, record.value)));
+
+    let list = || List { delimiter: "/".into(), limit: 2, ..List::default() };
+    let queries = [
+        Query::Info,
+        Query::Object { key: "j".into(), version: None },
+        Query::Objects(list()),
+        Query::Versions(list()),
+        Query::Uploads(list()),
+        Query::Parts { key: "u".into(), upload: 4000, after: 0, limit: 1 },
+        Query::Lifecycle,
+        Query::Document("policy".into()),
+        Query::Blobs { volumes: vec![2], after: None },
+        Query::Unlisted(vec![blob(9, 1).id]),
+    ];
+    let (block, data) = (BlockId { volume: 1, bucket: 2, epoch: 3, nonce: 4, index: 5 }, Bytes::from("x"));
+    let requests = [
+        Request::Execute { bucket: 1, command: Command::Open },
+        Request::Store { block, data: data.clone() },
+        Request::Read { block, offset: 1, length: 2 },
+        Request::Lacks(vec![block]),
+        Request::Moved { joining: vec![1], leaving: vec![2] },
+        Request::Full { member: 1, for_records: true, for_blocks: false },
+        Request::Report,
+        Request::Repair,
+        Request::Scrub,
+    ];
+    check(
+        "requests",
+        queries.clone().map(|query| Request::Query { bucket: 1, query }).into_iter().chain(requests),
+    );
+    let answers = queries.map(|query| Response::Answer(bucket.query(query).expect("an answer")));
+    let report = Response::Report(Report { blocks: 1, missing: 2, is_full: true, ..Report::default() });
+    let others = [
+        Response::Done,
+        Response::Data(data),
+        Response::Blocks(vec![block]),
+        Response::Volumes(vec![1]),
+        report,
+    ];
+    check("responses", answers.into_iter().chain(outcomes.into_iter().map(Response::Outcome)).chain(others));
+}
+
+#[test]
+fn the_key_of_a_block_has_the_order_of_its_id() {
+    let block = BlockId { volume: 1, bucket: 2, epoch: 3, nonce: 4 << 32 | 5, index: 6 };
+    assert_eq!(block.to_key(), [0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4, 0, 0, 0, 5, 0, 0, 0, 6]);
+    assert_eq!(BlockId::from_key(block.to_key()), block);
+}

@@ -1,0 +1,6 @@
+//! Tests of the bucket's state machine. What a member does around it is tested by the simulator's world of files.
+
+mod common;
+mod encodings;
+mod model;
+mod rules;
