@@ -28,7 +28,8 @@ fn the_same_seed_is_the_same_run() {
     assert_eq!(run(&options, None), run(&options, None));
 }
 
-/// Each of these runs has failed once, because of a bug that is fixed.
+/// Each of these runs has failed once, because of a bug that is fixed. A change of the world leads a seed elsewhere, so tests without
+/// seeds guard the fixes, too.
 #[test]
 fn seeds_that_found_bugs_pass() {
     let found = [
@@ -39,6 +40,12 @@ fn seeds_that_found_bugs_pass() {
         // The preferred leader restarted and campaigned at once, while another leader's read lease rested on its promise.
         (Protocol::Paxos, 3455),
         (Protocol::Paxos, 5422),
+        // A late report settled a later move to the same members: `store/group/tests/moves.rs`.
+        (Protocol::Paxos, 4184),
+        (Protocol::Paxos, 5580),
+        (Protocol::Raft, 7460),
+        // NEWLEADER was not repeated while proposals were acknowledged: `protocols/zab/tests/scripts/lost_ack_leader.txt`.
+        (Protocol::Zab, 4984),
         // The operator let a removed node run on.
         (Protocol::Paxos, 262),
         (Protocol::Paxos, 594),

@@ -178,19 +178,19 @@ finds! {
     fragment_unmarked: Raft FragmentUnmarked, WATCHES, 0;
     compaction_cancel_lost: Raft CancelLost, WATCHES, 0;
 
-    watch_position_lost: Raft WatchPositionLost, WATCHES, 0, KEYSPACES;
-    removal_without_transfer: Raft RemovalWithoutTransfer, &["TransferBeforeRemoval"], 1, KEYSPACES;
-    lock_overtaken: Raft LockOvertaken, CLIENTS, 5, KEYSPACES;
-    locked_key_read: Raft LockedKeyRead, &["CommitVisible"], 2, KEYSPACES;
-    branch_chosen_alone: Raft BranchChosenAlone, &["Atomicity"], 0, KEYSPACES;
+    watch_position_lost: Raft WatchPositionLost, WATCHES, 2, KEYSPACES;
+    removal_without_transfer: Raft RemovalWithoutTransfer, &["TransferBeforeRemoval"], 2, KEYSPACES;
+    lock_overtaken: Raft LockOvertaken, CLIENTS, 8, KEYSPACES;
+    locked_key_read: Raft LockedKeyRead, &["CommitVisible"], 7, KEYSPACES;
+    branch_chosen_alone: Raft BranchChosenAlone, &["Atomicity"], 2, KEYSPACES;
     right_unchecked: Raft RightUnchecked, &["Rights"], 5, KEYSPACES;
-    quota_outdated: Raft QuotaOutdated, &["Quota"], 0, KEYSPACES;
+    quota_outdated: Raft QuotaOutdated, &["Quota"], 4, KEYSPACES;
     move_settled_early: Raft MoveSettledEarly, &["ReplicaKept"], 3, KEYSPACES;
-    move_without_generation: Raft MoveWithoutGeneration, &["ReplicaKept"], 0, KEYSPACES;
-    old_directory_followed: Raft OldDirectoryFollowed, &["ReplicaKept"], 5, KEYSPACES;
-    deleted_data_revived: Raft DeletedDataRevived, STATES, 1, KEYSPACES;
+    move_without_generation: Raft MoveWithoutGeneration, &["ReplicaKept"], 5, KEYSPACES;
+    old_directory_followed: Raft OldDirectoryFollowed, &["ReplicaKept"], 7, KEYSPACES;
+    deleted_data_revived: Raft DeletedDataRevived, STATES, 13, KEYSPACES;
     rests_through_reset: Raft RestsThroughReset, &["Liveness"], 0, KEYSPACES;
-    rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], 2, IDLE;
+    rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], 12, IDLE;
 
     paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS, 5;
     paxos_promise_any_ballot: Paxos PromiseAnyBallot, LOGS, 1;
