@@ -233,11 +233,14 @@ impl<C: Consensus> Cluster<C> {
         if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
             self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
         }
-        self.base
-            .env
-            .directory
-            .iter()
-            .all(|(_, listed)| self.replicas(0, listed.id).any(|(_, replica)| replica.role == Role::Leader))
+        // Under Multi-Paxos, the new leader can complete a deletion that only it had accepted, however long ago.
+        let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
+        let is_deleted = |group| {
+            present
+                .is_some_and(|now| group <= now.last_id() && now.iter().all(|(_, listed)| listed.id != group))
+        };
+        let has_leader = |group| self.replicas(0, group).any(|(_, replica)| replica.role == Role::Leader);
+        self.base.env.directory.iter().all(|(_, listed)| has_leader(listed.id) || is_deleted(listed.id))
     }
 
     fn fail_recovery(&mut self, load: &mut dyn Load) {

@@ -46,6 +46,8 @@ fn seeds_that_found_bugs_pass() {
         (Protocol::Raft, 7460),
         // NEWLEADER was not repeated while proposals were acknowledged: `protocols/zab/tests/scripts/lost_ack_leader.txt`.
         (Protocol::Zab, 4984),
+        // The world waited for a leader of a keyspace that was deleted during the last failover.
+        (Protocol::Paxos, 9456),
         // The operator let a removed node run on.
         (Protocol::Paxos, 262),
         (Protocol::Paxos, 594),
