@@ -38,6 +38,8 @@ pub(crate) fn start(level: LogLevel, format: LogFormat, targets: &[LogTarget]) -
     };
     // The names of all crates of this workspace begin with this.
     let filter = Targets::new().with_default(level.min(LevelFilter::WARN)).with_target("quorate", level);
+    // It reports every refused request as an error, with parts of its body.
+    let filter = filter.with_target("s3s", LevelFilter::OFF);
     let outputs: Vec<Queue> = targets.iter().map(open).collect::<Result<_, _>>()?;
     let writers = outputs.iter().map(|output| BoxMakeWriter::new(output.clone()));
     let writer = writers.reduce(|before, next| BoxMakeWriter::new(before.and(next)));

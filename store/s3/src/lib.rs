@@ -1,10 +1,34 @@
-//! The S3 protocol over the object store.
+//! The S3 protocol over the object store. docs/s3.md is its reference.
+//!
+//! The library `s3s`, which no other crate names, verifies signatures and reads and writes XML. A request passes these modules in turn:
+//!
+//! | module | does |
+//! |---|---|
+//! | `service` | the entry; answers for `cors` |
+//! | `request` | before any signature is verified: refuses what is not supported, and bounds the body |
+//! | `access` | decides with `keys` and `policy` what the caller may do |
+//! | `operations` | one command or query of a bucket for each request, wherever that is possible |
+//!
+//! Invariants:
+//! 1. An operation gets a bucket only from `access`, by naming an action that the caller may perform.
+//! 2. Nothing is committed before the whole body has arrived and all its checksums have been compared.
+//! 3. What a client asks for is done or refused, never ignored.
 #![forbid(unsafe_code)]
-#![allow(dead_code)]
 
+mod access;
+mod action;
+mod attributes;
 mod cache;
+mod checksum;
+mod conditions;
+mod cors;
+mod error;
 mod keys;
+mod operations;
+mod policy;
+mod request;
 mod service;
+mod text;
 
 pub use keys::{Access, AccessKey, Grant, KeyError};
 pub use s3s::Body;

@@ -1,0 +1,218 @@
+//! Who may do what. Operations have no other way to the store than through the [`Gate`], so none can leave out its check.
+//!
+//! The first that applies decides:
+//! 1. The root key may do everything.
+//! 2. A key with `admin` may read, write and delete the policy, so that nobody locks themselves out.
+//! 3. What the bucket's policy denies is denied.
+//! 4. What a grant or the policy allows is allowed.
+
+use std::sync::Arc;
+
+use quorate_files::{Bucket, Command, Error, Files, Info};
+use s3s::auth::{Credentials, S3Auth, SecretKey};
+use s3s::dto::CORSConfiguration;
+use s3s::{S3Result, s3_error};
+
+use crate::action::{Action, Resource};
+use crate::cache::Cache;
+use crate::error::{OrS3, from_files};
+use crate::is_bucket_name;
+use crate::keys::{Access, AccessKey, KeyError, Keys};
+use crate::policy::{Effect, Policy};
+use crate::text::from_xml;
+
+/// Names of a bucket's documents.
+pub const POLICY: &str = "policy";
+pub const CORS: &str = "cors";
+pub const TAGS: &str = "tags";
+
+/// `None` for a request without a signature. `s3s` has verified the others.
+pub type Caller<'a> = Option<&'a Credentials>;
+
+pub struct Gate {
+    files: Files,
+    pub keys: Keys,
+    policies: Cache<Option<Arc<Policy>>>,
+    cors: Cache<Option<Arc<CORSConfiguration>>>,
+}
+
+/// Those of one caller in one bucket.
+pub struct Rights<'a> {
+    gate: &'a Gate,
+    bucket: &'a str,
+    key: Option<Arc<AccessKey>>,
+    /// `None` for the root key.
+    policy: Option<Arc<Policy>>,
+}
+
+impl Gate {
+    pub fn new(files: Files, root_key: Option<(String, String)>) -> Gate {
+        let keys = Keys::new(files.clone(), root_key);
+        Gate { files, keys, policies: Cache::default(), cors: Cache::default() }
+    }
+
+    /// An object of at most this size is written with one command.
+    pub fn inline_bytes(&self) -> usize {
+        self.files.options().inline_bytes
+    }
+
+    async fn key(&self, id: &str) -> S3Result<Arc<AccessKey>> {
+        self.keys.find(id).await.map_err(|error| match error {
+            KeyError::Files(error) => from_files(error),
+            error => s3_error!(InvalidAccessKeyId, "{error}"),
+        })
+    }
+
+    pub async fn rights<'a>(&'a self, caller: Caller<'_>, bucket: &'a str) -> S3Result<Rights<'a>> {
+        // This keeps the store's own buckets, whose names begin with a dot, out of reach.
+        if !is_bucket_name(bucket) {
+            return Err(s3_error!(InvalidBucketName, "{bucket:?} is not the name of a bucket"));
+        }
+        let key = match caller {
+            Some(caller) => Some(self.key(&caller.access_key).await?),
+            None => None,
+        };
+        let is_root = key.as_ref().is_some_and(|key| self.keys.is_root(&key.id));
+        let policy = if is_root { None } else { self.policy(bucket).await? };
+        Ok(Rights { gate: self, bucket, key, policy })
+    }
+
+    /// For an operation that needs one check.
+    pub async fn open(
+        &self,
+        caller: Caller<'_>,
+        action: Action,
+        bucket: &str,
+        on: Resource<'_>,
+    ) -> S3Result<Bucket> {
+        self.rights(caller, bucket).await?.open(action, on).await
+    }
+
+    /// Those for which the caller has a grant.
+    pub async fn buckets(&self, caller: Caller<'_>) -> S3Result<Vec<(String, Option<Info>)>> {
+        let caller = caller.ok_or_else(|| s3_error!(AccessDenied, "only a signed request lists buckets"))?;
+        let key = self.key(&caller.access_key).await?;
+        let mut buckets = self.files.buckets().await.or_s3()?;
+        buckets.retain(|(name, _)| key.access(name).is_some());
+        Ok(buckets)
+    }
+
+    async fn policy(&self, bucket: &str) -> S3Result<Option<Arc<Policy>>> {
+        let read = || async {
+            let text = self.files.bucket(bucket).await?.document(POLICY).await?;
+            text.map(|text| Policy::parse(bucket, &text).map(Arc::new).map_err(|_| Error::Damaged))
+                .transpose()
+        };
+        match self.policies.get(bucket, read).await {
+            Err(Error::NoSuchBucket) => Ok(None),
+            policy => policy.or_s3(),
+        }
+    }
+
+    /// These are no secret: browsers ask for them without a signature.
+    pub async fn cors(&self, bucket: &str) -> S3Result<Option<Arc<CORSConfiguration>>> {
+        let read = || async {
+            let text = self.files.bucket(bucket).await?.document(CORS).await?;
+            text.map(|text| from_xml(&text).map(Arc::new).map_err(|_| Error::Damaged)).transpose()
+        };
+        self.cors.get(bucket, read).await.or_s3()
+    }
+
+    fn forget(&self, bucket: &str) {
+        self.policies.forget(bucket);
+        self.cors.forget(bucket);
+    }
+}
+
+impl Rights<'_> {
+    fn access(&self) -> Option<Access> {
+        self.key.as_ref()?.access(self.bucket)
+    }
+
+    pub fn can(&self, action: Action, on: Resource) -> bool {
+        let is_granted = self.access() >= Some(action.access());
+        let is_for_policy =
+            matches!(action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
+        let id = self.key.as_ref().map(|key| key.id.as_str());
+        match self.policy.as_ref().and_then(|policy| policy.decide(id, action, self.bucket, on)) {
+            Some(Effect::Deny) => is_granted && is_for_policy,
+            Some(Effect::Allow) => true,
+            None => is_granted,
+        }
+    }
+
+    pub fn check(&self, action: Action, on: Resource) -> S3Result<()> {
+        if self.can(action, on) {
+            return Ok(());
+        }
+        let who = self
+            .key
+            .as_ref()
+            .map_or("a request without a signature".into(), |key| format!("the key {}", key.id));
+        let (action, bucket) = (action.name(), self.bucket);
+        Err(match on {
+            Resource::Bucket => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}"),
+            Resource::Object(key) => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{key}"),
+            Resource::Folder(prefix) => {
+                s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{prefix}*")
+            }
+        })
+    }
+
+    pub async fn open(&self, action: Action, on: Resource<'_>) -> S3Result<Bucket> {
+        self.check(action, on)?;
+        self.gate.files.bucket(self.bucket).await.or_s3()
+    }
+
+    /// Sets or removes one of the bucket's documents.
+    pub async fn set_document(&self, action: Action, name: &str, text: Option<bytes::Bytes>) -> S3Result<()> {
+        let mut bucket = self.open(action, Resource::Bucket).await?;
+        let result = bucket.execute(Command::SetDocument { name: name.into(), text }).await;
+        self.gate.forget(self.bucket);
+        result.map(drop).or_s3()
+    }
+
+    pub async fn create_bucket(&self) -> S3Result<()> {
+        // Tools such as rclone create their bucket before every upload, and go on if they hear that it exists.
+        if self.access().is_some() && !self.can(Action::CreateBucket, Resource::Bucket) {
+            match async { self.gate.files.bucket(self.bucket).await?.info().await }.await {
+                Ok(_) => return Err(from_files(Error::BucketExists)),
+                Err(Error::NoSuchBucket) => {}
+                Err(error) => return Err(from_files(error)),
+            }
+        }
+        self.check(Action::CreateBucket, Resource::Bucket)?;
+        // A policy may be that of a bucket which has just been deleted.
+        if self.access() != Some(Access::Admin) {
+            return Err(s3_error!(AccessDenied, "only a key with the grant admin creates a bucket"));
+        }
+        self.gate.files.create_bucket(self.bucket).await.or_s3()?;
+        self.gate.forget(self.bucket);
+        Ok(())
+    }
+
+    pub async fn delete_bucket(&self) -> S3Result<()> {
+        self.check(Action::DeleteBucket, Resource::Bucket)?;
+        let result = self.gate.files.delete_bucket(self.bucket).await;
+        self.gate.forget(self.bucket);
+        result.or_s3()
+    }
+}
+
+/// The gate, as `s3s` asks it.
+pub struct Hooks(pub Arc<Gate>);
+
+#[async_trait::async_trait]
+impl S3Auth for Hooks {
+    async fn get_secret_key(&self, id: &str) -> S3Result<SecretKey> {
+        Ok(self.0.key(id).await?.secret.as_str().into())
+    }
+}
+
+#[async_trait::async_trait]
+impl s3s::access::S3Access for Hooks {
+    /// Lets requests without a signature pass, too: each operation asks for its own rights.
+    async fn check(&self, _: &mut s3s::access::S3AccessContext<'_>) -> S3Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! What a caller asks to do, by the names that policies use.
+
+use crate::keys::Access;
+
+macro_rules! actions {
+    ($($access:ident: $($action:ident)*;)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Action {
+            $($($action,)*)*
+        }
+
+        impl Action {
+            pub const ALL: &[Action] = &[$($(Action::$action,)*)*];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $($(Action::$action => concat!("s3:", stringify!($action)),)*)*
+                }
+            }
+
+            /// The least grant that allows it.
+            pub fn access(self) -> Access {
+                match self {
+                    $($(Action::$action => Access::$access,)*)*
+                }
+            }
+        }
+    };
+}
+
+actions! {
+    Read: GetObject GetObjectVersion GetObjectTagging GetObjectVersionTagging GetObjectAcl GetObjectVersionAcl
+        ListBucket ListBucketVersions ListBucketMultipartUploads ListMultipartUploadParts
+        GetBucketLocation GetBucketVersioning GetBucketAcl GetBucketTagging GetBucketCORS GetLifecycleConfiguration;
+    Write: PutObject DeleteObject DeleteObjectVersion AbortMultipartUpload PutObjectAcl PutObjectVersionAcl
+        PutObjectTagging PutObjectVersionTagging DeleteObjectTagging DeleteObjectVersionTagging;
+    Admin: CreateBucket DeleteBucket PutBucketVersioning PutBucketAcl PutBucketTagging PutBucketCORS
+        PutLifecycleConfiguration GetBucketPolicy PutBucketPolicy DeleteBucketPolicy;
+}
+
+impl Action {
+    /// The action that S3 asks for if the request names a version.
+    pub fn of_version(self, is_named: bool) -> Action {
+        match self {
+            Action::GetObject if is_named => Action::GetObjectVersion,
+            Action::GetObjectTagging if is_named => Action::GetObjectVersionTagging,
+            Action::GetObjectAcl if is_named => Action::GetObjectVersionAcl,
+            Action::DeleteObject if is_named => Action::DeleteObjectVersion,
+            Action::PutObjectAcl if is_named => Action::PutObjectVersionAcl,
+            Action::PutObjectTagging if is_named => Action::PutObjectVersionTagging,
+            Action::DeleteObjectTagging if is_named => Action::DeleteObjectVersionTagging,
+            action => action,
+        }
+    }
+}
+
+/// Within a bucket.
+#[derive(Clone, Copy, Debug)]
+pub enum Resource<'a> {
+    Bucket,
+    Object(&'a str),
+    /// Every key with this prefix, whether it exists or not.
+    Folder(&'a str),
+}

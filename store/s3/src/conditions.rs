@@ -1,0 +1,174 @@
+//! Conditional requests and ranges, after RFC 9110, sections 13 and 14. An ETag may come without its quotes.
+
+use std::ops::Range;
+
+use http::HeaderMap;
+use quorate_files::{Condition, Error, Summary};
+use s3s::{S3Result, s3_error};
+
+use crate::error::{from_files, with_headers};
+use crate::text::{header, parse_http_date, set_header};
+
+fn unquoted(etag: &str) -> &str {
+    etag.trim().trim_matches('"')
+}
+
+/// What `If-Match` asks. A weak ETag keeps its `W/`, and so matches nothing.
+pub fn if_match(etags: &str) -> Condition {
+    match unquoted(etags) {
+        "*" => Condition::Exists,
+        _ => Condition::Matches(etags.split(',').map(|etag| unquoted(etag).into()).collect()),
+    }
+}
+
+/// Of a write or a delete, which the bucket decides.
+pub fn of_write(matches: Option<&str>, none_matches: Option<&str>) -> S3Result<Condition> {
+    match (matches, none_matches.map(unquoted)) {
+        (None, None) => Ok(Condition::Always),
+        (Some(etags), None) => Ok(if_match(etags)),
+        (None, Some("*")) => Ok(Condition::Absent),
+        (None, Some(_)) => Err(s3_error!(NotImplemented, "in a write, If-None-Match can only be *")),
+        (Some(_), Some(_)) => {
+            Err(s3_error!(NotImplemented, "a write has If-Match or If-None-Match, not both"))
+        }
+    }
+}
+
+pub fn of_write_headers(headers: &HeaderMap) -> S3Result<Condition> {
+    of_write(header(headers, "if-match"), header(headers, "if-none-match"))
+}
+
+/// The headers with the conditions of a read: for an ETag and a date that must fit, then for those that must not.
+pub type Names = [&'static str; 4];
+
+pub const OF_READ: Names = ["if-match", "if-unmodified-since", "if-none-match", "if-modified-since"];
+pub const OF_COPY: Names = [
+    "x-amz-copy-source-if-match",
+    "x-amz-copy-source-if-unmodified-since",
+    "x-amz-copy-source-if-none-match",
+    "x-amz-copy-source-if-modified-since",
+];
+
+/// Returns false if the client has this version already. An ETag takes precedence over a date, and an invalid date is no condition.
+///
+/// # Errors
+/// The client asks for another version.
+pub fn is_modified(headers: &HeaderMap, names: Names, version: &Summary) -> S3Result<bool> {
+    let [matches, unmodified_since, none_matches, modified_since] = names.map(|name| header(headers, name));
+    let is_after = |date: Option<&str>| Some((version.modified_ms / 1000) as i64 > parse_http_date(date?)?);
+    match matches {
+        Some(etags) => if_match(etags).check(Some(version)).map_err(from_files)?,
+        None if is_after(unmodified_since) == Some(true) => {
+            return Err(from_files(Error::PreconditionFailed));
+        }
+        None => {}
+    }
+    Ok(match none_matches {
+        Some(etags) => if_match(&etags.replace("W/", "")).check(Some(version)).is_err(),
+        None => is_after(modified_since) != Some(false),
+    })
+}
+
+/// `None` for the whole object. That is also the answer to several ranges and to an invalid one, as at S3.
+pub fn range(headers: &HeaderMap, version: &Summary) -> S3Result<Option<Range<u64>>> {
+    let Some(range) = header(headers, "range").and_then(|text| s3s::dto::Range::parse(text).ok()) else {
+        return Ok(None);
+    };
+    let is_current = |validator: &str| {
+        unquoted(validator) == version.etag
+            || parse_http_date(validator) == Some((version.modified_ms / 1000) as i64)
+    };
+    if !header(headers, "if-range").is_none_or(is_current) {
+        return Ok(None);
+    }
+    let range = range.check(version.size).map_err(|_| {
+        let mut headers = HeaderMap::new();
+        set_header(&mut headers, "content-range", format!("bytes */{}", version.size));
+        with_headers(s3_error!(InvalidRange, "the object has {} bytes", version.size), headers)
+    })?;
+    Ok(Some(range).filter(|range| !range.is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::text::tests::headers;
+
+    const BEFORE: &str = "Thu, 01 Jan 1970 00:00:09 GMT";
+    const THEN: &str = "Thu, 01 Jan 1970 00:00:10 GMT";
+
+    fn version(size: u64) -> Summary {
+        Summary {
+            sequence: 1,
+            size,
+            modified_ms: 10_500,
+            etag: "ab".into(),
+            is_null: true,
+            is_delete_marker: false,
+        }
+    }
+
+    #[test]
+    fn conditions_of_a_read() {
+        let status = |said: &[(&str, &str)]| match is_modified(&headers(said), OF_READ, &version(1)) {
+            Ok(true) => 200,
+            Ok(false) => 304,
+            Err(_) => 412,
+        };
+        for etags in ["ab", "\"ab\"", "\"x\", \"ab\"", "*"] {
+            assert_eq!(
+                (status(&[("if-match", etags)]), status(&[("if-none-match", etags)])),
+                (200, 304),
+                "{etags}"
+            );
+        }
+        for etags in ["x", "", "\"\""] {
+            assert_eq!(
+                (status(&[("if-match", etags)]), status(&[("if-none-match", etags)])),
+                (412, 200),
+                "{etags}"
+            );
+        }
+        assert_eq!(
+            (status(&[("if-match", "W/\"ab\"")]), status(&[("if-none-match", "W/\"ab\"")])),
+            (412, 304)
+        );
+        assert_eq!(
+            [BEFORE, THEN, "soon"].map(|date| status(&[("if-modified-since", date)])),
+            [200, 304, 200]
+        );
+        assert_eq!(
+            [BEFORE, THEN, "soon"].map(|date| status(&[("if-unmodified-since", date)])),
+            [412, 200, 200]
+        );
+        assert_eq!(status(&[("if-match", "ab"), ("if-unmodified-since", BEFORE)]), 200);
+        assert_eq!(status(&[("if-none-match", "x"), ("if-modified-since", THEN)]), 200);
+    }
+
+    #[test]
+    fn no_condition_of_a_write_is_dropped() {
+        assert_eq!(of_write(None, Some("*")).unwrap(), Condition::Absent);
+        assert_eq!(of_write(Some("*"), None).unwrap(), Condition::Exists);
+        assert_eq!(
+            of_write(Some("\"a\",b"), None).unwrap(),
+            Condition::Matches(vec!["a".into(), "b".into()])
+        );
+        assert_eq!(of_write(Some(""), None).unwrap(), Condition::Matches(vec![String::new()]));
+        assert!(of_write(None, Some("a")).is_err() && of_write(Some("a"), Some("*")).is_err());
+    }
+
+    #[test]
+    fn ranges() {
+        let of = |text, size| range(&headers(&[("range", text)]), &version(size)).ok();
+        assert_eq!(of("bytes=2-99", 10), Some(Some(2..10)));
+        assert_eq!(of("bytes=-3", 10), Some(Some(7..10)));
+        assert_eq!(
+            [of("bytes=0-1,4-5", 10), of("bytes=5-2", 10), of("bytes=-3", 0)],
+            [const { Some(None) }; 3]
+        );
+        assert_eq!([of("bytes=10-", 10), of("bytes=0-", 0)], [None, None]);
+        let resumed =
+            |etag| range(&headers(&[("range", "bytes=2-"), ("if-range", etag)]), &version(10)).unwrap();
+        assert_eq!([resumed("\"ab\""), resumed("\"old\"")], [Some(2..10), None]);
+    }
+}

@@ -1,0 +1,158 @@
+//! S3's operations, each as commands and queries of a bucket.
+//!
+//! | module | has |
+//! |---|---|
+//! | `buckets` | creating, listing and deleting buckets; versioning, policy, CORS |
+//! | `lifecycle` | rules for expiry |
+//! | `read`, `write`, `copy`, `delete` | objects |
+//! | `tags`, `acl` | those of buckets and of objects |
+//! | `listing` | objects, versions and uploads |
+//! | `multipart` | uploads in parts |
+//! | `rename`, `transaction` | what S3's ordinary buckets cannot do |
+//!
+//! `s3s` answers every other operation with `NotImplemented`.
+
+mod acl;
+mod buckets;
+mod copy;
+mod delete;
+mod lifecycle;
+mod listing;
+mod multipart;
+mod read;
+mod rename;
+mod tags;
+mod transaction;
+mod write;
+
+use std::sync::Arc;
+
+use http::{Extensions, HeaderMap, Method, Uri};
+use s3s::auth::Credentials;
+use s3s::dto::*;
+use s3s::route::S3Route;
+use s3s::{Body, S3, S3Request, S3Response, S3Result, s3_error};
+
+use crate::access::{Caller, Gate};
+use crate::request::{Kind, Target};
+
+pub struct Operations {
+    gate: Arc<Gate>,
+}
+
+impl Operations {
+    pub fn new(gate: Arc<Gate>) -> Operations {
+        Operations { gate }
+    }
+}
+
+/// What a request has besides the input of its operation.
+pub struct Call<'a> {
+    gate: &'a Gate,
+    credentials: Option<Credentials>,
+    headers: HeaderMap,
+    extensions: Extensions,
+    /// If `s3s` decodes the body's chunks.
+    trailers: Option<s3s::TrailingHeaders>,
+}
+
+impl<'a> Call<'a> {
+    fn new<T>(gate: &'a Gate, request: S3Request<T>) -> (Call<'a>, T) {
+        let S3Request { input, credentials, headers, extensions, trailing_headers, .. } = request;
+        (Call { gate, credentials, headers, extensions, trailers: trailing_headers }, input)
+    }
+
+    fn caller(&self) -> Caller<'_> {
+        self.credentials.as_ref()
+    }
+}
+
+#[async_trait::async_trait]
+impl S3Route for Operations {
+    fn is_match(&self, _: &Method, _: &Uri, _: &HeaderMap, extensions: &mut Extensions) -> bool {
+        extensions.get::<(Kind, Target)>().is_some()
+    }
+
+    /// Each operation asks for its own rights.
+    async fn check_access(&self, _: &mut S3Request<Body>) -> S3Result<()> {
+        Ok(())
+    }
+
+    async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        let is_head = request.method == Method::HEAD;
+        let (mut call, body) = Call::new(&self.gate, request);
+        match call.extensions.remove::<(Kind, Target)>() {
+            Some((Kind::Read, target)) => call.get_object(&target, is_head).await,
+            Some((Kind::Put, target)) => call.put_object(&target, body).await,
+            // Boxed, so that the future of the two above stays small.
+            Some((Kind::PutPart, target)) => Box::pin(call.upload_part(&target, body)).await,
+            Some((Kind::Rename, target)) => Box::pin(call.rename(&target)).await,
+            Some((Kind::Transaction, target)) => Box::pin(call.transaction(&target, body)).await,
+            Some((Kind::Form | Kind::Other, _)) | None => {
+                Err(s3_error!(InternalError, "the request has no route"))
+            }
+        }
+    }
+}
+
+/// Passes each operation on to the method of [`Call`] with its name.
+macro_rules! route {
+    ($($name:ident($input:ty) -> $output:ty;)*) => {
+        #[async_trait::async_trait]
+        impl S3 for Operations {
+            $(async fn $name(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                let (call, input) = Call::new(&self.gate, request);
+                call.$name(input).await.map(S3Response::new)
+            })*
+        }
+    };
+}
+
+route! {
+    list_buckets(ListBucketsInput) -> ListBucketsOutput;
+    create_bucket(CreateBucketInput) -> CreateBucketOutput;
+    head_bucket(HeadBucketInput) -> HeadBucketOutput;
+    delete_bucket(DeleteBucketInput) -> DeleteBucketOutput;
+    get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput;
+    get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput;
+    put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput;
+    get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput;
+    put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput;
+    delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput;
+    get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput;
+    put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput;
+    delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput;
+
+    get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput) -> GetBucketLifecycleConfigurationOutput;
+    put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput) -> PutBucketLifecycleConfigurationOutput;
+    delete_bucket_lifecycle(DeleteBucketLifecycleInput) -> DeleteBucketLifecycleOutput;
+
+    get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
+    post_object(PostObjectInput) -> PostObjectOutput;
+    copy_object(CopyObjectInput) -> CopyObjectOutput;
+    delete_object(DeleteObjectInput) -> DeleteObjectOutput;
+    delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput;
+
+    get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput;
+    put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput;
+    delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput;
+    get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput;
+    put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;
+    delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput;
+
+    get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput;
+    put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput;
+    get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
+    put_object_acl(PutObjectAclInput) -> PutObjectAclOutput;
+
+    list_objects(ListObjectsInput) -> ListObjectsOutput;
+    list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output;
+    list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput;
+    list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput;
+
+    create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput;
+    upload_part_copy(UploadPartCopyInput) -> UploadPartCopyOutput;
+    list_parts(ListPartsInput) -> ListPartsOutput;
+    complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput;
+    abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput;
+}

@@ -1,0 +1,171 @@
+//! Buckets, with their versioning, policy and CORS rules.
+
+use bytes::Bytes;
+use quorate_files::{Bucket, Command, Info, Versioning};
+use s3s::dto::{self, *};
+use s3s::{S3Result, s3_error};
+
+use super::Call;
+use super::acl::owner;
+use crate::access::{CORS, POLICY};
+use crate::action::{Action, Resource};
+use crate::cors;
+use crate::error::OrS3;
+use crate::policy::Policy;
+use crate::text::{from_xml, timestamp, to_xml};
+
+/// What a client hears if it asks. A signature may name any region.
+const REGION: &str = "us-east-1";
+
+/// Of CORS rules, as at S3.
+const MAX_DOCUMENT_BYTES: usize = 64 << 10;
+
+impl Call<'_> {
+    /// For an action on the bucket itself.
+    pub(super) async fn bucket(&self, action: Action, name: &str) -> S3Result<Bucket> {
+        self.gate.open(self.caller(), action, name, Resource::Bucket).await
+    }
+
+    pub(super) async fn info(&self, action: Action, bucket: &str) -> S3Result<Info> {
+        self.bucket(action, bucket).await?.info().await.or_s3()
+    }
+
+    pub(super) async fn document(&self, action: Action, bucket: &str, name: &str) -> S3Result<Option<Bytes>> {
+        self.bucket(action, bucket).await?.document(name).await.or_s3()
+    }
+
+    pub(super) async fn set_document(
+        &self,
+        action: Action,
+        bucket: &str,
+        name: &str,
+        text: Option<Bytes>,
+    ) -> S3Result {
+        self.gate.rights(self.caller(), bucket).await?.set_document(action, name, text).await
+    }
+
+    pub async fn list_buckets(&self, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
+        let limit = match input.max_buckets {
+            None => usize::MAX,
+            Some(limit @ 1..) => limit as usize,
+            Some(_) => return Err(s3_error!(InvalidArgument, "max-buckets must be at least 1")),
+        };
+        let mut buckets = self.gate.buckets(self.caller()).await?;
+        let prefix = input.prefix.as_deref().unwrap_or_default();
+        buckets
+            .retain(|(name, _)| name.starts_with(prefix) && Some(name) > input.continuation_token.as_ref());
+        let continuation_token = (buckets.len() > limit).then(|| buckets[limit - 1].0.clone());
+        let listed = |(name, info): (String, Option<Info>)| dto::Bucket {
+            name: Some(name),
+            creation_date: Some(timestamp(info.map_or(0, |info| info.created_ms))),
+            bucket_region: None,
+        };
+        let buckets = Some(buckets.into_iter().take(limit).map(listed).collect());
+        Ok(ListBucketsOutput { buckets, continuation_token, owner: Some(owner()), prefix: input.prefix })
+    }
+
+    pub async fn create_bucket(&self, input: CreateBucketInput) -> S3Result<CreateBucketOutput> {
+        if input.create_bucket_configuration.is_some_and(|it| it.bucket.is_some() || it.location.is_some()) {
+            return Err(s3_error!(NotImplemented, "there are no directory buckets: every bucket can rename"));
+        }
+        self.gate.rights(self.caller(), &input.bucket).await?.create_bucket().await?;
+        Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
+    }
+
+    pub async fn head_bucket(&self, input: HeadBucketInput) -> S3Result<HeadBucketOutput> {
+        self.info(Action::ListBucket, &input.bucket).await?;
+        Ok(HeadBucketOutput { bucket_region: Some(REGION.into()), ..Default::default() })
+    }
+
+    pub async fn delete_bucket(&self, input: DeleteBucketInput) -> S3Result<DeleteBucketOutput> {
+        self.gate.rights(self.caller(), &input.bucket).await?.delete_bucket().await?;
+        Ok(Default::default())
+    }
+
+    /// No location stands for [`REGION`].
+    pub async fn get_bucket_location(
+        &self,
+        input: GetBucketLocationInput,
+    ) -> S3Result<GetBucketLocationOutput> {
+        self.info(Action::GetBucketLocation, &input.bucket).await?;
+        Ok(Default::default())
+    }
+
+    pub async fn get_bucket_versioning(
+        &self,
+        input: GetBucketVersioningInput,
+    ) -> S3Result<GetBucketVersioningOutput> {
+        let status = match self.info(Action::GetBucketVersioning, &input.bucket).await?.versioning {
+            Versioning::Off => None,
+            Versioning::Enabled => Some(BucketVersioningStatus::ENABLED),
+            Versioning::Suspended => Some(BucketVersioningStatus::SUSPENDED),
+        };
+        Ok(GetBucketVersioningOutput {
+            status: status.map(BucketVersioningStatus::from_static),
+            mfa_delete: None,
+        })
+    }
+
+    pub async fn put_bucket_versioning(
+        &self,
+        input: PutBucketVersioningInput,
+    ) -> S3Result<PutBucketVersioningOutput> {
+        let mut bucket = self.bucket(Action::PutBucketVersioning, &input.bucket).await?;
+        let VersioningConfiguration { status, mfa_delete } = input.versioning_configuration;
+        if mfa_delete.is_some_and(|it| it.as_str() != MFADelete::DISABLED) {
+            return Err(s3_error!(NotImplemented, "MfaDelete is not supported"));
+        }
+        let versioning = match status.as_ref().map(BucketVersioningStatus::as_str) {
+            Some(BucketVersioningStatus::ENABLED) => Versioning::Enabled,
+            Some(BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
+            _ => return Err(s3_error!(MalformedXML, "the Status of versioning is Enabled or Suspended")),
+        };
+        bucket.execute(Command::SetVersioning(versioning)).await.or_s3()?;
+        Ok(Default::default())
+    }
+
+    pub async fn get_bucket_policy(&self, input: GetBucketPolicyInput) -> S3Result<GetBucketPolicyOutput> {
+        let text = self.document(Action::GetBucketPolicy, &input.bucket, POLICY).await?;
+        let text = text.ok_or_else(|| s3_error!(NoSuchBucketPolicy, "the bucket has no policy"))?;
+        Ok(GetBucketPolicyOutput { policy: Some(String::from_utf8_lossy(&text).into()) })
+    }
+
+    pub async fn put_bucket_policy(&self, input: PutBucketPolicyInput) -> S3Result<PutBucketPolicyOutput> {
+        Policy::parse(&input.bucket, input.policy.as_bytes())
+            .map_err(|why| s3_error!(MalformedPolicy, "{why}"))?;
+        self.set_document(Action::PutBucketPolicy, &input.bucket, POLICY, Some(input.policy.into())).await?;
+        Ok(Default::default())
+    }
+
+    pub async fn delete_bucket_policy(
+        &self,
+        input: DeleteBucketPolicyInput,
+    ) -> S3Result<DeleteBucketPolicyOutput> {
+        self.set_document(Action::DeleteBucketPolicy, &input.bucket, POLICY, None).await?;
+        Ok(Default::default())
+    }
+
+    pub async fn get_bucket_cors(&self, input: GetBucketCorsInput) -> S3Result<GetBucketCorsOutput> {
+        let text = self.document(Action::GetBucketCORS, &input.bucket, CORS).await?;
+        let text = text.ok_or_else(|| s3_error!(NoSuchCORSConfiguration, "the bucket has no CORS rules"))?;
+        Ok(GetBucketCorsOutput { cors_rules: Some(from_xml::<CORSConfiguration>(&text)?.cors_rules) })
+    }
+
+    pub async fn put_bucket_cors(&self, input: PutBucketCorsInput) -> S3Result<PutBucketCorsOutput> {
+        cors::validate(&input.cors_configuration)?;
+        let text = to_xml(&input.cors_configuration)?;
+        if text.len() > MAX_DOCUMENT_BYTES {
+            return Err(s3_error!(
+                MaxMessageLengthExceeded,
+                "CORS rules have {MAX_DOCUMENT_BYTES} bytes at most"
+            ));
+        }
+        self.set_document(Action::PutBucketCORS, &input.bucket, CORS, Some(text)).await?;
+        Ok(Default::default())
+    }
+
+    pub async fn delete_bucket_cors(&self, input: DeleteBucketCorsInput) -> S3Result<DeleteBucketCorsOutput> {
+        self.set_document(Action::PutBucketCORS, &input.bucket, CORS, None).await?;
+        Ok(Default::default())
+    }
+}

@@ -1,0 +1,232 @@
+//! Listings of objects, versions and uploads: one query for each page.
+//!
+//! Only the token of ListObjectsV2 has room for a revision. The other listings continue at a key, and each of their pages shows a moment
+//! of its own.
+
+use quorate_files::{Entry, List, MAX_PAGE, Summary, VersionId};
+use s3s::dto::{self, CommonPrefix, ETag, EncodingType};
+use s3s::dto::{ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectsInput, ListObjectsOutput};
+use s3s::dto::{ListObjectVersionsInput, ListObjectVersionsOutput, ListObjectsV2Input, ListObjectsV2Output};
+use s3s::{S3Result, s3_error};
+
+use super::Call;
+use super::acl::owner;
+use super::multipart::{STANDARD, checksum_of_upload, initiator};
+use crate::action::Action;
+use crate::error::OrS3;
+use crate::text::{
+    id_text, parse_id, parse_token, parse_version, percent_encode, timestamp, token, version_text,
+};
+
+pub fn page_size(wanted: Option<i32>) -> S3Result<u32> {
+    let wanted = wanted.map_or(Ok(MAX_PAGE), u32::try_from);
+    Ok(wanted.map_err(|_| s3_error!(InvalidArgument, "the size of a page cannot be negative"))?.min(MAX_PAGE))
+}
+
+fn list(
+    prefix: &Option<String>,
+    delimiter: &Option<String>,
+    after: &Option<String>,
+    most: Option<i32>,
+) -> S3Result<List> {
+    let [prefix, delimiter, after] = [prefix, delimiter, after].map(|text| text.clone().unwrap_or_default());
+    Ok(List { prefix, delimiter, after, limit: page_size(most)?, ..List::default() })
+}
+
+/// How keys are written. XML cannot carry every character that a key may have.
+#[derive(Clone, Copy)]
+struct Encoding {
+    is_url: bool,
+}
+
+impl Encoding {
+    fn new(wanted: Option<&EncodingType>) -> S3Result<Encoding> {
+        match wanted.map(EncodingType::as_str) {
+            None | Some(EncodingType::URL) => Ok(Encoding { is_url: wanted.is_some() }),
+            Some(_) => Err(s3_error!(InvalidArgument, "encoding-type can only be url")),
+        }
+    }
+
+    fn key(self, key: String) -> Option<String> {
+        Some(if self.is_url { percent_encode(key) } else { key })
+    }
+
+    /// An element that is there even if it is empty.
+    fn always(self, text: Option<String>) -> Option<String> {
+        self.key(text.unwrap_or_default())
+    }
+
+    fn unless_empty(self, text: Option<String>) -> Option<String> {
+        self.key(text.filter(|text| !text.is_empty())?)
+    }
+
+    fn folders(self, folders: Vec<String>) -> Option<Vec<CommonPrefix>> {
+        Some(folders.into_iter().map(|folder| CommonPrefix { prefix: self.key(folder) }).collect())
+    }
+
+    fn objects(self, entries: Vec<(String, Summary)>, has_owner: bool) -> Option<Vec<dto::Object>> {
+        let object = |(key, summary): (String, Summary)| dto::Object {
+            key: self.key(key),
+            size: Some(summary.size.cast_signed()),
+            last_modified: Some(timestamp(summary.modified_ms)),
+            e_tag: Some(ETag::Strong(summary.etag)),
+            storage_class: Some(dto::ObjectStorageClass::from_static(STANDARD)),
+            owner: has_owner.then(owner),
+            ..Default::default()
+        };
+        Some(entries.into_iter().map(object).collect())
+    }
+}
+
+impl Call<'_> {
+    pub async fn list_objects(&self, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
+        let mut bucket = self.bucket(Action::ListBucket, &input.bucket).await?;
+        let encoding = Encoding::new(input.encoding_type.as_ref())?;
+        let list = list(&input.prefix, &input.delimiter, &input.marker, input.max_keys)?;
+        let (max_keys, prefix) = (Some(list.limit.cast_signed()), list.prefix.clone());
+        let page = bucket.objects(list).await.or_s3()?;
+        Ok(ListObjectsOutput {
+            name: Some(input.bucket),
+            // AWS's clients do not decode it in this version of the listing, so it is encoded only if XML cannot carry it.
+            prefix: if prefix.contains(char::is_control) { encoding.key(prefix) } else { Some(prefix) },
+            delimiter: encoding.unless_empty(input.delimiter),
+            marker: encoding.always(input.marker),
+            max_keys,
+            is_truncated: Some(page.next.is_some()),
+            next_marker: page.next.and_then(|(after, _)| encoding.key(after)),
+            contents: encoding.objects(page.entries, true),
+            common_prefixes: encoding.folders(page.folders),
+            encoding_type: input.encoding_type,
+            ..Default::default()
+        })
+    }
+
+    pub async fn list_objects_v2(&self, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
+        let mut bucket = self.bucket(Action::ListBucket, &input.bucket).await?;
+        let encoding = Encoding::new(input.encoding_type.as_ref())?;
+        let mut list = list(&input.prefix, &input.delimiter, &input.start_after, input.max_keys)?;
+        if let Some(token) = input.continuation_token.as_ref().filter(|token| !token.is_empty()) {
+            (list.revision, list.after) = parse_token(token)?;
+        }
+        let max_keys = Some(list.limit.cast_signed());
+        let page = bucket.objects(list).await.or_s3()?;
+        Ok(ListObjectsV2Output {
+            name: Some(input.bucket),
+            prefix: encoding.always(input.prefix),
+            delimiter: encoding.unless_empty(input.delimiter),
+            start_after: encoding.unless_empty(input.start_after),
+            continuation_token: input.continuation_token,
+            max_keys,
+            key_count: Some((page.entries.len() + page.folders.len()) as i32),
+            is_truncated: Some(page.next.is_some()),
+            next_continuation_token: page.next.map(|(after, _)| token(page.revision, &after)),
+            contents: encoding.objects(page.entries, input.fetch_owner == Some(true)),
+            common_prefixes: encoding.folders(page.folders),
+            encoding_type: input.encoding_type,
+            ..Default::default()
+        })
+    }
+
+    pub async fn list_object_versions(
+        &self,
+        input: ListObjectVersionsInput,
+    ) -> S3Result<ListObjectVersionsOutput> {
+        let mut bucket = self.bucket(Action::ListBucketVersions, &input.bucket).await?;
+        let encoding = Encoding::new(input.encoding_type.as_ref())?;
+        let mut list = list(&input.prefix, &input.delimiter, &input.key_marker, input.max_keys)?;
+        list.after_version = parse_version(input.version_id_marker.as_deref().filter(|id| !id.is_empty()))?;
+        if list.after_version.is_some() && list.after.is_empty() {
+            return Err(s3_error!(InvalidArgument, "version-id-marker needs key-marker"));
+        }
+        let max_keys = Some(list.limit.cast_signed());
+        let page = bucket.versions(list).await.or_s3()?;
+        let (mut versions, mut delete_markers) = (Vec::new(), Vec::new());
+        for (key, Entry { summary, is_latest }) in page.entries {
+            let (key, version_id) = (encoding.key(key), Some(version_text(summary.version())));
+            let (is_latest, last_modified) = (Some(is_latest), Some(timestamp(summary.modified_ms)));
+            let owner = Some(owner());
+            match summary.is_delete_marker {
+                true => delete_markers.push(dto::DeleteMarkerEntry {
+                    key,
+                    version_id,
+                    is_latest,
+                    last_modified,
+                    owner,
+                }),
+                false => versions.push(dto::ObjectVersion {
+                    key,
+                    version_id,
+                    is_latest,
+                    last_modified,
+                    owner,
+                    size: Some(summary.size.cast_signed()),
+                    e_tag: Some(ETag::Strong(summary.etag)),
+                    storage_class: Some(dto::ObjectVersionStorageClass::from_static(STANDARD)),
+                    ..Default::default()
+                }),
+            }
+        }
+        Ok(ListObjectVersionsOutput {
+            name: Some(input.bucket),
+            prefix: encoding.always(input.prefix),
+            delimiter: encoding.unless_empty(input.delimiter),
+            key_marker: encoding.always(input.key_marker),
+            version_id_marker: Some(input.version_id_marker.unwrap_or_default()),
+            max_keys,
+            is_truncated: Some(page.next.is_some()),
+            next_version_id_marker: page.next.as_ref().and_then(|(_, version)| version.map(version_text)),
+            next_key_marker: page.next.and_then(|(after, _)| encoding.key(after)),
+            versions: Some(versions),
+            delete_markers: Some(delete_markers),
+            common_prefixes: encoding.folders(page.folders),
+            encoding_type: input.encoding_type,
+            ..Default::default()
+        })
+    }
+
+    pub async fn list_multipart_uploads(
+        &self,
+        input: ListMultipartUploadsInput,
+    ) -> S3Result<ListMultipartUploadsOutput> {
+        let mut bucket = self.bucket(Action::ListBucketMultipartUploads, &input.bucket).await?;
+        let encoding = Encoding::new(input.encoding_type.as_ref())?;
+        let mut list = list(&input.prefix, &input.delimiter, &input.key_marker, input.max_uploads)?;
+        if let Some(id) =
+            input.upload_id_marker.as_ref().filter(|id| !id.is_empty() && !list.after.is_empty())
+        {
+            let id = parse_id(id)
+                .ok_or_else(|| s3_error!(InvalidArgument, "{id:?} is not the id of an upload"))?;
+            list.after_version = Some(VersionId::Number(id));
+        }
+        let max_uploads = Some(list.limit.cast_signed());
+        let page = bucket.uploads(list).await.or_s3()?;
+        let describe = |(key, upload): (String, quorate_files::Upload)| {
+            let (checksum_algorithm, checksum_type) = checksum_of_upload(&upload.attributes);
+            dto::MultipartUpload {
+                key: encoding.key(key),
+                upload_id: Some(id_text(upload.id)),
+                initiated: Some(timestamp(upload.began_ms)),
+                initiator: Some(initiator()),
+                owner: Some(owner()),
+                storage_class: Some(dto::StorageClass::from_static(STANDARD)),
+                checksum_algorithm,
+                checksum_type,
+            }
+        };
+        Ok(ListMultipartUploadsOutput {
+            bucket: Some(input.bucket),
+            prefix: encoding.unless_empty(input.prefix),
+            delimiter: encoding.unless_empty(input.delimiter),
+            key_marker: encoding.always(input.key_marker),
+            upload_id_marker: Some(input.upload_id_marker.unwrap_or_default()),
+            max_uploads,
+            is_truncated: Some(page.next.is_some()),
+            next_upload_id_marker: page.next.as_ref().and_then(|(_, id)| id.map(version_text)),
+            next_key_marker: page.next.and_then(|(after, _)| encoding.key(after)),
+            uploads: Some(page.entries.into_iter().map(describe).collect()),
+            common_prefixes: encoding.folders(page.folders),
+            encoding_type: input.encoding_type,
+            ..Default::default()
+        })
+    }
+}

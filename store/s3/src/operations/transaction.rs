@@ -1,0 +1,303 @@
+//! `POST /bucket?transaction`: several changes in one command, so that all are made or none.
+//!
+//! A copy reads its source before the command is proposed. The command checks that the source is still that version, so the transaction
+//! is as if it had read it itself. If it is not, the transaction is prepared again.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate_files::{
+    Attributes, Bucket, Changed, Command, Condition, Content, Delete, Error, MAX_OPERATIONS,
+};
+use quorate_files::{NewObject, Operation, Outcome};
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use serde_json::{Map, Value};
+
+use super::Call;
+use super::read::{Found, find};
+use super::rename;
+use super::write::{as_headers, from_body};
+use crate::access::Rights;
+use crate::action::{Action, Resource};
+use crate::attributes::{METADATA_PREFIX, stored_headers};
+use crate::checksum::Verifier;
+use crate::conditions::{if_match, of_write};
+use crate::error::{OrS3, from_files};
+use crate::request::{MAX_DOCUMENT_BYTES, Target};
+use crate::text::{set_header, version_text};
+
+const MAX_ATTEMPTS: usize = 4;
+
+/// Blobs of all the sources of copies. More would not fit into a command.
+const MAX_COPIED_BLOBS: usize = 100_000;
+
+#[derive(Debug, PartialEq)]
+struct Step {
+    key: String,
+    condition: Condition,
+    kind: Kind,
+}
+
+#[derive(Debug, PartialEq)]
+enum Kind {
+    Put(NewObject),
+    /// This and the next: with the source and its condition.
+    Copy(String, Condition),
+    Rename(String, Condition),
+    Delete,
+    Check,
+}
+
+/// The fields of a step that have not been taken yet.
+struct Fields(Map<String, Value>);
+
+impl Fields {
+    fn optional(&mut self, name: &str) -> S3Result<Option<String>> {
+        match self.0.remove(name) {
+            None => Ok(None),
+            Some(Value::String(text)) => Ok(Some(text)),
+            Some(_) => Err(s3_error!(InvalidArgument, "{name:?} must be a string")),
+        }
+    }
+
+    fn required(&mut self, name: &str) -> S3Result<String> {
+        self.optional(name)?.ok_or_else(|| s3_error!(InvalidArgument, "{name:?} is missing"))
+    }
+
+    fn source_condition(&mut self) -> S3Result<Condition> {
+        Ok(self.optional("source_if_match")?.as_deref().map_or(Condition::Always, if_match))
+    }
+
+    fn object(&mut self, most_bytes: usize) -> S3Result<NewObject> {
+        let data = STANDARD.decode(self.required("data")?);
+        let data = data.map_err(|_| s3_error!(InvalidArgument, "\"data\" is not base64"))?;
+        if data.len() > most_bytes {
+            return Err(s3_error!(
+                EntityTooLarge,
+                "\"data\" has {most_bytes} bytes at most: upload more, and rename it"
+            ));
+        }
+        let mut headers =
+            Vec::from_iter(self.optional("content_type")?.map(|it| ("content-type".into(), it)));
+        let wrong = || s3_error!(InvalidArgument, "\"metadata\" must be an object of strings");
+        if let Some(metadata) = self.0.remove("metadata") {
+            for (name, value) in metadata.as_object().ok_or_else(wrong)? {
+                headers.push((format!("{METADATA_PREFIX}{name}"), value.as_str().ok_or_else(wrong)?.into()));
+            }
+        }
+        let attributes =
+            Attributes { headers: stored_headers(&as_headers(headers)?)?, ..Attributes::default() };
+        let mut verifier = Verifier::default();
+        verifier.update(&data);
+        Ok(NewObject { etag: verifier.finish(None)?.0, attributes, content: Content::Inline(data.into()) })
+    }
+}
+
+impl Step {
+    fn parse(step: Value, most_bytes: usize) -> S3Result<Step> {
+        let Value::Object(fields) = step else {
+            return Err(s3_error!(InvalidArgument, "it must be a JSON object"));
+        };
+        let mut fields = Fields(fields);
+        let kind = match fields.required("op")?.as_str() {
+            "put" => Kind::Put(fields.object(most_bytes)?),
+            "copy" => Kind::Copy(fields.required("source")?, fields.source_condition()?),
+            "rename" => Kind::Rename(fields.required("source")?, fields.source_condition()?),
+            "delete" => Kind::Delete,
+            "check" => Kind::Check,
+            _ => return Err(s3_error!(InvalidArgument, "\"op\" is put, copy, rename, delete or check")),
+        };
+        let key = fields.required("key")?;
+        let condition =
+            of_write(fields.optional("if_match")?.as_deref(), fields.optional("if_none_match")?.as_deref())?;
+        match fields.0.keys().next() {
+            Some(name) => Err(s3_error!(InvalidArgument, "it has no field {name:?}")),
+            None if kind == Kind::Check && condition == Condition::Always => {
+                Err(s3_error!(InvalidArgument, "a check needs \"if_match\" or \"if_none_match\""))
+            }
+            None => Ok(Step { key, condition, kind }),
+        }
+    }
+
+    fn can_change(&self, key: &str) -> bool {
+        match &self.kind {
+            Kind::Check => false,
+            Kind::Rename(from, _) if from.ends_with('/') && self.key.ends_with('/') => {
+                key.starts_with(from) || key.starts_with(&self.key)
+            }
+            Kind::Rename(from, _) => key == from || key == self.key,
+            _ => key == self.key,
+        }
+    }
+}
+
+fn parse(body: &[u8], most_bytes: usize) -> S3Result<Vec<Step>> {
+    let given = serde_json::from_slice(body)
+        .map_err(|error| s3_error!(InvalidArgument, "the body is not JSON: {error}"))?;
+    let given = match given {
+        Value::Array(given) if (1..=MAX_OPERATIONS).contains(&given.len()) => given,
+        _ => {
+            return Err(s3_error!(
+                InvalidArgument,
+                "a transaction is a list of 1 to {MAX_OPERATIONS} operations"
+            ));
+        }
+    };
+    let mut steps: Vec<Step> = Vec::new();
+    for (at, step) in given.into_iter().enumerate() {
+        let step = Step::parse(step, most_bytes).map_err(|error| in_step(at, error))?;
+        if matches!(&step.kind, Kind::Copy(from, _) if steps.iter().any(|earlier| earlier.can_change(from))) {
+            return Err(in_step(
+                at,
+                s3_error!(InvalidArgument, "an earlier operation changes the source of this copy"),
+            ));
+        }
+        steps.push(step);
+    }
+    Ok(steps)
+}
+
+fn in_step(at: usize, mut error: S3Error) -> S3Error {
+    error.set_message(format!("operation {}: {}", at + 1, error.message().unwrap_or_default()));
+    error
+}
+
+/// A command for the steps.
+#[derive(Default)]
+struct Plan {
+    /// First the checks of the sources of copies, then one for each step.
+    checks: Vec<Operation>,
+    operations: Vec<Operation>,
+    copied_blobs: usize,
+}
+
+impl Plan {
+    async fn add(&mut self, rights: &Rights<'_>, step: &Step) -> S3Result<Bucket> {
+        let (key, condition, on) = (step.key.clone(), step.condition.clone(), Resource::Object(&step.key));
+        let (bucket, operation) = match &step.kind {
+            Kind::Put(object) => (
+                rights.open(Action::PutObject, on).await?,
+                Operation::Put { key, object: object.clone(), condition },
+            ),
+            Kind::Copy(from, of_source) => {
+                rights.check(Action::PutObject, on)?;
+                let Found { bucket, object: source, .. } =
+                    find(rights, Action::GetObject, from, None).await?;
+                of_source.check(Some(&source.summary)).or_s3()?;
+                self.copied_blobs += source.content.blobs().len();
+                if self.copied_blobs > MAX_COPIED_BLOBS {
+                    return Err(from_files(Error::TooLarge));
+                }
+                let unchanged = Condition::Sequence(source.summary.sequence);
+                self.checks.push(Operation::Check { key: from.clone(), condition: unchanged });
+                let object = NewObject {
+                    etag: source.summary.etag,
+                    attributes: source.attributes,
+                    content: source.content,
+                };
+                (bucket, Operation::Put { key, object, condition })
+            }
+            Kind::Rename(from, of_source) => {
+                rename::prepare(rights, (from, of_source.clone()), (&key, condition)).await?
+            }
+            Kind::Delete => {
+                let delete = Delete { key, version: None, condition };
+                (rights.open(Action::DeleteObject, on).await?, Operation::Delete(delete))
+            }
+            Kind::Check => (rights.open(Action::GetObject, on).await?, Operation::Check { key, condition }),
+        };
+        self.operations.push(operation);
+        Ok(bucket)
+    }
+}
+
+/// Returns the result of each step.
+async fn execute(rights: &Rights<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
+    let mut failed: Option<(Vec<Operation>, Error)> = None;
+    for _ in 0..MAX_ATTEMPTS {
+        let (mut plan, mut bucket) = (Plan::default(), None);
+        for (at, step) in steps.iter().enumerate() {
+            bucket = Some(plan.add(rights, step).await.map_err(|error| in_step(at, error))?);
+        }
+        // The sources have not changed, so it was a condition of the client that failed.
+        if let Some((_, error)) = failed.filter(|(checks, _)| *checks == plan.checks) {
+            return Err(from_files(error));
+        }
+        let command = Command::Change([&plan.checks[..], &plan.operations].concat());
+        match bucket.ok_or(Error::Damaged).or_s3()?.execute(command).await {
+            Ok(Outcome::Changed(changes)) => {
+                return Ok(plan
+                    .operations
+                    .iter()
+                    .zip(changes.iter().skip(plan.checks.len()))
+                    .map(describe)
+                    .collect());
+            }
+            Ok(_) => return Err(from_files(Error::Damaged)),
+            Err(error @ (Error::PreconditionFailed | Error::NoSuchKey)) if !plan.checks.is_empty() => {
+                failed = Some((plan.checks, error));
+            }
+            Err(error) => return Err(from_files(error)),
+        }
+    }
+    Err(s3_error!(SlowDown, "the source of a copy keeps changing: try again"))
+}
+
+fn describe((operation, changed): (&Operation, &Changed)) -> Value {
+    let mut result = Map::new();
+    match operation {
+        Operation::Put { object, .. } => _ = result.insert("etag".into(), object.etag.as_str().into()),
+        Operation::Rename { .. } | Operation::RenameFolder { .. } => {
+            _ = result.insert("renamed".into(), changed.moved.into())
+        }
+        Operation::Delete(_) | Operation::Check { .. } => {}
+    }
+    result.extend(changed.version.map(|version| ("version_id".into(), version_text(version).into())));
+    result.into()
+}
+
+impl Call<'_> {
+    pub async fn transaction(&self, target: &Target, mut body: Body) -> S3Result<S3Response<Body>> {
+        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
+        let body = body.store_all_limited(MAX_DOCUMENT_BYTES).await.map_err(from_body)?;
+        let results = execute(&rights, &parse(&body, self.gate.inline_bytes())?).await?;
+        let mut response = S3Response::new(Body::from(Value::from(results).to_string()));
+        set_header(&mut response.headers, "content-type", "application/json");
+        Ok(response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(steps: &str) -> Result<Vec<Step>, String> {
+        parse(format!("[{steps}]").as_bytes(), 4).map_err(|error| error.message().unwrap_or_default().into())
+    }
+
+    #[test]
+    fn a_step_has_its_conditions() {
+        let steps = parsed(
+            r#"{"op": "rename", "key": "b", "source": "a", "source_if_match": "*", "if_none_match": "*"}"#,
+        );
+        let kind = Kind::Rename("a".into(), Condition::Exists);
+        assert_eq!(steps.unwrap(), [Step { key: "b".into(), condition: Condition::Absent, kind }]);
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_step() {
+        for (step, message) in [
+            (r#"{"op": "delete", "key": "a", "if_mach": "1"}"#, "it has no field \"if_mach\""),
+            (r#"{"op": "delete", "key": "a", "if_match": null}"#, "\"if_match\" must be a string"),
+            (r#"{"op": "check", "key": "a"}"#, "a check needs"),
+            (r#"{"op": "put", "key": "a", "data": "*"}"#, "\"data\" is not base64"),
+            (r#"{"op": "put", "key": "a", "data": "MTIzNDU="}"#, "\"data\" has 4 bytes at most"),
+            (r#"{"op": "copy", "key": "a", "source": "new/a"}"#, "an earlier operation changes"),
+            ("7", "it must be a JSON object"),
+        ] {
+            let refusal = parsed(&format!(r#"{{"op": "rename", "key": "new/", "source": "old/"}}, {step}"#))
+                .unwrap_err();
+            assert!(refusal.starts_with(&format!("operation 2: {message}")), "{refusal}");
+        }
+        assert!(parsed("").is_err());
+    }
+}

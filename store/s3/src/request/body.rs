@@ -1,0 +1,227 @@
+//! The body of a request, between the connection and `s3s`.
+//!
+//! `s3s` reports most failures of a body as an internal error, so the reason is kept here and replaces that answer. A body that an early
+//! answer has left unread is drained: a client that is still sending would otherwise see a broken connection instead of the answer.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, Method, StatusCode};
+use http_body::{Body as _, Frame, SizeHint};
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+use s3s::crypto::{Checksum as _, Sha256};
+use s3s::{Body, S3Error, S3Result, s3_error};
+use tokio::time::Sleep;
+
+use super::chunks::Chunks;
+use super::form::MAX_FORM_BYTES;
+use super::target::Kind;
+use crate::checksum::Verifier;
+use crate::error::custom;
+use crate::text::{from_hex, header};
+
+/// XML or JSON. It holds 10,000 parts with their checksums, or 1,000 keys of full length.
+pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
+
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_DRAINED_BYTES: u64 = 1 << 30;
+
+/// Shared between the entry of a request and the operation that reads its body.
+#[derive(Clone)]
+pub struct Intake(Arc<Mutex<State>>);
+
+struct State {
+    incoming: Incoming,
+    /// The client waits for `100 Continue`, which the first read sends.
+    is_held_back: bool,
+    has_ended: bool,
+    /// Runs while nothing arrives.
+    silence: Option<Pin<Box<Sleep>>>,
+    /// How many more bytes it may have.
+    room: u64,
+    document: Option<Box<Document>>,
+    chunks: Option<Chunks>,
+    input: Bytes,
+    output: VecDeque<Bytes>,
+    failure: Option<S3Error>,
+}
+
+/// The checks of a body that is not an object. Those of an object are made where it is stored.
+struct Document {
+    verifier: Verifier,
+    /// With the value that is signed.
+    sha256: Option<(Sha256, Vec<u8>)>,
+}
+
+pub fn sha256_mismatch() -> S3Error {
+    let message = "x-amz-content-sha256 is not that of the bytes that have arrived";
+    custom("XAmzContentSHA256Mismatch", StatusCode::BAD_REQUEST, message)
+}
+
+impl Intake {
+    pub fn new(request: &Parts, incoming: Incoming) -> Intake {
+        Intake(Arc::new(Mutex::new(State {
+            is_held_back: request.headers.contains_key(http::header::EXPECT),
+            has_ended: incoming.is_end_stream(),
+            incoming,
+            silence: None,
+            room: u64::MAX,
+            document: None,
+            chunks: None,
+            input: Bytes::new(),
+            output: VecDeque::new(),
+            failure: None,
+        })))
+    }
+
+    /// The body, with the bounds and checks of this kind of request.
+    pub fn body(&self, request: &Parts, kind: Kind) -> S3Result<Body> {
+        let mut state = self.0.lock();
+        let sha256 = header(&request.headers, "x-amz-content-sha256").unwrap_or_default();
+        let is_chunked = sha256.starts_with("STREAMING-");
+        match kind {
+            Kind::Put | Kind::PutPart => {
+                state.chunks = is_chunked.then(|| Chunks::new(!sha256.contains("UNSIGNED")))
+            }
+            _ if state.has_ended => {}
+            _ if is_chunked => {
+                return Err(s3_error!(NotImplemented, "only objects and parts are sent in chunks"));
+            }
+            Kind::Form => state.room = MAX_FORM_BYTES as u64,
+            _ => {
+                // When an upload is completed, the checksum in the headers is the object's.
+                let is_completion = request.method == Method::POST
+                    && request.uri.query().is_some_and(|query| query.contains("uploadId"));
+                let verifier =
+                    if is_completion { Verifier::of_md5 } else { Verifier::new }(&request.headers)?;
+                let sha256 = from_hex(sha256).filter(|sum| sum.len() == 32).map(|sum| (Sha256::new(), sum));
+                state.document = Some(Box::new(Document { verifier, sha256 }));
+                state.room = MAX_DOCUMENT_BYTES as u64;
+            }
+        }
+        if state.incoming.size_hint().lower() > state.room {
+            return Err(state.too_large());
+        }
+        Ok(if state.has_ended { Body::empty() } else { Body::http_body(self.clone()) })
+    }
+
+    /// Once the request is answered: why its body failed, if it has.
+    pub fn take_failure(&self) -> Option<S3Error> {
+        self.0.lock().failure.take()
+    }
+
+    /// Disposes of what has not been read.
+    pub fn finish(self, response: &mut http::Response<Body>) {
+        let state = self.0.lock();
+        if state.has_ended {
+            return;
+        }
+        let is_silent = state.silence.as_ref().is_some_and(|silence| silence.is_elapsed());
+        if state.is_held_back || is_silent || state.incoming.size_hint().lower() > MAX_DRAINED_BYTES {
+            response.headers_mut().insert(http::header::CONNECTION, HeaderValue::from_static("close"));
+            return;
+        }
+        drop(state);
+        tokio::spawn(tokio::time::timeout(DRAIN_TIMEOUT, async move {
+            let next = |context: &mut Context| Pin::new(&mut self.0.lock().incoming).poll_frame(context);
+            while let Some(Ok(_)) = poll_fn(next).await {}
+        }));
+    }
+}
+
+impl State {
+    fn too_large(&self) -> S3Error {
+        match self.document {
+            Some(_) => {
+                s3_error!(MaxMessageLengthExceeded, "this body has {MAX_DOCUMENT_BYTES} bytes at most")
+            }
+            None => {
+                s3_error!(EntityTooLarge, "a form has {MAX_FORM_BYTES} bytes at most: use a presigned PUT")
+            }
+        }
+    }
+
+    fn poll_piece(&mut self, context: &mut Context) -> Poll<S3Result<Option<Bytes>>> {
+        loop {
+            if let Some(piece) = self.output.pop_front() {
+                return Poll::Ready(Ok(Some(piece)));
+            }
+            match &mut self.chunks {
+                Some(chunks) if !self.input.is_empty() => chunks.step(&mut self.input, &mut self.output)?,
+                None if !self.input.is_empty() => {
+                    return Poll::Ready(Ok(Some(std::mem::take(&mut self.input))));
+                }
+                Some(chunks) if self.has_ended && !chunks.is_complete() => {
+                    return Poll::Ready(Err(s3_error!(
+                        IncompleteBody,
+                        "the body ends before its last chunk"
+                    )));
+                }
+                _ if self.has_ended => return Poll::Ready(Ok(None)),
+                _ => ready!(self.poll_input(context))?,
+            }
+        }
+    }
+
+    fn poll_input(&mut self, context: &mut Context) -> Poll<S3Result<()>> {
+        self.is_held_back = false;
+        let Poll::Ready(frame) = Pin::new(&mut self.incoming).poll_frame(context) else {
+            let silence = self.silence.get_or_insert_with(|| Box::pin(tokio::time::sleep(SILENCE_TIMEOUT)));
+            ready!(silence.as_mut().poll(context));
+            let seconds = SILENCE_TIMEOUT.as_secs();
+            return Poll::Ready(Err(s3_error!(
+                RequestTimeout,
+                "nothing of the body has arrived for {seconds} s"
+            )));
+        };
+        self.silence = None;
+        self.has_ended = !matches!(frame, Some(Ok(_))) || self.incoming.is_end_stream();
+        let frame = frame.transpose().map_err(|_| s3_error!(IncompleteBody, "the body has broken off"))?;
+        self.input = frame.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
+        self.room = self.room.checked_sub(self.input.len() as u64).ok_or_else(|| self.too_large())?;
+        if let Some(document) = &mut self.document {
+            document.verifier.update(&self.input);
+            document.sha256.iter_mut().for_each(|(hasher, _)| hasher.update(&self.input));
+        }
+        if let Some(document) = self.document.take_if(|_| self.has_ended) {
+            if document.sha256.is_some_and(|(hasher, signed)| signed != hasher.finalize()) {
+                return Poll::Ready(Err(sha256_mismatch()));
+            }
+            document.verifier.finish(None)?;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl http_body::Body for Intake {
+    type Data = Bytes;
+    type Error = &'static str;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let mut state = self.0.lock();
+        if state.failure.is_none() {
+            match ready!(state.poll_piece(context)) {
+                Ok(piece) => return Poll::Ready(piece.map(|piece| Ok(Frame::data(piece)))),
+                Err(failure) => state.failure = Some(failure),
+            }
+        }
+        Poll::Ready(Some(Err("the body has failed")))
+    }
+
+    /// Only right before the first read, which is when `s3s` asks.
+    fn size_hint(&self) -> SizeHint {
+        self.0.lock().incoming.size_hint()
+    }
+}

@@ -1,0 +1,153 @@
+//! What a request is for.
+//!
+//! Reads and writes of objects have no XML, and are served as a custom route of `s3s`. That spares the most frequent requests its search
+//! for every header of S3, and lets through what S3 takes and `s3s` does not, such as `Expires: 0` or a list of ETags.
+
+use http::Method;
+use http::request::Parts;
+use s3s::host::{S3Host, VirtualHost};
+use s3s::path::{ParseS3PathError, S3Path, parse_virtual_hosted_style};
+use s3s::{S3Result, s3_error};
+
+use crate::text::{header, parse_query, percent_decode};
+
+/// Under which `bucket.domain` names a bucket. Every other host is addressed in path style.
+#[derive(Clone)]
+pub struct Domains(Vec<String>);
+
+impl Domains {
+    pub fn new(domains: &[String]) -> Domains {
+        let domains = domains.iter().map(|domain| without_port(domain).to_ascii_lowercase());
+        Domains(domains.chain(["localhost".into()]).collect())
+    }
+
+    fn bucket<'a>(&self, host: &'a str) -> Option<&'a str> {
+        let host = without_port(host);
+        let before = |domain: &String| {
+            let (before, end) = host.split_at_checked(host.len().checked_sub(domain.len())?)?;
+            (end.eq_ignore_ascii_case(domain) && (before.is_empty() || before.ends_with('.')))
+                .then_some(before)
+        };
+        // The longest domain counts.
+        let bucket = self.0.iter().filter_map(before).min_by_key(|before| before.len())?.strip_suffix('.');
+        bucket.filter(|_| host.parse::<std::net::IpAddr>().is_err())
+    }
+}
+
+fn without_port(host: &str) -> &str {
+    host.rsplit_once(':').map_or(host, |(name, _)| name)
+}
+
+impl S3Host for Domains {
+    fn parse_host_header<'a>(&'a self, host: &'a str) -> S3Result<VirtualHost<'a>> {
+        Ok(self.bucket(host).into_iter().fold(VirtualHost::new(host), VirtualHost::with_bucket))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// GetObject and HeadObject.
+    Read,
+    Put,
+    PutPart,
+    Rename,
+    Transaction,
+    /// This and the next are routed by `s3s`.
+    Form,
+    Other,
+}
+
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Empty for the list of buckets, and otherwise valid.
+    pub bucket: String,
+    /// Empty for the bucket itself.
+    pub key: String,
+    pub query: Vec<(String, String)>,
+}
+
+impl Target {
+    pub fn parse(request: &Parts, domains: &Domains) -> S3Result<Target> {
+        let not_utf8 = || s3_error!(InvalidURI, "the address is not UTF-8 once it is decoded");
+        let path = percent_decode(request.uri.path()).ok_or_else(not_utf8)?;
+        let query = parse_query(request.uri.query().unwrap_or_default()).ok_or_else(not_utf8)?;
+        let bucket = header(&request.headers, "host").and_then(|host| domains.bucket(host));
+        let (bucket, key) = match parse_virtual_hosted_style(bucket, &path) {
+            Ok(S3Path::Root) => Default::default(),
+            Ok(S3Path::Bucket { bucket }) => (bucket.into(), String::new()),
+            Ok(S3Path::Object { bucket, key }) => (bucket.into(), key.into()),
+            Err(ParseS3PathError::InvalidPath) => {
+                return Err(s3_error!(InvalidURI, "a path begins with a slash"));
+            }
+            Err(ParseS3PathError::KeyTooLong) => {
+                return Err(s3_error!(KeyTooLongError, "a key has 1024 bytes at most"));
+            }
+            Err(ParseS3PathError::InvalidBucketName) => {
+                return Err(s3_error!(
+                    InvalidBucketName,
+                    "the name of a bucket has 3 to 63 small letters, digits, dots and dashes, and begins and ends \
+                     with a letter or a digit"
+                ));
+            }
+        };
+        Ok(Target { bucket, key, query })
+    }
+
+    pub fn parameter(&self, name: &str) -> Option<&str> {
+        self.query.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// `subresource`: the parameter that selects the operation, if there is one.
+    pub(super) fn kind(&self, request: &Parts, subresource: Option<&str>) -> Kind {
+        let is_form = |text: &str| text.to_ascii_lowercase().trim_start().starts_with("multipart/form-data");
+        let is_copy = || request.headers.contains_key("x-amz-copy-source");
+        match (&request.method, self.key.is_empty(), subresource) {
+            (&Method::GET | &Method::HEAD, false, None) => Kind::Read,
+            (&Method::PUT, false, None) if !is_copy() => Kind::Put,
+            (&Method::PUT, false, Some("uploadId")) if !is_copy() => Kind::PutPart,
+            (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
+            (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
+                Kind::Form
+            }
+            (&Method::POST, true, Some("transaction")) => Kind::Transaction,
+            _ => Kind::Other,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(host: &str, uri: &str) -> Result<(String, String), String> {
+        let request = http::Request::get(uri).header("host", host).body(()).unwrap().into_parts().0;
+        let domains = Domains::new(&["example.com".into(), "S3.example.com:9000".into()]);
+        Target::parse(&request, &domains)
+            .map(|it| (it.bucket, it.key))
+            .map_err(|it| it.code().as_str().into())
+    }
+
+    #[test]
+    fn only_a_host_within_a_domain_names_a_bucket() {
+        for host in
+            ["localhost:1", "s3.example.com", "192.0.2.1:80", "[::1]:80", "notlocalhost", "a.example.org"]
+        {
+            assert_eq!(target(host, "/web/a"), Ok(("web".into(), "a".into())), "{host}");
+        }
+        for host in ["my.web.localhost:1", "my.web.s3.Example.com", "my.web.example.com"] {
+            assert_eq!(target(host, "/web/a"), Ok(("my.web".into(), "web/a".into())), "{host}");
+        }
+    }
+
+    #[test]
+    fn keys_stay_as_they_are() {
+        assert_eq!(target("localhost", "/web//../a+%2B%2541%00"), Ok(("web".into(), "/../a++%41\0".into())));
+    }
+
+    #[test]
+    fn no_address_names_a_bucket_of_the_store() {
+        for (host, uri) in [("localhost", "/.keys/a"), ("localhost", "/%2Ekeys"), (".keys.localhost", "/a")] {
+            assert_eq!(target(host, uri), Err("InvalidBucketName".into()), "{host}{uri}");
+        }
+    }
+}
