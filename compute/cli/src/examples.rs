@@ -17,13 +17,13 @@ use crate::input;
 
 #[derive(Args, Deserialize, Serialize)]
 pub struct Files {
-    /// A pattern as in a shell. A folder means the files in it
+    /// A pattern as in a shell, which may begin with s3://BUCKET/. A folder means the files in it
     files: String,
 }
 
 #[derive(Args, Deserialize, Serialize)]
 pub struct Links {
-    /// A pattern as in a shell. A folder means the files in it
+    /// A pattern as in a shell, which may begin with s3://BUCKET/. A folder means the files in it
     files: String,
     #[arg(long, default_value_t = 10)]
     rounds: usize,

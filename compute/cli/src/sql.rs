@@ -20,7 +20,7 @@ pub struct Query {
     /// For example: SELECT count(*) FROM words. Without it, queries are read from a prompt or from the standard input, with semicolons
     /// between them
     query: Option<String>,
-    /// A table, as NAME=PATTERN. The extension tells its format: csv, json, parquet; others are text with the column `line`.
+    /// A table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The extension tells its format: csv, json, parquet; others are text with the column `line`.
     /// NAME=keys:PREFIX has keys of the store, with the columns `key` and `value`
     #[arg(long = "table", value_name = "NAME=PATTERN", value_parser = parse_table)]
     tables: Vec<(String, String)>,

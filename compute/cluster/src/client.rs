@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
+use quorate_storage::{File, absolute, check_free, files_in, remove_folder};
 use serde_json::Value;
 use tokio::time::interval;
 
@@ -26,10 +27,8 @@ pub struct Request {
 /// Writes a job into the store, and returns its id.
 pub async fn submit(store: &Client, request: Request) -> Result<String, Error> {
     let Request { name, parameters, output, keys, partitions } = request;
-    if output.exists() {
-        return Err(Error::new(format!("cannot write {}: it exists already", output.display())));
-    }
-    let output = std::path::absolute(output)?;
+    check_free(&output).map_err(|error| Error::output(&output, error))?;
+    let output = absolute(&output)?;
     let state = State::Queued;
     let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
     let value = serde_json::to_vec(&record).map_err(|error| Error::new(error.to_string()))?;
@@ -164,21 +163,12 @@ impl Screen {
     }
 }
 
-/// The files of an output, in order.
-pub fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let paths = std::fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path()));
-    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
-    paths.sort();
-    Ok(paths)
-}
-
 /// Prints the files of an output, and removes them.
 pub fn print_and_remove(folder: &Path) -> Result<(), Error> {
     let mut out = io::stdout().lock();
-    let printed = files(folder)?
-        .iter()
-        .try_for_each(|path| io::copy(&mut std::fs::File::open(path)?, &mut out).map(drop));
-    std::fs::remove_dir_all(folder)?;
+    let printed =
+        files_in(folder)?.iter().try_for_each(|path| io::copy(&mut File::open(path)?, &mut out).map(drop));
+    remove_folder(folder)?;
     match printed {
         // Its reader has seen enough.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),

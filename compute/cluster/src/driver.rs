@@ -5,6 +5,7 @@
 //! schedulers that believe to lead, one makes the output visible, and a job that was cancelled stays so.
 
 use std::convert::Infallible;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
 use quorate_dataset::cluster::{Part, commit};
 use quorate_dataset::{Context, Settings};
+use quorate_storage::{check_free, create_folder, hidden_beside, is_in_bucket, remove_folder};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -32,8 +34,8 @@ pub struct Driver {
     /// The key of the leadership, and the revision that made it.
     pub leadership: (Vec<u8>, i64),
     pub lease: i64,
-    /// A folder that all machines reach.
-    pub folder: PathBuf,
+    /// A folder that all machines reach. None for the default.
+    pub folder: Option<PathBuf>,
     pub executors: watch::Receiver<Keys>,
     /// See [`crate::record::build`].
     pub build: String,
@@ -153,10 +155,10 @@ impl Driver {
     /// Writes the output's files into a folder that nobody looks at.
     async fn compute(&self, held: &Held) -> Result<Files, Error> {
         let record = &held.record;
-        let folders = |attempt: u32| {
-            let attempt = format!("{}-{attempt}", held.id);
-            Ok::<_, Error>((self.folder.join(format!(".{attempt}")), partial(&record.output, &attempt)?))
-        };
+        let failed = |error| Error::output(&record.output, error);
+        check_free(&record.output).map_err(failed)?;
+        let folders =
+            |attempt| self.folders(&record.output, &format!("{}-{attempt}", held.id)).map_err(failed);
         for earlier in 1..record.attempts {
             // What a scheduler has left that died.
             let (scratch, partial) = folders(earlier)?;
@@ -200,6 +202,16 @@ impl Driver {
         Ok(Files { folder: partial.keep(), parts, counters, lineage, extension, is_escaped })
     }
 
+    /// An attempt's folder for what its tasks share, and that for its files until the output is complete. The second is beside the
+    /// output, so that a change of names is enough.
+    fn folders(&self, output: &Path, attempt: &str) -> io::Result<(PathBuf, PathBuf)> {
+        let scratch = match &self.folder {
+            None if is_in_bucket(output) => hidden_beside(output, &format!("scratch-{attempt}"))?,
+            folder => folder.clone().unwrap_or_else(std::env::temp_dir).join(format!(".{attempt}")),
+        };
+        Ok((scratch, hidden_beside(output, &format!("partial-{attempt}"))?))
+    }
+
     /// The processors of all executors.
     fn cores(&self) -> usize {
         let executors = self.executors.borrow();
@@ -238,7 +250,7 @@ struct Scratch(PathBuf);
 
 impl Scratch {
     fn new(path: PathBuf) -> Result<Self, Error> {
-        std::fs::create_dir_all(&path)
+        create_folder(&path)
             .map_err(|error| Error::new(format!("cannot create {}: {error}", path.display())))?;
         Ok(Scratch(path))
     }
@@ -251,19 +263,9 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if !self.0.as_os_str().is_empty() {
-            let _ = std::fs::remove_dir_all(&self.0);
+            let _ = remove_folder(&self.0);
         }
     }
-}
-
-/// Where an attempt's files are until the output is complete: beside it, so that a change of names is enough.
-fn partial(output: &Path, attempt: &str) -> Result<PathBuf, Error> {
-    let failed = |cause| Error::new(format!("cannot write {}: {cause}", output.display()));
-    if output.exists() {
-        return Err(failed("it exists already"));
-    }
-    let name = output.file_name().ok_or_else(|| failed("it has no name"))?;
-    Ok(output.with_file_name(format!(".{}.partial-{attempt}", name.to_string_lossy())))
 }
 
 fn make_visible(files: &Files, output: &Path) -> Result<(), Error> {
@@ -273,6 +275,5 @@ fn make_visible(files: &Files, output: &Path) -> Result<(), Error> {
         records: *records,
     };
     let parts: Vec<Part> = files.parts.iter().map(part).collect();
-    commit(&files.folder, &parts, &files.extension, output)
-        .map_err(|error| Error::new(format!("cannot write {}: {error}", output.display())))
+    commit(&files.folder, &parts, &files.extension, output).map_err(|error| Error::output(output, error))
 }

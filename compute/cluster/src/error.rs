@@ -1,6 +1,7 @@
 //! What can go wrong on a cluster.
 
 use std::fmt;
+use std::path::Path;
 
 /// A message for whoever runs the command.
 #[derive(Clone, Debug)]
@@ -9,6 +10,10 @@ pub struct Error(pub String);
 impl Error {
     pub fn new(cause: impl Into<String>) -> Self {
         Error(cause.into())
+    }
+
+    pub(crate) fn output(path: &Path, cause: std::io::Error) -> Self {
+        Error(format!("cannot write {}: {cause}", path.display()))
     }
 }
 

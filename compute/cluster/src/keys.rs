@@ -1,7 +1,6 @@
 //! The store's keys as input and output of jobs.
 
 use std::borrow::Cow;
-use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,6 +8,7 @@ use std::sync::Arc;
 use etcd_client::{Client, Compare, GetOptions, Txn, TxnOp};
 use quorate_dataset::cluster::unescape;
 use quorate_dataset::{Context, Dataset, Text};
+use quorate_storage::File;
 use tokio::runtime::Builder;
 
 use crate::error::Error;

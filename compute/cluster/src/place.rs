@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_dataset::{Context, Settings};
+use quorate_storage::{files_in, is_in_bucket, unique_name};
 use serde_json::Value;
+use tempfile::TempDir;
 
-use crate::client::{Request, files, print_and_remove, submit, wait};
+use crate::client::{Request, print_and_remove, submit, wait};
 use crate::error::Error;
 use crate::jobs::{Job, Jobs};
 use crate::keys::{connect, put_lines};
@@ -28,10 +30,10 @@ pub struct Place {
     #[arg(long, global = true, value_name = "MIB", conflicts_with = "cluster")]
     pub memory: Option<usize>,
     /// An existing folder for what does not fit into memory [default: the system's for temporary files]. On a cluster, all machines
-    /// must reach it under this path
+    /// must reach it under this path, or it is s3://BUCKET/FOLDER: a result without --output passes through it
     #[arg(long, global = true, value_name = "FOLDER")]
     pub scratch: Option<PathBuf>,
-    /// A new folder for the result, instead of printing it
+    /// A new folder for the result, on a disk or as s3://BUCKET/FOLDER, instead of printing it
     #[arg(long, global = true, value_name = "FOLDER")]
     pub output: Option<PathBuf>,
     /// Put the result into the store: each line is a key without this prefix, a tab, and a value
@@ -44,6 +46,11 @@ pub struct Place {
 impl Place {
     /// A context of this process, whose actions end at Ctrl-C and SIGTERM. At a prompt, SIGTERM ends the process, as usual.
     pub fn context(&self, is_prompt: bool) -> Result<Context, Error> {
+        if is_in_bucket(&self.scratch()) {
+            return Err(Error::new(
+                "--scratch must be a folder on a disk, unless the job runs with --cluster",
+            ));
+        }
         let default = Settings::default();
         let cx = Context::with(&Settings {
             partitions: self.partitions.unwrap_or(default.partitions),
@@ -106,7 +113,7 @@ impl Place {
 
     #[tokio::main]
     async fn put(&self, folder: &Path, prefix: &str, is_escaped: bool) -> Result<(), Error> {
-        put_lines(&self.store.connect().await?, &files(folder)?, prefix, &[], is_escaped).await
+        put_lines(&self.store.connect().await?, &files_in(folder)?, prefix, &[], is_escaped).await
     }
 
     /// The store's revision, at which a job can read keys.
@@ -116,12 +123,23 @@ impl Place {
         Ok(answer.header().map_or(0, |header| header.revision()))
     }
 
+    /// The folder that a cluster is to make for the result, and a temporary one around it.
+    fn target(&self) -> io::Result<(PathBuf, Option<TempDir>)> {
+        const PREFIX: &str = "quorate-output-";
+        if let Some(output) = &self.output {
+            return Ok((output.clone(), None));
+        }
+        if is_in_bucket(&self.scratch()) {
+            return Ok((self.scratch().join(format!("{PREFIX}{}", unique_name())), None));
+        }
+        let parent = tempfile::Builder::new().prefix(PREFIX).tempdir_in(self.scratch())?;
+        Ok((parent.path().join("lines"), Some(parent)))
+    }
+
     #[tokio::main]
     async fn run_on_cluster(&self, name: &str, parameters: Value) -> Result<(), Error> {
         let store = self.store.connect().await?;
-        // Only its name is taken: the job makes the folder.
-        let unnamed = tempfile::Builder::new().prefix("quorate-output-").tempdir_in(self.scratch())?;
-        let target = self.output.clone().unwrap_or_else(|| unnamed.path().join("lines"));
+        let (target, _parent) = self.target()?;
         let request = Request {
             name: name.to_owned(),
             parameters,
@@ -144,7 +162,7 @@ impl Place {
 
 /// A path or a pattern as other processes need it.
 pub fn absolute(path: &str) -> Result<String, Error> {
-    Ok(std::path::absolute(path)?.to_string_lossy().into_owned())
+    Ok(quorate_storage::absolute(Path::new(path))?.to_string_lossy().into_owned())
 }
 
 fn print(lines: &[impl AsRef<str>]) -> io::Result<()> {

@@ -5,14 +5,14 @@
 //! same numbers.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
 use std::io::{self, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_dataset::cluster::{Plan, Report, StageExec};
 use quorate_dataset::datafusion::physical_plan::repartition::RepartitionExec;
 use quorate_dataset::datafusion::physical_plan::sorts::sort::SortExec;
 use quorate_dataset::datafusion::physical_plan::union::UnionExec;
+use quorate_storage::{File, concurrently, files_in};
 use serde::{Deserialize, Serialize};
 
 /// What a stage has done, with one partition or with all.
@@ -55,23 +55,16 @@ pub fn write(folder: &Path, reports: Vec<Report>) -> io::Result<()> {
     let Some((node, partition)) = lines.iter().map(|(node, partition, _)| (node, partition)).min() else {
         return Ok(());
     };
-    fs::create_dir_all(folder)?;
-    let file = tempfile::NamedTempFile::new_in(folder)?;
-    serde_json::to_writer(&file, &lines)?;
-    file.persist(folder.join(format!("{node}-{partition}")))?;
-    Ok(())
+    quorate_storage::write(folder, &format!("{node}-{partition}"), serde_json::to_vec(&lines)?)
 }
 
 /// The totals of all tasks. What several tasks needed, each has done for itself; it counts once.
 pub fn read(folder: &Path) -> io::Result<Stages> {
+    let lines = |path: &PathBuf| -> io::Result<Vec<Line>> {
+        Ok(serde_json::from_reader(BufReader::new(File::open(path)?))?)
+    };
     let mut partitions = BTreeMap::new();
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        // Those that begin with a dot are being written, by an attempt that came too late.
-        if entry.file_name().as_encoded_bytes().starts_with(b".") {
-            continue;
-        }
-        let lines: Vec<Line> = serde_json::from_reader(BufReader::new(File::open(entry.path())?))?;
+    for lines in concurrently(&files_in(folder)?, lines)? {
         partitions.extend(lines.into_iter().map(|(node, partition, counts)| ((node, partition), counts)));
     }
     let mut totals = Stages::new();

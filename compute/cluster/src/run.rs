@@ -15,11 +15,11 @@ use ballista_scheduler::scheduler_server::SchedulerServer;
 use datafusion_proto::protobuf::{LogicalPlanNode, PhysicalPlanNode};
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
-use quorate_dataset::Error;
-use quorate_dataset::cluster::{Cluster, Output, Plan, SchemaMismatch};
+use quorate_dataset::cluster::{Cluster, Output, Plan, SchemaMismatch, environment};
 use quorate_dataset::datafusion::arrow::record_batch::RecordBatch;
 use quorate_dataset::datafusion::error::{DataFusionError, Result};
 use quorate_dataset::datafusion::prelude::{SessionConfig, SessionContext};
+use quorate_dataset::{Error, Settings};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{interval, sleep};
@@ -137,7 +137,8 @@ impl Run {
     async fn attempt(&self, plan: &Plan) -> Result<Output, Failure> {
         let partitions = plan.properties().output_partitioning().partition_count();
         let config = ballista(SessionConfig::new().with_target_partitions(self.partitions));
-        let context = Arc::new(SessionContext::new_with_config(config));
+        let context =
+            Arc::new(SessionContext::new_with_config_rt(config, environment(&Settings::default())?));
         let (sender, statuses) = mpsc::channel(64);
         let server = &self.scheduler.server;
         let id = server.submit_physical_plan(&self.name, context, plan.clone(), Some(sender)).await?;
@@ -150,7 +151,13 @@ impl Run {
             Failure::Lost(format!("the result was lost before it could be fetched: {cause}"))
         })?;
         let folder = reports_folder(self.folder.clone(), &id);
-        let reports = reports::read(&folder).map_err(DataFusionError::from)?;
+        let reports = reports::read(&folder).map_err(|error| {
+            let remedy = "all machines must reach the scheduler's --folder";
+            DataFusionError::from(Error::Engine(format!(
+                "cannot read {}: {error}; {remedy}",
+                folder.display()
+            )))
+        })?;
         reports::check(plan, &reports).map_err(Failure::Lost)?;
         Ok(Output { partitions, counters: reports::counters(&reports) })
     }

@@ -42,7 +42,8 @@ pub struct Options {
     pub store: Access,
     #[command(flatten)]
     pub listen: Listen,
-    /// A folder that all machines of the cluster reach under this path [default: the system's for temporary files]
+    /// A folder that all machines of the cluster reach under this path, such as s3://BUCKET/FOLDER [default: beside an output that is
+    /// in a bucket, and otherwise the system's for temporary files]
     #[arg(long, value_name = "FOLDER")]
     pub folder: Option<PathBuf>,
     #[command(flatten)]
@@ -100,7 +101,7 @@ async fn lead(
         scheduler: scheduler.clone(),
         leadership,
         lease: lease.id,
-        folder: options.folder.clone().unwrap_or_else(std::env::temp_dir),
+        folder: options.folder.clone(),
         executors: executors.clone(),
         build,
     });

@@ -28,7 +28,8 @@ use crate::step::{Flow, Step};
 
 /// The place where datasets are computed: threads of this process, or a cluster.
 ///
-/// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it. Nothing is read before an
+/// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it. Paths that begin with `s3://`
+/// are in a bucket of the server that the `AWS_*` variables name. Nothing is read before an
 /// action runs, so it is also an action that reports a missing file or a wrong query.
 #[derive(Clone)]
 pub struct Context(Arc<Engine>);

@@ -27,6 +27,7 @@ use crate::node::{Node, Planner};
 use crate::remote::{Cluster, Remote, run};
 use crate::source::external;
 use crate::source::inputs::Inputs;
+use crate::source::stores::Stores;
 use crate::spill::SpillFolder;
 use crate::stage::Threads;
 use crate::sum::sum;
@@ -84,7 +85,8 @@ pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionErr
     let memory = Arc::new(Memory::new(settings.memory_bytes));
     let folder = SpillFolder::new(settings.scratch.clone().unwrap_or_else(std::env::temp_dir));
     let disk = DiskManagerBuilder::default().with_temp_file_factory(Arc::new(folder));
-    RuntimeEnvBuilder::new().with_memory_pool(memory).with_disk_manager_builder(disk).build_arc()
+    let builder = RuntimeEnvBuilder::new().with_object_store_registry(Arc::new(Stores::default()));
+    builder.with_memory_pool(memory).with_disk_manager_builder(disk).build_arc()
 }
 
 pub struct Engine {

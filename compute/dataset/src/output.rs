@@ -2,12 +2,10 @@
 //!
 //! Tasks write into a folder beside the output, whose name begins with a dot, each under a name of its own, and report what
 //! they have written. Only when all have succeeded do the files get their final names, and last the folder: what exists under
-//! the output's name is complete. A failure removes all of it.
+//! the output's name is complete. A failure removes all of it. [`storage::publish`] says how that differs in a bucket.
 
-use std::fs::{self, File, Permissions};
 use std::io::{self, BufWriter, ErrorKind, Write};
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
@@ -16,7 +14,7 @@ use datafusion::parquet::arrow::ArrowWriter;
 use datafusion::parquet::basic::Compression;
 use datafusion::parquet::file::properties::WriterProperties;
 use quorate_reader::{Format, Options};
-use tempfile::{Builder, TempDir};
+use quorate_storage::{self as storage, NewFile, Purpose};
 
 use crate::context::Context;
 use crate::dataset::Dataset;
@@ -41,7 +39,7 @@ pub struct Part {
 }
 
 /// Writes one partition to a file, and returns the number of records.
-type WritePart = dyn Fn(&Task, &mut [Input], &mut File) -> Flow<u64> + Send + Sync;
+type WritePart = dyn Fn(&Task, &mut [Input], &mut NewFile) -> Flow<u64> + Send + Sync;
 
 /// Writes the rows of a table in some format.
 pub trait TableWriter: Send {
@@ -53,56 +51,44 @@ pub trait TableWriter: Send {
 
 /// Gives the parts their final names, and then the output its own. May be repeated, by anybody, until it succeeds.
 ///
-/// What else is in `partial` is lost: tasks that failed have left it there, or are still writing. So the parts move to a folder
-/// that no task knows.
-///
 /// # Errors
 /// Something else has the name of the output.
 pub fn commit(partial: &Path, parts: &[Part], extension: &str, folder: &Path) -> io::Result<()> {
-    let complete = partial.join("complete");
-    let is_left = |part: &Part| partial.join(&part.name).exists();
-    let was_done = folder.exists() && !complete.exists() && !parts.iter().any(is_left);
-    if !was_done {
-        fs::create_dir_all(&complete)?;
-        for part in parts {
-            let to = complete.join(format!("part-{:05}{extension}", part.partition));
-            match fs::rename(partial.join(&part.name), &to) {
-                // It has been renamed before.
-                Err(error) if error.kind() == ErrorKind::NotFound && to.exists() => {}
-                renamed => renamed?,
-            }
-        }
-        File::open(&complete)?.sync_all()?;
-        fs::rename(&complete, folder)?;
-    }
-    match fs::remove_dir_all(partial) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
+    let names = |part: &Part| (part.name.clone(), format!("part-{:05}{extension}", part.partition));
+    storage::publish(partial, &parts.iter().map(names).collect::<Vec<_>>(), folder)
+}
+
+/// A new folder beside `folder`, whose name begins with a dot. It is removed unless it is kept.
+struct Partial {
+    path: PathBuf,
+    is_kept: bool,
+}
+
+impl Partial {
+    fn beside(folder: &Path) -> io::Result<Self> {
+        storage::check_free(folder)?;
+        // Short enough to leave room for the output's name within the 255 bytes of a file's.
+        let path = storage::hidden_beside(folder, &format!("partial-{:.16}", storage::unique_name()))?;
+        storage::create_folder(&path)?;
+        Ok(Partial { path, is_kept: false })
     }
 }
 
-/// A new folder beside `folder`, whose name begins with a dot.
-fn partial(folder: &Path) -> io::Result<TempDir> {
-    if folder.exists() {
-        return Err(io::Error::other("it exists already"));
+impl Drop for Partial {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            // What stays is hidden.
+            let _ = storage::remove_folder(&self.path);
+        }
     }
-    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let name = folder.file_name().ok_or_else(|| io::Error::other("it has no name"))?;
-    fs::create_dir_all(parent)?;
-    let prefix = format!(".{}.partial-", name.to_string_lossy());
-    Builder::new().prefix(&prefix).permissions(Permissions::from_mode(0o777)).tempdir_in(parent)
 }
 
 fn write_part(step: Step, task: &Task, inputs: &mut [Input], write: &WritePart) -> Flow<(u64, Text, u64)> {
     let folder: String = first(task.side.as_ref())?;
     let failed = |error: io::Error| Error::step(step, format!("cannot write to {folder}: {error}"));
-    let mut part = Builder::new();
-    let part = part.prefix("task-").permissions(Permissions::from_mode(0o666));
-    let mut part = part.tempfile_in(&folder).map_err(failed)?;
-    let records = write(task, inputs, part.as_file_mut())?;
-    part.as_file().sync_all().map_err(failed)?;
-    let (_, path) = part.keep().map_err(|error| failed(error.error))?;
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut part = NewFile::create(Path::new(&folder), "task-", Purpose::Output).map_err(failed)?;
+    let records = write(task, inputs, &mut part)?;
+    let name = part.keep().map_err(failed)?;
     Ok((task.partition as u64, Text::from(name), records))
 }
 
@@ -132,9 +118,13 @@ impl FileOutput {
     /// Writes the files into a new folder, and returns the number of records.
     pub fn save(&self, folder: &Path) -> Result<u64, Error> {
         let failed = |error: io::Error| Error::Output { path: folder.to_owned(), cause: error.to_string() };
-        let partial = partial(folder).map_err(failed)?;
-        let parts = self.write(partial.path())?;
-        commit(partial.path(), &parts, self.extension, folder).map_err(failed)?;
+        let mut partial = Partial::beside(folder).map_err(failed)?;
+        let parts = self.write(&partial.path)?;
+        let committed = commit(&partial.path, &parts, self.extension, folder);
+        // A rename that is still under way must not find half of the files.
+        let is_refused = committed.as_ref().is_err_and(|error| error.kind() == ErrorKind::AlreadyExists);
+        partial.is_kept = storage::is_in_bucket(folder) && !is_refused;
+        committed.map_err(failed)?;
         Ok(parts.iter().map(|part| part.records).sum())
     }
 }
@@ -162,7 +152,7 @@ impl<T: 'static> Dataset<T> {
         T: Line,
     {
         let produce = self.produce.clone();
-        let write = move |task: &Task, inputs: &mut [Input], file: &mut File| {
+        let write = move |task: &Task, inputs: &mut [Input], file: &mut NewFile| {
             let (mut records, mut file) = (0, BufWriter::with_capacity(1 << 16, file));
             let failed = |error| Error::step(step, format!("cannot write the output: {error}"));
             produce(task, inputs, &mut |record| {
@@ -192,9 +182,9 @@ impl Context {
             let answer = Columns(Table::Query(query.to_owned(), self.session().state_weak_ref()));
             rows.inputs = vec![Arc::new(Node::Source { step, source: Box::new(Whole(answer)) })];
         }
-        let write = move |_: &Task, inputs: &mut [Input], file: &mut File| {
+        let write = move |_: &Task, inputs: &mut [Input], file: &mut NewFile| {
             let failed = |error| Error::step(step, format!("cannot write the output: {error}"));
-            let file = BufWriter::with_capacity(1 << 16, file.try_clone().map_err(failed)?);
+            let file = BufWriter::with_capacity(1 << 16, file.clone());
             let (mut rows, mut writer) = (0, writer(&inputs[0].schema(), Box::new(file)));
             while let Some(batch) = inputs[0].next()? {
                 rows += batch.num_rows() as u64;
@@ -220,7 +210,7 @@ impl<T: Row> Dataset<T> {
         let named =
             schema.fields().iter().zip(columns).map(|(field, &name)| Field::clone(field).with_name(name));
         let schema = Arc::new(Schema::new(named.collect::<Vec<_>>()));
-        let write = move |task: &Task, inputs: &mut [Input], file: &mut File| {
+        let write = move |task: &Task, inputs: &mut [Input], file: &mut NewFile| {
             write_parquet(step, file, &schema, |out| {
                 let (mut records, mut encoder) = (0, Encoder::<T>::new(out));
                 produce(task, inputs, &mut |record| {
@@ -252,7 +242,7 @@ impl<T: Row> Dataset<T> {
 
 fn write_parquet(
     step: Step,
-    file: &mut File,
+    file: &mut NewFile,
     schema: &SchemaRef,
     produce: impl FnOnce(&mut dyn FnMut(RecordBatch) -> Flow) -> Flow<u64>,
 ) -> Flow<u64> {

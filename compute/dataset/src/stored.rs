@@ -1,18 +1,17 @@
 //! `persist` on a cluster: a file for each partition, in a folder that all machines reach.
 
-use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::arrow::ipc::reader::FileReader;
-use datafusion::arrow::ipc::writer::FileWriter;
+use datafusion::arrow::ipc::reader::StreamReader;
+use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
-use tempfile::Builder;
+use quorate_storage::{File, NewFile, Purpose};
 
 use crate::encode::{decode, encoded, first, records, single};
 use crate::error::Error;
@@ -71,20 +70,22 @@ fn write(step: Step, schema: &SchemaRef, task: &Task, inputs: &mut [Input]) -> F
     let folder: String = first(task.side.as_ref())?;
     let failed =
         |error: &dyn std::fmt::Display| Error::step(step, format!("cannot write to {folder}: {error}"));
-    let file = Builder::new().prefix("persist-").tempfile_in(&folder).map_err(|error| failed(&error))?;
-    let (file, path) = file.keep().map_err(|error| failed(&error))?;
-    let mut writer = FileWriter::try_new_buffered(file, schema).map_err(|error| failed(&error))?;
+    let file = NewFile::create(Path::new(&folder), "persist-", Purpose::Temporary)
+        .map_err(|error| failed(&error))?;
+    let mut writer = StreamWriter::try_new_buffered(file.clone(), schema).map_err(|error| failed(&error))?;
     while let Some(batch) = inputs[0].next()? {
         writer.write(&batch).map_err(|error| failed(&error))?;
     }
     writer.finish().map_err(|error| failed(&error))?;
-    Ok(path.to_string_lossy().into_owned())
+    writer.flush().map_err(|error| failed(&error))?;
+    let name = file.keep().map_err(|error| failed(&error))?;
+    Ok(Path::new(&folder).join(name).to_string_lossy().into_owned())
 }
 
 fn read(step: Step, path: &str, out: &mut dyn FnMut(RecordBatch) -> Flow) -> Flow {
     let failed = |error: &dyn std::fmt::Display| Error::step(step, format!("cannot read {path}: {error}"));
-    let file = File::open(path).map_err(|error| failed(&error))?;
-    for batch in FileReader::try_new_buffered(file, None).map_err(|error| failed(&error))? {
+    let file = File::open(Path::new(path)).map_err(|error| failed(&error))?;
+    for batch in StreamReader::try_new_buffered(file, None).map_err(|error| failed(&error))? {
         out(batch.map_err(|error| failed(&error))?)?;
     }
     Ok(())

@@ -1,10 +1,10 @@
 //! A file as UTF-8 text, whatever it is compressed with and encoded in.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use quorate_storage::File;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
@@ -51,7 +51,7 @@ impl Coding {
     /// Looks at the beginning of a file.
     pub fn detect(path: &Path, encoding: Option<&str>) -> io::Result<Self> {
         let mut head = vec![];
-        File::open(path)?.take(64).read_to_end(&mut head)?;
+        File::open_range(path, 0..64)?.read_to_end(&mut head)?;
         let compression = compression(&head);
         if compression.is_some() {
             head.clear();
@@ -92,9 +92,7 @@ impl Coding {
     /// A part of a plain file.
     pub fn open_part(&self, path: &Path, from: u64, to: u64) -> io::Result<Box<dyn Read + Send>> {
         let from = if from == 0 { self.mark_bytes() } else { from };
-        let mut file = File::open(path)?;
-        file.seek(SeekFrom::Start(from))?;
-        Ok(Box::new(file.take(to.saturating_sub(from))))
+        Ok(Box::new(File::open_range(path, from..to)?))
     }
 
     /// Where the text of a plain file begins.

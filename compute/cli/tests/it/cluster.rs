@@ -67,6 +67,9 @@ pub struct Cluster {
     pub program: PathBuf,
     pub schedulers: Vec<Process>,
     pub executors: Vec<Process>,
+    /// For all processes that start from now on.
+    pub variables: Vec<(&'static str, String)>,
+    pub s3_port: u16,
     url: String,
     _store: Process,
     folder: TempDir,
@@ -75,17 +78,22 @@ pub struct Cluster {
 impl Cluster {
     /// Executors have one processor each, so that a task that waits fills one.
     pub fn start(program: PathBuf, executors: usize) -> Self {
-        let folder = folder(&[]);
-        let (port, store) = start_store(folder.path());
-        let url = format!("http://127.0.0.1:{port}");
-        let mut cluster =
-            Cluster { program, schedulers: vec![], executors: vec![], url, _store: store, folder };
+        let mut cluster = Self::without_processes(program);
         cluster.add_scheduler();
         wait_until("a scheduler leads", || cluster.says("scheduler-0", "leads"));
         for _ in 0..executors {
             cluster.add_executor(&["--allow-commands"]);
         }
         cluster
+    }
+
+    /// Only the store runs.
+    pub fn without_processes(program: PathBuf) -> Self {
+        let folder = folder(&[]);
+        let (port, s3_port, store) = start_store(folder.path());
+        let url = format!("http://127.0.0.1:{port}");
+        let (schedulers, executors, variables) = (vec![], vec![], vec![]);
+        Cluster { program, schedulers, executors, variables, url, s3_port, _store: store, folder }
     }
 
     /// The store's.
@@ -95,13 +103,28 @@ impl Cluster {
 
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
-        command.args(arguments).env("ETCDCTL_ENDPOINTS", &self.url);
+        self.configure(command.args(arguments));
         command
     }
 
+    /// Sets the variables of a command, so that it reaches this store and no other.
+    pub fn configure(&self, command: &mut Command) {
+        command.env("ETCDCTL_ENDPOINTS", &self.url);
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"AWS_"))
+        {
+            command.env_remove(name);
+        }
+        command.envs(self.variables.iter().cloned());
+    }
+
     pub fn add_scheduler(&mut self) {
+        let folder = self.folder.path().to_str().unwrap().to_owned();
+        self.start_scheduler(&["--folder", &folder]);
+    }
+
+    pub fn start_scheduler(&mut self, flags: &[&str]) {
         let name = format!("scheduler-{}", self.schedulers.len());
-        let mut command = self.command(&["scheduler", "--folder", self.folder.path().to_str().unwrap()]);
+        let mut command = self.command(&[&["scheduler"], flags].concat());
         self.schedulers.push(start(&mut command, self.folder.path(), &name));
     }
 
@@ -176,12 +199,14 @@ impl Drop for Cluster {
     }
 }
 
-/// Returns its port. The port after that is the peers', and can be taken.
-fn start_store(folder: &Path) -> (u16, Process) {
+/// Returns its ports for clients and for S3. The port after the first is the peers', and can be taken.
+fn start_store(folder: &Path) -> (u16, u16, Process) {
     for _ in 0..20 {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [port, s3_port] = listeners.map(|listener| listener.local_addr().unwrap().port());
         let mut store = Command::new(&*STORE);
-        store.args(["dev", "--nodes", "1", "--client-port", &port.to_string(), "--data-dir"]);
+        store.args(["dev", "--nodes", "1", "--client-port", &port.to_string()]);
+        store.args(["--s3-port", &s3_port.to_string(), "--data-dir"]);
         let mut store = start(store.arg(folder.join("store")), folder, "store");
         let (mut is_ready, mut has_ended) = (false, false);
         wait_until("the store is ready, or has ended", || {
@@ -190,7 +215,7 @@ fn start_store(folder: &Path) -> (u16, Process) {
             is_ready || has_ended
         });
         if is_ready && !has_ended {
-            return (port, store);
+            return (port, s3_port, store);
         }
     }
     panic!("the store does not start: {}", fs::read_to_string(folder.join("store.log")).unwrap());

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use crate::bucket::Bucket;
 use crate::cluster::Cluster;
 use crate::data::folder;
 
@@ -25,6 +26,7 @@ fn commands_run_as_documented() {
     let mut cluster = Cluster::start(env!("CARGO_BIN_EXE_quorate-compute").into(), 0);
     cluster.schedulers.clear();
     cluster.store(&["put", "/config/shop/colour", "green"]);
+    let bucket = Bucket::create(&mut cluster);
     let folder = folder(&[]);
     for (path, text) in [("books/a.txt", "one two\ntwo\n"), ("logs/a.csv", "page,seconds\nx,5\ny,20\nz,30\n")]
     {
@@ -37,7 +39,8 @@ fn commands_run_as_documented() {
     let script = READER.to_owned() + &blocks.collect::<String>();
     let mut reader = Command::new("bash");
     reader.args(["-c", &script]).current_dir(folder.path());
-    reader.env("PROGRAM", &cluster.program).env("ETCDCTL_ENDPOINTS", cluster.url());
+    reader.env("PROGRAM", &cluster.program);
+    cluster.configure(&mut reader);
     let output = reader.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{script}\n{printed}\n{}", String::from_utf8_lossy(&output.stderr));
@@ -45,5 +48,6 @@ fn commands_run_as_documented() {
     assert!(printed.contains('2') && printed.contains("two\t2\n"), "{printed}");
     let counts = fs::read_dir(folder.path().join("counts")).unwrap();
     assert!(counts.count() > 0);
+    assert!(bucket.texts("words").values().any(|text| text.contains("two\t2\n")));
     assert_eq!(cluster.store(&["get", "--prefix", "/stats/apps/"]), "/stats/apps/shop\n1\n");
 }

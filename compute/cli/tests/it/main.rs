@@ -1,6 +1,7 @@
 //! All tests of datasets and of `quorate-compute`.
 
 mod answers;
+mod bucket;
 mod cluster;
 mod commands;
 mod data;
@@ -15,6 +16,7 @@ mod mapreduce;
 mod operations;
 mod pings;
 mod reading;
+mod s3;
 mod service;
 mod sorting;
 mod streaming;

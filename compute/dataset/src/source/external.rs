@@ -8,6 +8,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::CreateExternalTable;
 use datafusion::prelude::SessionContext;
 use quorate_reader::{Format, Options};
+use quorate_storage::is_in_bucket;
 
 use crate::error::unreadable;
 use crate::source::files;
@@ -41,7 +42,7 @@ impl TableProviderFactory for Factory {
     ) -> Result<Arc<dyn TableProvider>> {
         let is_declared = !table.schema.fields().is_empty() || !table.table_partition_cols.is_empty();
         let [pattern] = &table.locations[..] else { return self.other.create(state, table).await };
-        if is_declared || pattern.contains("://") {
+        if is_declared || pattern.contains("://") && !is_in_bucket(pattern.as_ref()) {
             return self.other.create(state, table).await;
         }
         let mut options = Options { format: Some(self.format), ..Options::default() };

@@ -11,11 +11,11 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use parking_lot::RwLock;
 use quorate_reader::{ColumnLayout, Depth, Format, Layout, Options, look};
+use quorate_storage::{is_in_bucket, matching};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 
 use crate::error::{SchemaMismatch, unreadable};
-use crate::source::paths::files;
 
 /// What is known of a table of files.
 pub struct FileLayouts {
@@ -54,7 +54,7 @@ impl Inputs {
     pub async fn files(self: &Arc<Self>, pattern: &str) -> Result<Vec<PathBuf>> {
         let (inputs, pattern) = (self.clone(), pattern.to_owned());
         blocking(move || {
-            let files = files(&pattern)?.into_iter().map(|path| {
+            let files = matching(&pattern).map_err(unreadable)?.into_iter().map(|path| {
                 let failed = |error| unreadable(format!("cannot read {}: {error}", path.display()));
                 inputs.regular(&path).map_err(failed)
             });
@@ -132,6 +132,9 @@ impl Inputs {
 
     /// A file with the content of a pipe, and otherwise the file itself.
     fn regular(&self, path: &Path) -> io::Result<PathBuf> {
+        if is_in_bucket(path) {
+            return Ok(path.to_owned());
+        }
         let kind = fs::metadata(path)?.file_type();
         if !kind.is_fifo() && !kind.is_char_device() && !kind.is_socket() {
             return Ok(path.to_owned());

@@ -1,18 +1,19 @@
 //! Parquet files as a table: the engine reads them.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef, TimeUnit};
 use datafusion::catalog::TableProvider;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::parquet::file::reader::{FileReader, SerializedFileReader};
+use datafusion::parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use datafusion::parquet::file::statistics::Statistics;
 use datafusion::prelude::{ParquetReadOptions, SessionContext};
 use futures::stream::iter;
 use futures::{StreamExt, TryStreamExt};
 use quorate_reader::Coding;
-use url::Url;
+use quorate_storage::File;
 
 use crate::error::unreadable;
 
@@ -46,11 +47,8 @@ pub async fn table(session: &SessionContext, paths: &[PathBuf]) -> Result<Arc<dy
     Ok(session.read_parquet(urls, options().schema(&schema)).await?.into_view())
 }
 
-/// A name with brackets or a percent sign would be a pattern, or another name.
 fn url(path: &Path) -> Result<String> {
-    let url = std::path::absolute(path).ok().and_then(|path| Url::from_file_path(path).ok());
-    let failed = || unreadable(format!("{} cannot be read", path.display()));
-    url.map(String::from).ok_or_else(failed)
+    quorate_storage::url(path).map_err(|error| unreadable(format!("cannot read {}: {error}", path.display())))
 }
 
 fn merge(first: (&FieldRef, &Path), second: (&FieldRef, &Path)) -> Result<FieldRef> {
@@ -91,13 +89,21 @@ fn merge(first: (&FieldRef, &Path), second: (&FieldRef, &Path)) -> Result<FieldR
     Ok(Arc::new(Field::new(first.0.name(), merged, true)))
 }
 
+/// A file ends with its metadata, their length in four bytes, and `PAR1`.
+fn metadata(path: &Path) -> Option<ParquetMetaData> {
+    let end = quorate_storage::size(path).ok()?.checked_sub(8)?;
+    let (mut length, mut bytes) = ([0; 4], vec![]);
+    File::open_range(path, end..end + 4).ok()?.read_exact(&mut length).ok()?;
+    let begin = end.checked_sub(u32::from_le_bytes(length).into())?;
+    File::open_range(path, begin..end).ok()?.read_to_end(&mut bytes).ok()?;
+    ParquetMetaDataReader::decode_metadata(&bytes).ok()
+}
+
 /// Whether floating-point numbers hold all whole numbers of a column. The file's statistics tell.
 fn has_small_numbers(path: &Path, column: &str) -> bool {
     const EXACT: std::ops::RangeInclusive<i64> = -(1 << 53)..=1 << 53;
-    let Ok(reader) = std::fs::File::open(path).map_err(Into::into).and_then(SerializedFileReader::new) else {
-        return false;
-    };
-    reader.metadata().row_groups().iter().all(|group| {
+    let Some(metadata) = metadata(path) else { return false };
+    metadata.row_groups().iter().all(|group| {
         let chunk = group.columns().iter().find(|chunk| chunk.column_path().string() == column);
         match chunk.and_then(|chunk| chunk.statistics()) {
             Some(Statistics::Int64(values)) => {

@@ -11,12 +11,13 @@ use std::sync::Arc;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::datasource::source::DataSourceExec;
-use datafusion::error::Result;
+use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use quorate_reader::Coding;
+use quorate_storage::{concurrently, size};
 
 use crate::encode::{Batches, decode};
 use crate::error::{Error, unreadable};
@@ -54,14 +55,13 @@ impl Source for TextFiles {
 }
 
 fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
-    let mut files = vec![];
-    for path in paths {
+    let files = concurrently(paths, |path| {
         let failed = |error: &dyn std::fmt::Display| unreadable(format!("{}: {error}", path.display()));
-        let bytes = path.metadata().map_err(|error| failed(&error))?.len();
+        let bytes = size(path).map_err(|error| failed(&error))?;
         let name = path.to_str().ok_or_else(|| failed(&"the name is no valid UTF-8"))?;
         let coding = Coding::detect(path, None).map_err(|error| failed(&error))?;
-        files.push((name, bytes, coding.is_plain()));
-    }
+        Ok::<_, DataFusionError>((name.to_owned(), bytes, coding.is_plain()))
+    })?;
     let total: u64 = files.iter().map(|(_, bytes, _)| bytes).sum();
     let per_partition = total.div_ceil(partitions as u64).max(1);
     let mut splits = vec![vec![]; partitions];
@@ -71,11 +71,11 @@ fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
         while from < bytes {
             let partition = (before + from) / per_partition;
             if !is_plain {
-                splits[partition as usize].push((name.to_owned(), 0, UNKNOWN));
+                splits[partition as usize].push((name.clone(), 0, UNKNOWN));
                 break;
             }
             let to = ((partition + 1) * per_partition - before).min(bytes);
-            splits[partition as usize].push((name.to_owned(), from, to));
+            splits[partition as usize].push((name.clone(), from, to));
             from = to;
         }
         before += bytes;

@@ -1,0 +1,130 @@
+//! A bucket of a test's store, and a proxy before it that disturbs renames.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::TryStreamExt;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
+use object_store::client::{HttpConnector, HttpRequest, HttpRequestBody, ReqwestConnector};
+use object_store::path::Path;
+use object_store::{ClientOptions, ObjectStore, ObjectStoreExt};
+use tokio::runtime::Runtime;
+
+use crate::cluster::Cluster;
+
+/// The keys of `quorate dev`.
+const KEY: &str = "quorate";
+const SECRET: &str = "quorate-dev-secret";
+
+/// `s3://data`.
+pub struct Bucket {
+    store: AmazonS3,
+    runtime: Runtime,
+}
+
+impl Bucket {
+    /// Creates it, and tells the cluster's commands how to reach it.
+    pub fn create(cluster: &mut Cluster) -> Self {
+        let endpoint = format!("http://127.0.0.1:{}", cluster.s3_port);
+        let (runtime, options) = (Runtime::new().unwrap(), ClientOptions::new().with_allow_http(true));
+        let mut request = HttpRequest::new(HttpRequestBody::empty());
+        *request.method_mut() = "PUT".parse().unwrap();
+        *request.uri_mut() = format!("{endpoint}/data").parse().unwrap();
+        let credential = AwsCredential { key_id: KEY.into(), secret_key: SECRET.into(), token: None };
+        AwsAuthorizer::new(&credential, "s3", "us-east-1").authorize(&mut request, None);
+        let client = ReqwestConnector::default().connect(&options).unwrap();
+        assert_eq!(runtime.block_on(client.execute(request)).unwrap().status(), 200);
+
+        let builder = AmazonS3Builder::new().with_endpoint(&endpoint).with_bucket_name("data");
+        let builder = builder.with_access_key_id(KEY).with_secret_access_key(SECRET);
+        cluster.variables.extend([
+            ("AWS_ENDPOINT_URL", endpoint),
+            ("AWS_ACCESS_KEY_ID", KEY.into()),
+            ("AWS_SECRET_ACCESS_KEY", SECRET.into()),
+        ]);
+        Bucket { store: builder.with_client_options(options).build().unwrap(), runtime }
+    }
+
+    pub fn put(&self, key: &str, content: impl AsRef<[u8]>) {
+        let key = Path::parse(key).unwrap();
+        self.runtime.block_on(self.store.put(&key, content.as_ref().to_vec().into())).unwrap();
+    }
+
+    pub fn delete(&self, key: &str) {
+        self.runtime.block_on(self.store.delete(&Path::parse(key).unwrap())).unwrap();
+    }
+
+    /// All keys that begin with `folder/`, without that.
+    pub fn names(&self, folder: &str) -> Vec<String> {
+        let listed = self.store.list(Some(&Path::parse(folder).unwrap()));
+        let objects: Vec<_> = self.runtime.block_on(listed.try_collect()).unwrap();
+        objects.iter().map(|object| object.location.as_ref()[folder.len() + 1..].to_owned()).collect()
+    }
+
+    /// The same with their texts.
+    pub fn texts(&self, folder: &str) -> BTreeMap<String, String> {
+        let text = |name: &str| {
+            let key = Path::parse(format!("{folder}/{name}")).unwrap();
+            let bytes = self.runtime.block_on(async { self.store.get(&key).await?.bytes().await });
+            String::from_utf8(bytes.unwrap().into()).unwrap()
+        };
+        self.names(folder).into_iter().map(|name| (name.clone(), text(&name))).collect()
+    }
+}
+
+/// What a proxy does to requests.
+#[derive(Clone, Copy)]
+pub enum Fault {
+    /// Answers each rename with this status, and does nothing.
+    AnswersRenames(&'static str),
+    /// The first request with this text takes effect, but its connection ends in place of an answer.
+    LosesAnswerTo(&'static str),
+}
+
+/// Makes the cluster's commands reach S3 through a proxy. Returns whether the fault has occurred.
+pub fn disturb(cluster: &mut Cluster, fault: Fault) -> Arc<AtomicBool> {
+    let (listener, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), cluster.s3_port);
+    cluster.variables.push(("AWS_ENDPOINT_URL", format!("http://{}", listener.local_addr().unwrap())));
+    let has_occurred = Arc::new(AtomicBool::new(false));
+    let shared = has_occurred.clone();
+    std::thread::spawn(move || {
+        for client in listener.incoming() {
+            let has_occurred = shared.clone();
+            std::thread::spawn(move || forward(client?, port, fault, &has_occurred));
+        }
+    });
+    has_occurred
+}
+
+/// A client writes the head of a request at once, so one read has all of it.
+fn forward(mut client: TcpStream, port: u16, fault: Fault, has_occurred: &AtomicBool) -> std::io::Result<()> {
+    let mut server = TcpStream::connect(("127.0.0.1", port))?;
+    let (mut answers, mut back) = (server.try_clone()?, client.try_clone()?);
+    let relay = std::thread::spawn(move || std::io::copy(&mut answers, &mut back));
+    let mut buffer = vec![0; 1 << 16];
+    while let length @ 1.. = client.read(&mut buffer)? {
+        let text = String::from_utf8_lossy(&buffer[..length]);
+        match fault {
+            Fault::AnswersRenames(status) if text.contains("?renameObject") => {
+                has_occurred.store(true, Ordering::SeqCst);
+                client.write_all(format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n").as_bytes())?;
+            }
+            Fault::LosesAnswerTo(part)
+                if text.contains(part) && !has_occurred.swap(true, Ordering::SeqCst) =>
+            {
+                let mut aside = TcpStream::connect(("127.0.0.1", port))?;
+                aside.write_all(&buffer[..length])?;
+                let mut status = [0; 12];
+                aside.read_exact(&mut status)?;
+                assert_eq!(&status, b"HTTP/1.1 200");
+                break;
+            }
+            _ => server.write_all(&buffer[..length])?,
+        }
+    }
+    server.shutdown(Shutdown::Both)?;
+    relay.join().unwrap().map(drop)
+}

@@ -1,0 +1,114 @@
+//! Reading and writing one file, wherever it is.
+
+use std::fs::{self, Permissions};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tempfile::{Builder, NamedTempFile};
+
+use crate::names::unique_name;
+use crate::s3::{Download, Location, Upload};
+
+/// A file that is being read.
+pub struct File(Box<dyn Read + Send>);
+
+impl File {
+    pub fn open(path: &Path) -> io::Result<Self> {
+        Self::open_range(path, 0..u64::MAX)
+    }
+
+    /// Some bytes of a file. The range may reach beyond its end.
+    pub fn open_range(path: &Path, range: Range<u64>) -> io::Result<Self> {
+        if let Some(location) = Location::of(path)? {
+            return Ok(File(Box::new(Download::open(location, range)?)));
+        }
+        let mut file = fs::File::open(path)?;
+        if range.start > 0 {
+            file.seek(SeekFrom::Start(range.start))?;
+        }
+        Ok(File(Box::new(file.take(range.end.saturating_sub(range.start)))))
+    }
+}
+
+impl Read for File {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        self.0.read(out)
+    }
+}
+
+/// A file that is being written, under a name that no other has. Unless it is [kept](NewFile::keep), nothing stays of it. Clones
+/// write to the same file.
+#[derive(Clone)]
+pub struct NewFile(Arc<Mutex<Option<Target>>>);
+
+/// How a new file on a disk is treated. An object is always durable, and the bucket says who reads it.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    /// Synced, and readable as the umask allows.
+    Output,
+    /// Not synced, and readable by its owner only.
+    Temporary,
+}
+
+enum Target {
+    Disk(NamedTempFile, Purpose),
+    Bucket(Box<Upload>),
+}
+
+impl NewFile {
+    /// In an existing folder, with a name that begins with `prefix`.
+    pub fn create(folder: &Path, prefix: &str, purpose: Purpose) -> io::Result<Self> {
+        let target = match Location::of(folder)? {
+            Some(folder) => {
+                Target::Bucket(Box::new(Upload::new(folder.join(&format!("{prefix}{}", unique_name()))?)))
+            }
+            None => {
+                let permissions =
+                    Permissions::from_mode(if purpose == Purpose::Output { 0o666 } else { 0o600 });
+                Target::Disk(
+                    Builder::new().prefix(prefix).permissions(permissions).tempfile_in(folder)?,
+                    purpose,
+                )
+            }
+        };
+        Ok(NewFile(Arc::new(Mutex::new(Some(target)))))
+    }
+
+    /// Completes the file, and returns its name.
+    pub fn keep(self) -> io::Result<String> {
+        let target = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        match target.ok_or_else(closed)? {
+            Target::Disk(file, purpose) => {
+                if purpose == Purpose::Output {
+                    file.as_file().sync_all()?;
+                }
+                let (_, path) = file.keep()?;
+                Ok(path.file_name().unwrap_or_default().to_string_lossy().into_owned())
+            }
+            Target::Bucket(upload) => upload.finish(),
+        }
+    }
+}
+
+impl Write for NewFile {
+    /// An error closes the file, so that it cannot be kept with a gap.
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut target = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = match target.as_mut().ok_or_else(closed)? {
+            Target::Disk(file, _) => file.as_file_mut().write_all(bytes),
+            Target::Bucket(upload) => upload.write_all(bytes),
+        };
+        written.map(|()| bytes.len()).inspect_err(|_| *target = None)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn closed() -> io::Error {
+    io::Error::other("the file is closed: it is complete, or a write has failed")
+}

@@ -1,0 +1,161 @@
+//! Files and folders, on a disk or in a bucket of S3.
+//!
+//! A path that begins with `s3://` names an object, or the objects below a prefix. All functions block, and may be called from
+//! any thread. Only the errors of [`matching`] name the path: the others leave that to the caller, as those of [`std::fs`] do.
+//!
+//! | module | what |
+//! |---|---|
+//! | `file` | reading and writing one file |
+//! | `names` | rules for names, which hold on a disk and in a bucket |
+//! | `blocking` | waiting, for one file or for many |
+//! | `disk` | patterns and publishing on a disk |
+//! | `s3` | the same in a bucket, and the requests behind it |
+
+mod blocking;
+mod disk;
+mod file;
+mod names;
+mod s3;
+
+use std::fs;
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+pub use blocking::concurrently;
+pub use file::{File, NewFile, Purpose};
+pub use names::unique_name;
+pub use s3::{is_in_bucket, store};
+
+use crate::names::{Found, exists_already, is_hidden};
+use crate::s3::Location;
+
+/// The files that match a pattern, in order, each once. A folder means the files in it, without those whose names begin with `.`
+/// or `_`: outputs that are not complete, and notes of other tools.
+///
+/// # Errors
+/// Also if there is no such file.
+pub fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
+    let found = Location::of(Path::new(pattern)).and_then(|location| match location {
+        Some(location) => s3::matching(&location, pattern.ends_with('/')),
+        None => disk::matching(pattern),
+    });
+    let Found { mut files, has_folders } =
+        found.map_err(|error| io::Error::other(format!("cannot read {pattern}: {error}")))?;
+    if files.is_empty() {
+        let hint =
+            if has_folders { ": it has folders only; name what is in them, such as */*.csv" } else { "" };
+        return Err(io::Error::new(ErrorKind::NotFound, format!("no file matches {pattern}{hint}")));
+    }
+    files.sort();
+    files.dedup();
+    Ok(files)
+}
+
+/// The files of a folder, in order, without those whose names begin with `.` or `_`.
+///
+/// # Errors
+/// Also if there is no such folder. In a bucket, none is empty.
+pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files: Vec<PathBuf> = match Location::of(folder)? {
+        Some(location) => match &location.list()?.files[..] {
+            [] => return Err(io::Error::new(ErrorKind::NotFound, "there is no such folder")),
+            files => files.iter().map(Location::path).collect(),
+        },
+        None => fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
+    };
+    files.retain(|file| !is_hidden(file.file_name().unwrap_or_default().as_encoded_bytes()));
+    files.sort();
+    Ok(files)
+}
+
+/// A path or a pattern that means the same in every process.
+pub fn absolute(path: &Path) -> io::Result<PathBuf> {
+    if is_in_bucket(path) { Ok(path.to_owned()) } else { std::path::absolute(path) }
+}
+
+/// A URL of a file. Brackets and percent signs in its name are escaped, so it is no pattern.
+pub fn url(path: &Path) -> io::Result<String> {
+    if let Some(location) = Location::of(path)? {
+        return Ok(location.url());
+    }
+    let url = url::Url::from_file_path(std::path::absolute(path)?);
+    url.map(String::from).map_err(|()| io::Error::other("its name makes no URL"))
+}
+
+/// The bytes of a file.
+pub fn size(path: &Path) -> io::Result<u64> {
+    match Location::of(path)? {
+        Some(location) => Ok(location.head()?.size),
+        None => Ok(path.metadata()?.len()),
+    }
+}
+
+/// Writes a small file, in place of one that has the name. Nobody sees a part of it.
+pub fn write(folder: &Path, name: &str, bytes: Vec<u8>) -> io::Result<()> {
+    if let Some(folder) = Location::of(folder)? {
+        return folder.join(name)?.put(bytes);
+    }
+    fs::create_dir_all(folder)?;
+    let mut file = tempfile::NamedTempFile::new_in(folder)?;
+    file.write_all(&bytes)?;
+    file.persist(folder.join(name))?;
+    Ok(())
+}
+
+/// Creates a folder and its parents. A bucket needs none.
+pub fn create_folder(folder: &Path) -> io::Result<()> {
+    if is_in_bucket(folder) { Ok(()) } else { fs::create_dir_all(folder) }
+}
+
+/// Removes a folder with all that is in it, if it exists.
+pub fn remove_folder(folder: &Path) -> io::Result<()> {
+    if let Some(location) = Location::of(folder)? {
+        return location.remove_all();
+    }
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Checks that an output can have this name.
+///
+/// # Errors
+/// [`ErrorKind::AlreadyExists`] if a file or a folder has it.
+pub fn check_free(output: &Path) -> io::Result<()> {
+    let exists = match Location::of(output)? {
+        Some(location) if location.is_root() => {
+            return Err(io::Error::other("name a folder in the bucket, as in s3://BUCKET/FOLDER"));
+        }
+        Some(location) => location.exists()?,
+        None => output.exists(),
+    };
+    if exists { Err(exists_already()) } else { Ok(()) }
+}
+
+/// The name `.OUTPUT.SUFFIX` beside an output. Patterns do not find it, and a rename leads from there to the output.
+pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
+    let name = output.file_name().ok_or_else(|| io::Error::other("it has no name"))?;
+    Ok(output.with_file_name(format!(".{}.{suffix}", name.to_string_lossy())))
+}
+
+/// Makes some files of the folder `partial` the new folder `output`, and removes `partial`. `names` has the present and the final
+/// name of each file. May be repeated, by any process, until it succeeds.
+///
+/// What else is in `partial` is lost: tasks that failed have left it there, or are still writing.
+///
+/// # Errors
+/// [`ErrorKind::AlreadyExists`] if something else has the name of the output. After other errors in a bucket a request may still
+/// take effect, so `partial` must stay as it is.
+pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
+    match (Location::of(partial)?, Location::of(output)?) {
+        (Some(partial), Some(output)) => {
+            s3::publish(&partial, names, &output)?;
+            // The output is there, so the job has not failed. What stays is hidden.
+            let _ = partial.remove_all();
+            Ok(())
+        }
+        (None, None) => disk::publish(partial, names, output).and_then(|()| remove_folder(partial)),
+        _ => Err(io::Error::other("files are not moved between a disk and a bucket")),
+    }
+}

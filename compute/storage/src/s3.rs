@@ -1,0 +1,24 @@
+//! Files in a bucket of S3.
+//!
+//! | module | what |
+//! |---|---|
+//! | `server` | the endpoint and the keys, signed requests, and what errors mean |
+//! | `request` | the threads on which requests run |
+//! | `location` | `s3://BUCKET/KEY`, and single requests about it |
+//! | `download`, `upload` | an object as a stream of bytes |
+//! | `pattern` | which objects a pattern means |
+//! | `publish` | how an output appears |
+
+mod download;
+mod location;
+mod pattern;
+mod publish;
+mod request;
+mod server;
+mod upload;
+
+pub use download::Download;
+pub use location::{Location, is_in_bucket, store};
+pub use pattern::matching;
+pub use publish::publish;
+pub use upload::Upload;

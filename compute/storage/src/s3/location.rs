@@ -1,0 +1,157 @@
+//! `s3://BUCKET/KEY`: an object, or the folder of all objects whose keys begin with `KEY/`.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt};
+use object_store::aws::AmazonS3;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::path::Path as Key;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::s3::request::run;
+use crate::s3::server::Server;
+
+const SCHEME: &str = "s3://";
+
+/// What Signature Version 4 escapes in a path.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+
+pub fn is_in_bucket(path: &Path) -> bool {
+    path.as_os_str().as_encoded_bytes().starts_with(SCHEME.as_bytes())
+}
+
+/// A bucket, for those who send their own requests.
+pub fn store(bucket: &str) -> io::Result<Arc<dyn ObjectStore>> {
+    Ok(Location::parse(bucket)?.store)
+}
+
+#[derive(Clone)]
+pub struct Location {
+    pub server: &'static Server,
+    pub store: Arc<AmazonS3>,
+    bucket: String,
+    pub key: Key,
+}
+
+/// What is directly in a folder.
+pub struct Listing {
+    pub files: Vec<Location>,
+    pub folders: Vec<Location>,
+}
+
+impl Location {
+    /// None for a path on a disk.
+    pub fn of(path: &Path) -> io::Result<Option<Self>> {
+        if !is_in_bucket(path) {
+            return Ok(None);
+        }
+        let text = path.to_str().and_then(|text| text.strip_prefix(SCHEME));
+        Self::parse(text.ok_or_else(|| io::Error::other("the name is no valid UTF-8"))?).map(Some)
+    }
+
+    /// Reads `BUCKET/KEY`.
+    fn parse(text: &str) -> io::Result<Self> {
+        let (bucket, key) = text.split_once('/').unwrap_or((text, ""));
+        let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
+        if !bucket.starts_with(|first: char| first.is_ascii_alphanumeric()) || !bucket.chars().all(is_allowed)
+        {
+            return Err(io::Error::other(format!(
+                "{bucket:?} is no name of a bucket: write s3://BUCKET/PATH"
+            )));
+        }
+        let (key, server) = (parse_key(key)?, Server::get()?);
+        Ok(Location { server, store: Arc::new(server.bucket(bucket)?), bucket: bucket.to_owned(), key })
+    }
+
+    pub fn with_key(&self, key: Key) -> Self {
+        Location { key, ..self.clone() }
+    }
+
+    pub fn join(&self, name: &str) -> io::Result<Self> {
+        Ok(self.with_key(parse_key(&format!("{}/{name}", self.key))?))
+    }
+
+    pub fn is_root(&self) -> bool {
+        self.key.is_root()
+    }
+
+    pub fn name(&self) -> &str {
+        self.key.filename().unwrap_or_default()
+    }
+
+    pub fn path(&self) -> PathBuf {
+        format!("{SCHEME}{}/{}", self.bucket, self.key).into()
+    }
+
+    pub fn url(&self) -> String {
+        format!("s3:/{}", self.target())
+    }
+
+    /// `/BUCKET/KEY`, escaped.
+    pub fn target(&self) -> String {
+        format!("/{}/{}", self.bucket, utf8_percent_encode(self.key.as_ref(), ESCAPED))
+    }
+
+    /// Runs requests about this location, and explains their error.
+    pub fn request<T, F>(&self, request: impl FnOnce(Arc<AmazonS3>, Key) -> F) -> io::Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = object_store::Result<T>> + Send + 'static,
+    {
+        let (server, request) = (self.server, request(self.store.clone(), self.key.clone()));
+        run(async move { request.await.map_err(|error| server.explain(error)) })
+    }
+
+    pub fn head(&self) -> io::Result<ObjectMeta> {
+        self.request(|store, key| async move { store.head(&key).await })
+    }
+
+    pub fn put(&self, bytes: Vec<u8>) -> io::Result<()> {
+        self.request(|store, key| async move { store.put(&key, bytes.into()).await.map(drop) })
+    }
+
+    pub fn is_object(&self) -> io::Result<bool> {
+        match self.head() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
+    /// Whether this is an object or a folder. The listing comes first: the answer to a HEAD has no text that tells a cause.
+    pub fn exists(&self) -> io::Result<bool> {
+        let page = self.request(|store, key| async move {
+            let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
+            store.list_paginated(Some(&format!("{key}/")), options).await
+        })?;
+        Ok(!page.result.objects.is_empty() || self.is_object()?)
+    }
+
+    pub fn list(&self) -> io::Result<Listing> {
+        let listed = self.request(|store, key| async move { store.list_with_delimiter(Some(&key)).await })?;
+        // Some tools mark a folder with an empty object `KEY/`, which the library lists as `KEY`.
+        let files = listed.objects.into_iter().map(|object| object.location).filter(|key| *key != self.key);
+        Ok(Listing {
+            files: files.map(|key| self.with_key(key)).collect(),
+            folders: listed.common_prefixes.into_iter().map(|key| self.with_key(key)).collect(),
+        })
+    }
+
+    /// Removes all objects of a folder.
+    pub fn remove_all(&self) -> io::Result<()> {
+        if self.is_root() {
+            return Err(io::Error::other("a bucket is not removed"));
+        }
+        self.request(|store, key| async move {
+            let keys = store.list(Some(&key)).map_ok(|object| object.location).boxed();
+            store.delete_stream(keys).try_for_each(|_| std::future::ready(Ok(()))).await
+        })
+    }
+}
+
+fn parse_key(key: &str) -> io::Result<Key> {
+    let cause = "a path in a bucket has no control characters, and no parts that are empty, `.` or `..`";
+    Key::parse(key).map_err(|_| io::Error::other(cause))
+}

@@ -1,0 +1,139 @@
+//! How an output appears in a bucket.
+//!
+//! | the server | steps | the output is complete |
+//! |---|---|---|
+//! | renames folders, as Quorate does | each file is renamed into one folder, and that to the output with `If-None-Match: *` | as soon as any of it is visible |
+//! | does not | [`STARTED`] is created with `If-None-Match: *`, the files are copied, [`SUCCESS`] is written | when it has [`SUCCESS`] |
+//!
+//! Every step may be repeated, also by two processes at a time: a scheduler that has lost its leadership may not know it yet. For
+//! the same reason a copy that has failed is not undone. The other process might be about to declare it complete.
+//!
+//! A server that does not know RenameObject may take the request for a PUT of an empty object, and answer 200. So no status is
+//! proof: a rename is tried with a folder that does not matter.
+
+use std::io::{self, ErrorKind, Read};
+
+use http::{Method, StatusCode};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode};
+
+use crate::blocking::concurrently;
+use crate::names::{COMPLETE, exists_already, unique_name};
+use crate::s3::download::Download;
+use crate::s3::location::Location;
+use crate::s3::request::run;
+use crate::s3::upload::Upload;
+
+/// Reserves an output for one attempt, whose partial folder it names.
+pub const STARTED: &str = ".started";
+
+/// Hadoop's mark of a complete output.
+pub const SUCCESS: &str = "_SUCCESS";
+
+/// The most objects that one rename moves.
+const RENAMED_OBJECTS: usize = 10_000;
+
+/// Larger objects are copied through this process: the server would not answer in time, and S3 copies at most 5 GiB.
+const SERVER_COPY_BYTES: u64 = 1 << 30;
+
+/// The present and the final name of a file.
+type Names = (String, String);
+
+pub fn publish(partial: &Location, names: &[Names], output: &Location) -> io::Result<()> {
+    if (1..=RENAMED_OBJECTS).contains(&names.len()) && can_rename_folders(partial)? {
+        by_renaming(partial, names, output)
+    } else {
+        by_copying(partial, names, output)
+    }
+}
+
+fn can_rename_folders(partial: &Location) -> io::Result<bool> {
+    let probe = partial.join(&format!("probe-{}", unique_name()))?;
+    let (from, to) = (probe.join("from")?, probe.join("to")?);
+    from.join("file")?.put(vec![])?;
+    let (status, _) = rename(&from, &to, "/")?;
+    let has_moved = to.join("file")?.is_object()?;
+    if status.is_success() && !has_moved {
+        // It has made an object whose key ends with a slash, which the library cannot name.
+        let (server, target) = (to.server, to.target() + "/");
+        run(async move { server.send(Method::DELETE, &target, &[]).await })?;
+    }
+    Ok(has_moved)
+}
+
+/// RenameObject, if nothing has the new name. `suffix` is a slash for folders, and otherwise empty.
+fn rename(from: &Location, to: &Location, suffix: &str) -> io::Result<(StatusCode, String)> {
+    let (server, source) = (from.server, from.target() + suffix);
+    let target = format!("{}{suffix}?renameObject", to.target());
+    run(async move {
+        server.send(Method::PUT, &target, &[("x-amz-rename-source", &source), ("if-none-match", "*")]).await
+    })
+}
+
+fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Result<()> {
+    let complete = partial.join(COMPLETE)?;
+    let renamed = concurrently(names, |(from, to)| {
+        let to = complete.join(to)?;
+        let (status, text) = rename(&partial.join(from)?, &to, "")?;
+        // It may have been renamed before.
+        if status.is_success() || to.is_object()? { Ok(()) } else { Err(to.server.refusal(status, &text)) }
+    })
+    .and_then(|_| match rename(&complete, output, "/")? {
+        (status, _) if status.is_success() => Ok(()),
+        (StatusCode::PRECONDITION_FAILED, _) => Err(exists_already()),
+        (status, text) => Err(output.server.refusal(status, &text)),
+    });
+    match renamed {
+        Err(_) if was_renamed(partial, names, output)? => Ok(()),
+        renamed => renamed,
+    }
+}
+
+/// Whether the files have become the output already: an answer was lost, or another process was faster. The folders are looked
+/// at in the order in which the files pass them.
+fn was_renamed(partial: &Location, names: &[Names], output: &Location) -> io::Result<bool> {
+    let is_left = |file: &Location| names.iter().any(|(name, _)| name == file.name());
+    Ok(!partial.list()?.files.iter().any(is_left) && !partial.join(COMPLETE)?.exists()? && output.exists()?)
+}
+
+fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Result<()> {
+    reserve(output, partial.name())?;
+    let success = output.join(SUCCESS)?;
+    match concurrently(names, |(from, to)| copy(&partial.join(from)?, &output.join(to)?)) {
+        Ok(_) => success.put(vec![]),
+        // Another process has completed it, and removed the files.
+        Err(_) if success.is_object()? => Ok(()),
+        Err(error) => Err(io::Error::other(format!("{error}. It has no {SUCCESS}: remove what is there"))),
+    }
+}
+
+/// Succeeds for one attempt only, however often that asks.
+fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
+    let started = output.join(STARTED)?;
+    if !output.exists()? {
+        let content = attempt.to_owned().into();
+        match started
+            .request(|store, key| async move { store.put_opts(&key, content, PutMode::Create.into()).await })
+        {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
+        }
+    }
+    let mut owner = vec![];
+    match Download::open(started, 0..attempt.len() as u64 + 1)
+        .and_then(|mut file| file.read_to_end(&mut owner))
+    {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        _ if owner == attempt.as_bytes() => Ok(()),
+        _ => Err(exists_already()),
+    }
+}
+
+fn copy(from: &Location, to: &Location) -> io::Result<()> {
+    if from.head()?.size <= SERVER_COPY_BYTES {
+        let to = to.key.clone();
+        return from.request(|store, key| async move { store.copy(&key, &to).await });
+    }
+    let mut upload = Upload::new(to.clone());
+    io::copy(&mut Download::open(from.clone(), 0..u64::MAX)?, &mut upload)?;
+    upload.finish().map(drop)
+}
