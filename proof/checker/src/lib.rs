@@ -8,6 +8,7 @@
 //! | property | file | fed with | source |
 //! |---|---|---|---|
 //! | Linearizability | [`linearizable`] | client operations | Herlihy & Wing 1990; search after Wing & Gong 1993 |
+//! | Linearizability of a bucket | [`objects`] | changes, reads and listings of objects | the same |
 //! | RevisionOrder | [`revision_order`] | client operations | etcd API guarantees (revisions) |
 //! | EventHistory | [`events`] | the store's events | etcd data model (revision, version) |
 //! | Acknowledged | [`acknowledged`] | operations and events | etcd API guarantees (durability) |
@@ -63,6 +64,7 @@ pub mod linearizable;
 pub mod local_primary_order;
 pub mod log;
 pub mod log_matching;
+pub mod objects;
 pub mod one_value_per_ballot;
 pub mod promise;
 pub mod replay;

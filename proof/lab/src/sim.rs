@@ -7,6 +7,7 @@
 
 mod args;
 mod failed;
+mod files;
 mod progress;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,9 @@ use progress::Progress;
 
 /// Runs the verb; the exit code.
 pub(crate) fn main(args: &SimArgs) -> u8 {
+    if args.protocol.as_deref() == Some(args::FILES) {
+        return files::main(args);
+    }
     if let Some(list) = args.list() {
         // A reader that has gone away needs no list.
         let _ = io::stdout().write_all(list.as_bytes());
@@ -151,7 +155,7 @@ fn many(args: &SimArgs, options: Options) -> u8 {
     let began = Instant::now();
     let stats = explore(seeds, args.jobs(), options, |report: &Report| {
         failures.extend(report.failure.clone());
-        progress.ran(report, failures.len());
+        progress.ran(report.stats.virtual_us, failures.len());
         failures.is_empty()
     });
     progress.end();
@@ -183,7 +187,7 @@ mod tests {
         Ok(Cli::try_parse_from(line.split_ascii_whitespace())?.sim)
     }
 
-    fn args(line: &str) -> SimArgs {
+    pub(super) fn args(line: &str) -> SimArgs {
         parse(line).expect(line)
     }
 
@@ -250,7 +254,7 @@ mod tests {
         let unknown = mistake("sim --protocol chain");
         assert_eq!(
             unknown,
-            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, consensus, or all"
+            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, files, consensus, or all"
         );
         let foreign = mistake("sim --protocol zab --plant largest-value");
         assert_eq!(foreign, "the bug largest-value is one of paxos, not of zab: add --protocol paxos");

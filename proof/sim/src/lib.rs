@@ -13,6 +13,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | [`files`] | the world of the object store, with an executor in place of the event loop |
 //! | `run` | one run, many runs, shrinking a failed run |
 //! | `world` | the worlds of consensus and of atomic commit, built on a cluster of replicas |
 //! | `load` | clients and watchers |
@@ -36,6 +37,7 @@ mod base;
 mod chord;
 mod draw;
 mod faults;
+pub mod files;
 mod label;
 mod live;
 mod load;

@@ -44,7 +44,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "sim",
         &[
             "protocol", "synod", "raft", "paxos", "zab", "commit", "chord", "kv", "group", "keyspace", "wal",
-            "storage", "wire", "checker",
+            "storage", "wire", "checker", "files", "blocks",
         ],
     ),
     ("web", &["sim"]),

@@ -6,6 +6,7 @@ mod common;
 mod isolation;
 mod isolation_twin;
 mod linearizable;
+mod objects;
 mod oracles;
 mod replicas;
 mod twin;

@@ -23,28 +23,28 @@ pub(crate) struct SimArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// What the nodes speak: raft, paxos or zab, two-phase or three-phase, or chord; "consensus" for the first three one
-    /// after the other, "all" for all [default: raft]
+    /// after the other, "all" for all of these; or files, the object store [default: raft]
     #[arg(long, value_name = "NAME")]
-    protocol: Option<String>,
+    pub(super) protocol: Option<String>,
     /// Of two-phase and three-phase: by what each site is replicated, raft, paxos or zab, or "none" for single processes
     /// [default: as the seed says]
     #[arg(long, value_name = "NAME")]
-    groups: Option<String>,
+    pub(super) groups: Option<String>,
     /// Replicas, or sites [default: as the seed says]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
-    nodes: Option<u8>,
+    pub(super) nodes: Option<u8>,
     /// Allow these faults only, as far as the seed draws them: classes, groups, all or none; "list" names them
     #[arg(long, value_name = "LIST")]
-    faults: Option<String>,
+    pub(super) faults: Option<String>,
     /// Put this bug in, to see it caught; "list" names them
     #[arg(long, value_name = "BUG")]
-    plant: Option<String>,
+    pub(super) plant: Option<String>,
     /// Set numbers that the seed would draw: name=number, separated by commas; "list" names them
     #[arg(long, value_name = "LIST")]
-    set: Option<String>,
+    pub(super) set: Option<String>,
     /// Run only these actions of the nemesis, such as a1-7,s3, or none
     #[arg(long, value_name = "LIST", requires = "seed")]
-    actions: Option<String>,
+    pub(super) actions: Option<String>,
     /// Seconds to spend on finding a smaller run that fails as the first one does; 0 for none
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     shrink: u64,
@@ -81,7 +81,10 @@ impl fmt::Display for Mistake {
         match self {
             Mistake::Protocol(name) => {
                 let known = names(&Protocol::ALL);
-                write!(f, "no world runs the protocol {name:?}: choose one of {known}, consensus, or all")
+                write!(
+                    f,
+                    "no world runs the protocol {name:?}: choose one of {known}, {FILES}, consensus, or all"
+                )
             }
             Mistake::Groups(name) => {
                 let known = Sites::ALL.map(Sites::name).join(", ");
@@ -113,6 +116,9 @@ const EACH: &str = "all";
 
 /// What stands for those of consensus.
 const CONSENSUS: &str = "consensus";
+
+/// The world of the object store, which has faults and bugs of its own.
+pub(super) const FILES: &str = "files";
 
 /// Nodes of one log, at most.
 const MOST_NODES: usize = 9;

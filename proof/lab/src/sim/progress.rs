@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use quorate_sim::{Report, Size, format_duration};
+use quorate_sim::{Size, format_duration};
 
 /// Between two lines of a log.
 const LINE_EVERY: Duration = Duration::from_secs(10);
@@ -61,9 +61,9 @@ impl Progress {
     }
 
     /// Another world has ended.
-    pub(super) fn ran(&mut self, report: &Report, violations: usize) {
+    pub(super) fn ran(&mut self, virtual_us: u64, violations: usize) {
         self.done += 1;
-        self.virtual_us += report.stats.virtual_us;
+        self.virtual_us += virtual_us;
         let Progress { began, of, done, virtual_us, .. } = *self;
         let terminal = self.teller.terminal;
         self.teller.tell(|| {

@@ -18,21 +18,35 @@ pub fn explore(
     seeds: Range<u64>,
     jobs: usize,
     options: Options,
-    each: impl FnMut(&Report) -> bool + Send,
+    mut each: impl FnMut(&Report) -> bool + Send,
 ) -> Stats {
+    let mut stats = Stats::default();
+    let run_seed = |seed| run(&Options { seed, ..options.clone() }, None);
+    in_parallel(seeds, jobs, run_seed, |report| {
+        stats += &report.stats;
+        each(report)
+    });
+    stats
+}
+
+/// The same for any kind of run.
+pub fn in_parallel<R>(
+    seeds: Range<u64>,
+    jobs: usize,
+    run: impl Fn(u64) -> R + Sync,
+    each: impl FnMut(&R) -> bool + Send,
+) {
     let next = AtomicU64::new(seeds.start);
     let stop = AtomicBool::new(false);
-    let shared = Mutex::new((each, Stats::default()));
+    let each = Mutex::new(each);
     let work = || {
         while !stop.load(Ordering::Relaxed) {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= seeds.end {
                 return;
             }
-            let report = run(&Options { seed, ..options.clone() }, None);
-            let mut shared = shared.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-            shared.1 += &report.stats;
-            if !(shared.0)(&report) {
+            let report = run(seed);
+            if !each.lock().unwrap_or_else(|poisoned| poisoned.into_inner())(&report) {
                 stop.store(true, Ordering::Relaxed);
             }
         }
@@ -42,5 +56,4 @@ pub fn explore(
             scope.spawn(work);
         }
     });
-    shared.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner()).1
 }

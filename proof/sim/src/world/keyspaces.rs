@@ -8,8 +8,8 @@ use std::sync::Arc;
 use quorate_group::cluster::placement;
 use quorate_group::{FIRST_GROUP, GroupId, membership};
 use quorate_kv::{
-    AuthChange, Command, KeyRange, Keyspace, KeyspaceChange, KeyspaceSettings, Members, NodeSettings,
-    Permission, PermissionKind, Placed, Publish,
+    AuthChange, Command, GroupKind, KeyRange, Keyspace, KeyspaceChange, KeyspaceSettings, Members,
+    NodeSettings, Permission, PermissionKind, Placed, Publish,
 };
 use quorate_protocol::{Consensus, Random, Role, Status};
 
@@ -164,7 +164,7 @@ impl<C: Consensus> Cluster<C> {
             || env.directory.iter().all(|(_, listed)| is_complete(listed))
                 && is_current()
                 && self.missing(&members, 0).is_empty()
-                && placement::plan(&members, &env.directory, |_| false).is_empty()
+                && placement::plan(&members, &env.directory, GroupKind::Keyspace, |_| false).is_empty()
     }
 
     /// Returns true if every keyspace can do without one more member.

@@ -2,6 +2,7 @@
 
 mod chord;
 mod documented;
+mod files;
 mod keyspaces;
 mod live;
 mod planted;

@@ -1,0 +1,255 @@
+//! The model of consensus: a group is one state, to which a command is applied at the moment when it is committed.
+//!
+//! A member can commit and read while it reaches a majority of the group. Commands and answers take time and get lost; a
+//! command can be committed after its proposer has given up or crashed. Each member follows the directory with a lag of its
+//! own, and may be further behind after a restart. A leader that is cut off goes on believing that it leads.
+
+use bytes::Bytes;
+use quorate_files::{Answer, Command, Condition, Error, List, Operation, Outcome, Query, bucket};
+use quorate_group::FIRST_GROUP;
+use quorate_kv::{self as kv, GroupKind, MemoryStorage, Principal, State};
+use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
+
+use super::plant::Plant;
+use super::settings::Fault;
+use super::world::{BucketGroup, Sim, View, World, note};
+
+/// Between two looks of a member whether it reaches a majority again.
+const RETRY_MS: u64 = 200;
+
+/// A value after it was encoded and decoded.
+pub fn transmitted<T: Encode + Decode>(value: &T) -> T {
+    Reader::whole(Writer::whole(value)).expect("what was encoded can be decoded")
+}
+
+/// An operation without effect, by which a change can be told from all others.
+pub fn tag(request: u64) -> Operation {
+    Operation::Check { key: request.to_string(), condition: Condition::Always }
+}
+
+fn request_of(command: &Command) -> Option<u64> {
+    match command {
+        Command::Change(operations) => match operations.last()? {
+            Operation::Check { key, .. } => key.parse().ok(),
+            _ => None,
+        },
+        Command::Complete(completion) => completion.etag.parse().ok(),
+        _ => None,
+    }
+}
+
+impl World {
+    fn voters(&self, group: u32) -> Vec<u64> {
+        match self.view().group(group) {
+            Some(group) if group.serving().next().is_some() => group.serving().collect(),
+            // It has returned to members that still vote, and those in between are gone.
+            Some(group) => group.replicas.clone(),
+            // A deleted bucket's replicas answer until they have heard of it.
+            None => self.view().members.voters().collect(),
+        }
+    }
+
+    pub fn has_quorum(&self, member: u64, group: u32) -> bool {
+        let voters = self.voters(group);
+        self.is_up(member)
+            && 2 * voters.iter().filter(|voter| self.can_reach(member, **voter)).count() > voters.len()
+    }
+
+    /// Gives a group a leader if it has none and can have one, and tells the former leaders that it reaches.
+    pub fn elect(&mut self, group: u32) -> Option<u64> {
+        let mut able = self.voters(group);
+        able.retain(|member| self.has_quorum(*member, group));
+        let current = able.iter().copied().find(|member| self.members[member].leads.contains(&group));
+        let leader = current.or_else(|| self.pick(&able))?;
+        for id in self.up() {
+            if self.can_reach(leader, id) {
+                self.member(id).leads.remove(&group);
+            }
+        }
+        self.member(leader).leads.insert(group);
+        Some(leader)
+    }
+
+    /// A member applies the first group's log up to a view.
+    pub fn catch_up(&mut self, id: u64, view: usize) {
+        if self.member(id).applied < view {
+            note!(self, "member {id} has directory {view}");
+            self.member(id).applied = view;
+            self.files(id).inspect(|files| files.on_directory());
+        }
+    }
+
+    fn apply_to_first(&mut self, command: &kv::Command) -> Result<(), kv::Error> {
+        let applied = self.first_group.execute_by(&Principal::Node, self.views.len() as u64, command);
+        let (meta, before) = (self.first_group.meta(), self.view().clone());
+        let view =
+            View { members: meta.members.clone(), directory: meta.directory.clone().unwrap_or_default() };
+        note!(
+            self,
+            "directory {}: {command:?} -> {:?}",
+            self.views.len(),
+            applied.outcome.as_ref().map(drop)
+        );
+        self.views.push(view.clone());
+        for (name, group) in view.directory.of_kind(GroupKind::Bucket) {
+            let open_since = Some(self.stamp());
+            self.buckets.entry(group.id).or_insert_with(|| BucketGroup {
+                name: name.into(),
+                state: State::found(MemoryStorage::default(), [], Bytes::new()),
+                index: 0,
+                open_since,
+                named: Default::default(),
+                hidden_sweeps: 0,
+            });
+        }
+        for (_, after) in view.directory.of_kind(GroupKind::Volume) {
+            before.group(after.id).inspect(|before| self.check_move(before, after));
+        }
+        applied.outcome.map(drop)
+    }
+
+    fn apply_to_bucket(&mut self, id: u32, command: Command) -> Result<Outcome, Error> {
+        let (now, stamp) = (self.runtime.now(), self.stamp());
+        let group = self.buckets.get_mut(&id).ok_or(Error::NotHere)?;
+        group.index += 1;
+        let outcome = bucket::apply(&mut group.state, group.index, now, transmitted(&command));
+        if outcome.is_ok() && command == Command::Close {
+            group.open_since = None;
+            self.count("buckets deleted");
+        }
+        note!(self, "bucket {id}: {command:?} -> {outcome:?}");
+        if let Some(request) = request_of(&command).filter(|_| outcome.is_ok())
+            && self.history.applied.insert(request, stamp).is_some()
+        {
+            self.fail("AppliedOnce", format!("request {request} was applied twice: {command:?}"));
+        }
+        self.check_records(id);
+        outcome
+    }
+}
+
+impl Sim {
+    /// Commits a command of the first group now. The members learn of it later.
+    pub fn commit(&self, command: &kv::Command) -> Result<(), kv::Error> {
+        let (result, up) = self.with(|world| (world.apply_to_first(command), world.up()));
+        up.into_iter().for_each(|member| self.follow(member));
+        result
+    }
+
+    /// A member will apply what the first group has committed by now.
+    pub fn follow(&self, member: u64) {
+        let (sim, view) = (self.clone(), self.world().views.len() - 1);
+        self.runtime.spawn(Some(member), async move {
+            sim.delay(sim.settings.lag_ms).await;
+            sim.quorum(member, FIRST_GROUP).await;
+            sim.world().catch_up(member, view);
+        });
+    }
+
+    async fn quorum(&self, member: u64, group: u32) {
+        while !self.with(|world| world.has_quorum(member, group)) {
+            self.runtime.sleep(RETRY_MS).await;
+        }
+    }
+
+    /// A linearizable read, which `read` makes at some moment between call and return.
+    pub async fn read<T>(
+        &self,
+        member: u64,
+        group: u32,
+        read: impl FnOnce(&mut World) -> T,
+    ) -> Result<T, Error> {
+        let confirmed = async {
+            self.quorum(member, group).await;
+            self.delay(self.settings.network_ms).await;
+            let result = self.with(read);
+            self.delay(self.settings.network_ms).await;
+            result
+        };
+        self.runtime.within(self.settings.timeout_ms, confirmed).await.ok_or(Error::Unavailable)
+    }
+
+    /// Proposes a command once. `apply` is polled from when it is committed.
+    pub async fn propose<T: Send + 'static>(
+        &self,
+        member: u64,
+        group: u32,
+        apply: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Result<T, Error> {
+        let timeout_ms = self.settings.timeout_ms;
+        self.runtime.within(timeout_ms, self.quorum(member, group)).await.ok_or(Error::Unavailable)?;
+        let sim = self.clone();
+        let committed = self.runtime.run(None, async move {
+            sim.delay(sim.settings.network_ms + sim.settings.sync_ms).await;
+            if sim.with(|world| world.strikes(Fault::Loss)) {
+                return None;
+            }
+            let outcome = apply.await;
+            sim.delay(sim.settings.network_ms).await;
+            (!sim.with(|world| world.strikes(Fault::Loss))).then_some(outcome)
+        });
+        let answer = self.runtime.within(timeout_ms, committed).await;
+        answer.flatten().flatten().unwrap_or(Err(Error::OutcomeUnknown))
+    }
+
+    /// Applies a committed command to a bucket, as the planted bug would.
+    pub async fn apply(self, id: u32, mut command: Command) -> Result<Outcome, Error> {
+        match (self.plant, &mut command) {
+            (Some(Plant::CommitWithoutFence), Command::Sweep) if self.world().is_faulty => {
+                self.world().buckets.entry(id).and_modify(|bucket| bucket.hidden_sweeps += 1);
+                return Ok(Outcome::Done);
+            }
+            (Some(Plant::ReservationIgnored), Command::Reserve(_)) => return Ok(Outcome::Done),
+            (Some(Plant::ConditionNotChecked), Command::Change(operations)) => {
+                if let Some(Operation::Put { condition, .. }) = operations.first_mut() {
+                    *condition = Condition::Always;
+                }
+            }
+            (Some(Plant::RenameInSteps), Command::Change(operations)) => {
+                if let Some(Operation::RenameFolder { from, to, .. }) = operations.first() {
+                    self.rename_one(id, from, to).await;
+                }
+            }
+            _ => {}
+        }
+        self.world().apply_to_bucket(id, command)
+    }
+
+    /// Renames the first object of a folder that has several.
+    async fn rename_one(&self, id: u32, from: &str, to: &str) {
+        let list = Query::Objects(List { prefix: from.into(), limit: 2, ..List::default() });
+        let Ok(Answer::Objects(page)) = self.with(|world| self.answer(world, id, list)) else { return };
+        if let [(key, _), _] = &page.entries[..] {
+            let (source, condition) = (Condition::Always, Condition::Always);
+            let rename =
+                Operation::Rename { from: key.clone(), to: key.replacen(from, to, 1), source, condition };
+            _ = self.world().apply_to_bucket(id, Command::Change(vec![rename]));
+            self.idle(100).await;
+        }
+    }
+
+    /// Answers a query, as the planted bug would.
+    pub fn answer(&self, world: &World, id: u32, mut query: Query) -> Result<Answer, Error> {
+        let group = world.buckets.get(&id).ok_or(Error::NotHere)?;
+        let mut asked_revision = 0;
+        match (self.plant, &mut query) {
+            (Some(Plant::PagesOfThePresent), Query::Objects(list)) => {
+                asked_revision = std::mem::take(&mut list.revision)
+            }
+            (Some(Plant::StaleRead), Query::Objects(list)) if list.revision == 0 => {
+                list.revision = group.state.revision() - 1
+            }
+            (Some(Plant::GarbageKept), Query::Unlisted(blobs)) => blobs.clear(),
+            _ => {}
+        }
+        let mut answer = bucket::query(&group.state, &query)?;
+        match &mut answer {
+            Answer::Objects(page) if asked_revision != 0 => page.revision = asked_revision,
+            Answer::Unlisted { epoch, .. } if self.has(Plant::SweptTooEarly) => *epoch = 2 * *epoch + 2,
+            Answer::Unlisted { epoch, .. } => *epoch += group.hidden_sweeps,
+            Answer::Info(info) => info.epoch += group.hidden_sweeps,
+            _ => {}
+        }
+        Ok(answer)
+    }
+}

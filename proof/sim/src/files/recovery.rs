@@ -1,0 +1,179 @@
+//! The course of a run: clients and faults, then none, and the checks of what must follow from that.
+
+use std::collections::BTreeSet;
+
+use quorate_files::{BlockId, Error, Files};
+
+use super::clients::{self, BUCKETS, KEYS, Request};
+use super::world::{Sim, World, note};
+use super::{nemesis, operator};
+
+/// For each stage of the recovery.
+const DEADLINE_MS: u64 = 90_000;
+
+const CHECK_MS: u64 = 250;
+
+/// A violated property, and the evidence.
+type Verdict = Result<(), (&'static str, String)>;
+
+pub async fn direct(sim: Sim) {
+    sim.with(|world| note!(world, "{:?}", sim.settings));
+    (1..=sim.settings.founders).for_each(|member| sim.start(member));
+    sim.runtime.spawn(None, operator::lead(sim.clone()));
+    sim.runtime.spawn(None, nemesis::run(sim.clone()));
+    let clients: Vec<_> =
+        (0..sim.settings.clients).map(|_| sim.runtime.run(None, clients::run(sim.clone()))).collect();
+    sim.runtime.sleep(sim.settings.faults_ms).await;
+    end_faults(&sim);
+    for client in clients {
+        client.await;
+    }
+    let late_ms = sim.with(|world| world.late_until).saturating_sub(sim.runtime.now());
+    sim.runtime.sleep(late_ms + sim.settings.timeout_ms.min(1_000)).await;
+    let verdict = recover(&sim).await;
+    let mut world = sim.world();
+    // A wrong answer says more than what follows from it.
+    world.check_history();
+    if let Err((property, detail)) = verdict {
+        world.fail(property, detail);
+    }
+    world.has_recovered = true;
+}
+
+fn end_faults(sim: &Sim) {
+    let members: Vec<u64> = sim.with(|world| {
+        note!(world, "the faults end");
+        world.is_faulty = false;
+        world.cuts.clear();
+        world.members.keys().copied().collect()
+    });
+    for id in members {
+        sim.with(|world| {
+            world.member(id).disk.clear_hook();
+            world.free_disk(id);
+        });
+        sim.start(id);
+    }
+}
+
+async fn recover(sim: &Sim) -> Verdict {
+    let moves_settle = |world: &World| match world.view().groups().find(|group| !group.is_settled()) {
+        Some(group) => Err(("Liveness", format!("the move of {group:?} does not settle"))),
+        None => Ok(()),
+    };
+    // Twice: placement looks at a group again after it has settled.
+    for _ in 0..2 {
+        until(sim, moves_settle).await?;
+        sim.runtime.sleep(2 * CHECK_MS).await;
+    }
+    if sim.settings.is_attended {
+        administer(sim, |files| async move {
+            files.scrub_all().await;
+            Ok(())
+        })
+        .await?;
+    }
+    until(sim, |world| moves_settle(world).and_then(|()| world.check_replicas())).await?;
+    if sim.settings.is_attended {
+        sweep_twice(sim).await?;
+    }
+    until(sim, |world| world.check_no_garbage(&BTreeSet::new()).and_then(|()| world.check_handed_over()))
+        .await?;
+    read_everything(sim).await
+}
+
+async fn until(sim: &Sim, check: impl Fn(&World) -> Verdict) -> Verdict {
+    let deadline = sim.runtime.now() + DEADLINE_MS;
+    loop {
+        let verdict = sim.with(|world| check(world));
+        if verdict.is_ok() || sim.runtime.now() >= deadline {
+            return verdict;
+        }
+        sim.runtime.sleep(CHECK_MS).await;
+    }
+}
+
+async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
+    sim: &Sim,
+    act: impl FnOnce(Files) -> F,
+) -> Verdict {
+    let chosen = sim.with(|world| world.pick(&world.up()).and_then(|id| Some((id, world.files(id)?))));
+    let (member, files) = chosen.expect("all members are up");
+    sim.with(|world| note!(world, "the operator asks member {member}"));
+    match sim.runtime.within(DEADLINE_MS, sim.runtime.run(Some(member), act(files))).await {
+        Some(Some(Ok(()))) => Ok(()),
+        result => Err(("Liveness", format!("a scrub or sweep at member {member} ends with {result:?}"))),
+    }
+}
+
+/// The blob of an abandoned upload is not garbage before its reservation has run out, which takes two sweeps itself.
+async fn sweep_twice(sim: &Sim) -> Verdict {
+    let reserved = sim.with(|world| {
+        world.stored().map(|(_, block)| block).filter(|block| world.is_listed(*block)).collect()
+    });
+    for _ in 0..2 {
+        administer(sim, |files| async move { files.sweep_all().await }).await?;
+    }
+    sim.with(|world| world.check_no_garbage(&reserved))
+}
+
+async fn read_everything(sim: &Sim) -> Verdict {
+    for member in sim.with(|world| world.up()) {
+        for bucket in &BUCKETS[..sim.settings.buckets] {
+            let read = |request: Request| async move {
+                for key in KEYS {
+                    request.get(key.into(), true).await?;
+                }
+                Ok(())
+            };
+            match Request::send(sim, member, bucket, read).await {
+                Some(Ok(()) | Err(Error::NoSuchBucket)) => {}
+                result => {
+                    return Err((
+                        "Liveness",
+                        format!("reading {bucket} at member {member} ends with {result:?}"),
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+impl World {
+    /// Every block on every disk, with its member.
+    fn stored(&self) -> impl Iterator<Item = (u64, BlockId)> {
+        self.members.iter().flat_map(|(id, member)| member.block_ids().into_iter().map(|block| (*id, block)))
+    }
+
+    fn replicas(&self, block: BlockId) -> &[u64] {
+        self.view().group(block.volume).map_or(&[], |volume| &volume.replicas)
+    }
+
+    fn check_replicas(&self) -> Verdict {
+        for (block, _) in self.named() {
+            if let Some(id) = self.replicas(block).iter().find(|id| !self.members[id].has_sound(block)) {
+                return Err(("Liveness", format!("member {id} does not get a sound copy of {block:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_handed_over(&self) -> Verdict {
+        match self.stored().find(|(id, block)| !self.replicas(*block).contains(id)) {
+            Some((id, block)) => {
+                Err(("Liveness", format!("member {id} keeps {block:?}, of which it is no replica")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check_no_garbage(&self, exempt: &BTreeSet<BlockId>) -> Verdict {
+        match self.stored().find(|(_, block)| !self.is_named(*block) && !exempt.contains(block)) {
+            Some((id, block)) => {
+                Err(("NoGarbage", format!("member {id} keeps {block:?}, which no record names")))
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! What a seed draws: the size of the cluster, its speeds, its load, and which faults are on (swarm testing).
+//!
+//! Objects have some dozen bytes and sweeps come every second or so, so that a short run has many of both.
+
+use quorate_protocol::Random;
+
+use super::plant::Plant;
+use crate::draw::one_of;
+
+macro_rules! faults {
+    ($($fault:ident $name:literal $description:literal,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Fault {
+            $(#[doc = $description] $fault,)*
+        }
+
+        impl Fault {
+            pub const ALL: &[Fault] = &[$(Fault::$fault,)*];
+
+            pub fn name(self) -> &'static str {
+                match self { $(Fault::$fault => $name,)* }
+            }
+
+            pub fn description(self) -> &'static str {
+                match self { $(Fault::$fault => $description,)* }
+            }
+        }
+    };
+}
+
+faults! {
+    Loss "loss" "calls, commands and their answers are lost",
+    Late "late" "calls, commands, syncs and changes of the directory take seconds",
+    Duplicates "duplicates" "calls arrive twice",
+    Partition "partition" "the members are split into two sides, or one link fails; they may not notice",
+    Crash "crash" "a member is killed or loses power, with torn writes, and may return after it was replaced",
+    Blackout "blackout" "the power of all members fails at once",
+    Pause "pause" "a member stops for some seconds",
+    BitFlip "bit-flip" "a bit of a block is flipped",
+    DiskError "disk-error" "a write, a sync or the punching of a hole fails",
+    DiskFull "disk-full" "a disk is full for a while",
+    SlowDisk "slow-disk" "a disk is slow for a while, so that rounds of repair overlap with moves",
+    Wipe "wipe" "a disk is lost, and its member replaced or removed",
+    Move "move" "a volume or a bucket is placed elsewhere, also during a move, and back",
+    Drain "drain" "a member is drained, then removed or used again",
+    Grow "grow" "a member is added",
+    Sweep "sweep" "an operator sweeps, repairs or scrubs",
+    Stall "stall" "a client stops for several sweeps in the middle of a transfer",
+}
+
+impl Fault {
+    /// Returns true if no request may fail because of it.
+    pub(super) fn is_masked(self) -> bool {
+        matches!(self, Fault::Duplicates | Fault::BitFlip | Fault::Move | Fault::Drain | Fault::Grow)
+    }
+
+    pub fn named(name: &str) -> Option<Fault> {
+        Fault::ALL.iter().copied().find(|fault| fault.name() == name)
+    }
+}
+
+/// What determines a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    pub seed: u64,
+    /// Members at first; `None` for as many as the seed says.
+    pub nodes: Option<usize>,
+    /// Only these, as far as the seed draws them; `None` for all.
+    pub faults: Option<Vec<Fault>>,
+    pub plant: Option<Plant>,
+}
+
+impl Options {
+    /// The command that repeats the run.
+    pub fn command(&self) -> String {
+        let names = |faults: &Vec<Fault>| match faults.is_empty() {
+            true => "none".into(),
+            false => faults.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(","),
+        };
+        let flags = [
+            self.nodes.map(|nodes| format!(" --nodes {nodes}")),
+            self.plant.map(|plant| format!(" --plant {}", plant.name())),
+            self.faults.as_ref().map(|faults| format!(" --faults {}", names(faults))),
+        ];
+        format!(
+            "cargo lab sim --seed {} --protocol files{}",
+            self.seed,
+            flags.into_iter().flatten().collect::<String>()
+        )
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub founders: u64,
+    pub files: quorate_files::Options,
+    /// The nemesis picks from these, so one that is named several times is more frequent.
+    pub faults: Vec<Fault>,
+    /// For how long there are clients and faults.
+    pub faults_ms: u64,
+    /// The longest time between two actions of the nemesis.
+    pub nemesis_ms: u64,
+    /// The chance that a message is lost, late or duplicated, where that is on.
+    pub mishap_percent: u64,
+    /// The longest usual times of a message, of a sync, and for a member to learn of a change of the directory.
+    pub network_ms: u64,
+    pub sync_ms: u64,
+    pub lag_ms: u64,
+    /// After which a call or a command is given up.
+    pub timeout_ms: u64,
+    /// After which the replicas of a member that is down are replaced.
+    pub dead_ms: u64,
+    pub clients: u64,
+    pub buckets: usize,
+    pub has_versions: bool,
+    /// At the end an operator scrubs and sweeps. Otherwise the members' periodic work must suffice.
+    pub is_attended: bool,
+}
+
+impl Settings {
+    pub fn draw(options: &Options, random: &mut Random) -> Self {
+        let is_restless = random.percent(30);
+        let founders =
+            one_of(random, if is_restless { &[4, 5, 6, 6] } else { &[1, 2, 3, 3, 3, 3, 4, 4, 5, 6] });
+        let fault_percent = one_of(random, &[0, 15, 15, 30, 30, 30, 50, 50, 50, 70, 70, 100]);
+        let mut faults: Vec<Fault> =
+            Fault::ALL.iter().copied().filter(|_| random.percent(fault_percent)).collect();
+        if is_restless {
+            faults.extend(random.percent(50).then_some(Fault::SlowDisk));
+            faults.extend(vec![Fault::Move; faults.len() + 1]);
+        }
+        faults.retain(|fault| options.faults.as_ref().is_none_or(|allowed| allowed.contains(fault)));
+        let is_attended = random.percent(60);
+        let files = quorate_files::Options {
+            inline_bytes: 4,
+            block_bytes: one_of(random, &[8, 16, 32]),
+            volumes: one_of(random, &[1, 2, 4]),
+            sweep_ms: one_of(random, &[900, 1_500, 3_000]),
+            repair_ms: one_of(random, if is_attended { &[500, 2_000, 15_000] } else { &[500, 1_000, 2_000] }),
+            expiry_ms: 20_000,
+            scrub_ms: if is_attended { 3_600_000 } else { 6_000 },
+        };
+        Settings {
+            founders: options.nodes.map_or(founders, |nodes| nodes as u64),
+            files,
+            faults,
+            faults_ms: one_of(random, &[2_000, 5_000, 10_000]),
+            nemesis_ms: one_of(random, &[150, 600, 2_000]),
+            mishap_percent: one_of(random, &[1, 3, 10]),
+            network_ms: one_of(random, &[1, 4, 15]),
+            sync_ms: one_of(random, &[1, 8, 40]),
+            lag_ms: one_of(random, &[5, 100, 1_500]),
+            timeout_ms: one_of(random, &[500, 2_000, 5_000]),
+            dead_ms: one_of(random, &[500, 3_000, 60_000]),
+            clients: random.between(2, 5),
+            buckets: one_of(random, &[1, 1, 2]),
+            has_versions: random.percent(25),
+            is_attended,
+        }
+    }
+}
