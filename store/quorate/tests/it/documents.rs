@@ -200,6 +200,15 @@ fn keyspaces() {
 }
 
 #[test]
+fn files() {
+    if Command::new("rclone").arg("version").output().is_err() {
+        return println!("SKIPPED: rclone is not installed");
+    }
+    let own_settings = "unset ${!AWS_*} ${!RCLONE_*} XDG_CONFIG_HOME; export AWS_EC2_METADATA_DISABLED=true";
+    run_page("docs/files.md", &[("rclone config create q", own_settings)]);
+}
+
+#[test]
 fn transactions() {
     let before = "
         quorate dev
