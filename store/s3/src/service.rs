@@ -16,7 +16,7 @@ use crate::cors::Question;
 use crate::error::custom;
 use crate::keys::{AccessKey, Grant, KeyError};
 use crate::operations::Operations;
-use crate::request::{Domains, Intake, Kind, Target, screen, screen_form};
+use crate::request::{Domains, Intake, Kind, Target, correct_region, screen, screen_form};
 use crate::request::{MAX_DOCUMENT_BYTES, MAX_FORM_BYTES, MAX_SKEW_SECONDS};
 use crate::text::escape_controls;
 
@@ -132,6 +132,9 @@ impl Inner {
     }
 
     async fn serve(&self, mut request: Parts, target: Target, intake: &Intake) -> S3Result<Response<Body>> {
+        if let Some(correction) = correct_region(&request.headers) {
+            return Ok(correction);
+        }
         let kind = screen(&mut request, &target)?;
         let mut body = intake.body(&request, kind)?;
         let mut _turn = None;

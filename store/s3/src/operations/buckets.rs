@@ -12,10 +12,8 @@ use crate::action::{Action, Resource};
 use crate::cors;
 use crate::error::OrS3;
 use crate::policy::Policy;
+use crate::request::REGION;
 use crate::text::{from_xml, timestamp, to_xml};
-
-/// What a client hears if it asks. A signature may name any region.
-const REGION: &str = "us-east-1";
 
 /// Of CORS rules, as at S3.
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;

@@ -4,8 +4,8 @@
 //! a signature names, so the holder of a presigned PUT could add `x-amz-copy-source`. And it takes a signature of version 2 at any age.
 
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use s3s::{S3Error, S3Result, s3_error};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
+use s3s::{Body, S3Error, S3Result, s3_error};
 
 use super::target::{Kind, Target};
 use crate::checksum::Algorithm;
@@ -13,6 +13,9 @@ use crate::text::{header, parse_http_date};
 
 /// The owner of all buckets and objects.
 pub const OWNER: &str = "quorate";
+
+/// What a client hears if it asks.
+pub const REGION: &str = "us-east-1";
 
 pub const MAX_SKEW_SECONDS: u32 = 15 * 60;
 
@@ -167,6 +170,21 @@ fn check_signature(headers: &HeaderMap, target: &Target, kind: Kind) -> S3Result
         Some(name) => Err(s3_error!(AccessDenied, "the header {name} is not signed")),
         None => Ok(()),
     }
+}
+
+/// A signature may name any region, but `s3s` takes only small letters, digits and dashes, and s3cmd begins with `US`. This is S3's answer
+/// to a wrong region, after which clients sign for the one that it names.
+pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
+    let region = header(headers, "authorization")?.split_once("Credential=")?.1.split('/').nth(2)?;
+    if region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
+        return None;
+    }
+    let xml = format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>AuthorizationHeaderMalformed</Code><Message>the \
+         name of a region has only small letters, digits and dashes</Message><Region>{REGION}</Region></Error>"
+    );
+    let response = Response::builder().status(StatusCode::BAD_REQUEST).header("x-amz-bucket-region", REGION);
+    response.header("content-type", "application/xml").body(xml.into()).ok()
 }
 
 /// A signature of version 4 covers them in the query, and one of version 2 in the headers.
