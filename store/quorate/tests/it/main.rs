@@ -20,6 +20,7 @@ mod documents;
 mod drop_in;
 mod etcd_client;
 mod faults;
+mod files;
 mod files_admin;
 mod force_new;
 mod full_store;

@@ -1,0 +1,65 @@
+//! What a member's disk holds, read by the documented format of pack files. So no test relies on a member's own report.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+const SLOT_BYTES: usize = 128;
+const KIND_BLOCK: u32 = 1;
+
+pub type Key = [u8; 24];
+
+pub struct Block {
+    pub key: Key,
+    pack: PathBuf,
+    offset: u32,
+    length: u32,
+}
+
+fn packs(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("pack-v1-"))
+        .map(|entry| entry.path())
+}
+
+/// Ascending by key. The member may be running.
+pub fn blocks(folder: &Path) -> Vec<Block> {
+    let mut blocks = Vec::new();
+    for pack in packs(folder) {
+        // It may have been removed meanwhile.
+        let Ok(file) = File::open(&pack) else { continue };
+        let mut slot = [0; SLOT_BYTES];
+        let slots = pack.to_string_lossy().rsplit('-').next().map(|slots| u64::from_str_radix(slots, 16));
+        let mut unused = 0;
+        for number in 1..slots.expect("a name").expect("a number") {
+            // Slots are taken in order, but concurrent writers may fill them in another.
+            if unused > 256 || file.read_exact_at(&mut slot, number * SLOT_BYTES as u64).is_err() {
+                break;
+            }
+            let word = |at: usize| u32::from_le_bytes(slot.as_chunks().0[at]);
+            unused = if word(1) == 0 { unused + 1 } else { 0 };
+            if word(1) == KIND_BLOCK {
+                let key = slot[16..40].try_into().expect("24 bytes");
+                blocks.push(Block { key, pack: pack.clone(), offset: word(2), length: word(3) });
+            }
+        }
+    }
+    blocks.sort_by_key(|block| block.key);
+    blocks
+}
+
+/// The space that the packs take, without their holes.
+pub fn allocated_bytes(folder: &Path) -> u64 {
+    packs(folder).filter_map(|pack| pack.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
+}
+
+impl Block {
+    /// Changes one of its bytes, which `draw` chooses.
+    pub fn damage(&self, draw: u64) {
+        let file = File::options().read(true).write(true).open(&self.pack).expect("a pack");
+        let (mut byte, at) = ([0], u64::from(self.offset) + draw % u64::from(self.length));
+        file.read_exact_at(&mut byte, at).expect("a byte");
+        file.write_all_at(&[byte[0] ^ 0x10], at).expect("written");
+    }
+}

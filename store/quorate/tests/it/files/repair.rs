@@ -1,0 +1,74 @@
+//! Damaged and lost blocks are never delivered, and come back.
+
+use std::time::Instant;
+
+use quorate_protocol::Random;
+
+use super::packs;
+use super::store::{BLOCK_BYTES, BUCKET, Objects, Store, block_count, scaled, small_blobs};
+
+quorate_harness::under_each_protocol!(lost_disks_are_filled_again);
+
+/// Returns a store in which every member has every block.
+fn filled(protocol: &str) -> (Store, Objects, Vec<packs::Key>) {
+    let store = Store::start(protocol);
+    let mut objects = small_blobs("", scaled(97, 997));
+    objects.extend([("inline".into(), 100), ("large".into(), 2 * BLOCK_BYTES + 100_000)]);
+    store.fill(BUCKET, &objects);
+    let blocks = store.await_copies(block_count(&objects));
+    (store, objects, blocks)
+}
+
+/// Changes a byte in every block of a member. Returns their number.
+fn damage_all(store: &Store, at: usize) -> usize {
+    let (blocks, mut random) = (packs::blocks(&store.files_dir(at)), Random::new(at as u64));
+    blocks.iter().for_each(|block| block.damage(random.next_u64()));
+    blocks.len()
+}
+
+/// Demands that this member alone has a sound copy of everything: the others lose theirs at once.
+fn verify_alone(store: &mut Store, at: usize, objects: &Objects) {
+    for other in (0..3).filter(|other| *other != at) {
+        store.cluster.kill(other);
+        std::fs::remove_dir_all(store.files_dir(other)).expect("removed");
+    }
+    store.cluster.restart((at + 1) % 3);
+    store.verify(at, BUCKET, objects);
+}
+
+#[test]
+fn damaged_blocks_are_never_read_and_one_scrub_repairs_them() {
+    let (mut store, objects, _) = filled("raft");
+    let damaged = damage_all(&store, 0);
+    store.verify(0, BUCKET, &objects);
+    assert_eq!(store.report(0)["damaged"], damaged, "it reads its own blocks first");
+
+    // Only the scrub reads these: the first member is repaired before.
+    store.cluster.ok(0, &["files", "scrub"]);
+    let (damaged, begun) = (damage_all(&store, 1), Instant::now());
+    store.cluster.ok(0, &["files", "scrub"]);
+    println!("a scrub repairs {damaged} blocks in {:.1?}", begun.elapsed());
+    let report = store.report(1);
+    assert!(report["damaged"] == damaged && report["missing"] == 0, "{report}");
+    verify_alone(&mut store, 1, &objects);
+}
+
+fn lost_disks_are_filled_again(protocol: &str) {
+    let (mut store, objects, blocks) = filled(protocol);
+    store.cluster.kill(0);
+    std::fs::remove_dir_all(store.files_dir(0)).expect("removed");
+    store.cluster.restart(0);
+    println!("a lost folder has its {} blocks after {:.1?}", blocks.len(), store.await_blocks(0, &blocks));
+
+    store.cluster.kill(1);
+    std::fs::remove_dir_all(store.cluster.data_dir(1)).expect("removed");
+    store.cluster.await_write(&[0]);
+    store.cluster.launch_with(1, &["--replace-lost-disk"]);
+    let begun = Instant::now();
+    store.cluster.await_ready(1);
+    store.verify(1, BUCKET, &objects);
+    store.await_blocks(1, &blocks);
+    println!("a replaced disk has them {:.1?} after its start", begun.elapsed());
+    super::moves::await_settled(&store, 0);
+    verify_alone(&mut store, 1, &objects);
+}

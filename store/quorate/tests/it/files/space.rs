@@ -1,0 +1,104 @@
+//! Space comes back, and a full disk stops nothing but uploads.
+
+use quorate_harness::s3::{Condition, Request};
+use quorate_harness::tmpfs::Tmpfs;
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+
+use super::durability::Multipart;
+use super::packs;
+use super::store::{BLOCK_BYTES, BUCKET, Objects, Store, block_count, content, scaled, small_blobs};
+
+fn sweep_twice(store: &Store) {
+    (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
+}
+
+/// Leaves blocks that no object names, in every way that a client can. `taken` is a key that exists.
+fn break_uploads(store: &Store, taken: &str) {
+    let (mut roaming, part) = (store.roaming(0), content("part", 100_000));
+    let before = store.blocks(0).len();
+    let cut = content("cut", 2 * BLOCK_BYTES + 100);
+    let request =
+        Request::new("PUT", &format!("/{BUCKET}/cut")).header("content-length", "9999999").body(&cut);
+    roaming.once(|client| client.abandon(&request)).expect("sent");
+    wait_until!(store.blocks(0).len() > before, TIMEOUT, "the upload that was cut has left no block");
+
+    let refused = roaming.once(|client| client.put_if(BUCKET, taken, &part, Condition::Absent));
+    assert_eq!(refused.expect_err("the key exists").status(), Some(412));
+    roaming.retry(|client| client.put(BUCKET, "overwritten", &part));
+    roaming.retry(|client| client.put(BUCKET, "overwritten", b""));
+    roaming.retry(|client| client.delete(BUCKET, "overwritten"));
+
+    let mut aborted = Multipart::begin(&mut roaming, BUCKET, "aborted");
+    aborted.add(&mut roaming, &part);
+    roaming.retry(|client| client.send(&aborted.request("DELETE")));
+    store.create_bucket("deleted");
+    Multipart::begin(&mut roaming, "deleted", "unfinished").add(&mut roaming, &part);
+    roaming.retry(|client| client.send(&Request::new("DELETE", "/deleted")));
+}
+
+#[test]
+fn two_sweeps_leave_no_garbage_and_free_its_space() {
+    let store = Store::start("raft");
+    let mut objects = small_blobs("", scaled(50, 2_000));
+    objects.extend((0..scaled(2, 20)).map(|number| (format!("large-{number}"), 2 * BLOCK_BYTES)));
+    store.fill(BUCKET, &objects);
+    let live = store.await_copies(block_count(&objects));
+    break_uploads(&store, "large-0");
+    let allocated = || (0..3).map(|at| packs::allocated_bytes(&store.files_dir(at))).sum::<u64>();
+    let before = allocated();
+    sweep_twice(&store);
+    (0..3).for_each(|at| assert!(store.blocks(at) == live, "m{at} has {} blocks", store.blocks(at).len()));
+    store.verify(1, BUCKET, &objects);
+
+    let mut roaming = store.roaming(0);
+    objects.keys().for_each(|key| roaming.retry(|client| client.delete(BUCKET, key)));
+    sweep_twice(&store);
+    (0..3).for_each(|at| assert_eq!(store.blocks(at).len(), 0, "m{at}"));
+    println!("{} of {before} bytes are still allocated", allocated());
+    assert!(allocated() <= before / 20);
+}
+
+/// What members leave free of a small disk.
+const RESERVE_BYTES: u64 = 16 << 20;
+
+fn used_bytes(store: &Store, at: usize) -> u64 {
+    let disk = rustix::fs::statvfs(store.cluster.data_dir(at)).expect("a file system");
+    (disk.f_blocks - disk.f_bfree) * disk.f_frsize
+}
+
+#[test]
+fn a_full_disk_refuses_uploads_and_takes_puts() {
+    let mut cluster = Cluster::prepare(Store::setup(3, "raft"));
+    let mount = |at| Tmpfs::mount(&cluster.data_dir(at), 256 << 20);
+    let Some(disks) = (0..3).map(mount).collect::<Option<Vec<Tmpfs>>>() else {
+        return println!("SKIPPED: this process may not mount a tmpfs");
+    };
+    cluster.start_all();
+    let store = Store::of(cluster);
+    // They are unmounted before the cluster removes its directories.
+    let disks = { disks };
+    (0..3).for_each(|at| disks[at].resize(used_bytes(&store, at) + RESERVE_BYTES + (scaled(6, 100) << 20)));
+
+    let (mut roaming, mut objects) = (store.roaming(0), Objects::new());
+    let refusal = (0..1_000).find_map(|number| {
+        let key = number.to_string();
+        let result = roaming.once(|client| client.put(BUCKET, &key, &content(&key, BLOCK_BYTES)));
+        result.map(|_| objects.insert(key, BLOCK_BYTES)).err()
+    });
+    let refusal = refusal.expect("the disks get full");
+    println!("after {} MiB: {refusal}", objects.len());
+    assert!(refusal.status() == Some(507) && refusal.to_string().contains("full") && objects.len() > 1);
+    for at in 0..3 {
+        let refused = store.cluster.s3(at).put(BUCKET, "more", &content("more", 3 * BLOCK_BYTES));
+        assert_eq!(refused.expect_err("it is full").status(), Some(507));
+        (0..10).for_each(|number| _ = store.cluster.ok(at, &["put", &format!("key-{number}"), "value"]));
+    }
+    assert_eq!(store.report(0)["full"], true);
+    store.verify(0, BUCKET, &objects);
+
+    objects.keys().for_each(|key| roaming.retry(|client| client.delete(BUCKET, key)));
+    sweep_twice(&store);
+    let again = content("again", BLOCK_BYTES);
+    wait_until!(roaming.once(|client| client.put(BUCKET, "again", &again)).is_ok(), TIMEOUT, "it stays full");
+    store.verify(2, BUCKET, &[("again".into(), BLOCK_BYTES)].into());
+}
