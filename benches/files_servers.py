@@ -1,0 +1,172 @@
+"""The servers of files.py and files_checks.py. All listen on loopback only, and end with their `with` block."""
+
+import json
+import os
+import pathlib
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+
+# Those of proof/harness/src/s3.rs, which the load generator uses.
+KEY_ID = "QUORATETESTKEY000001"
+SECRET = "secret0of0the0tests0secret0of0the0tests0"
+BUCKET = "bench"
+
+TICKS = os.sysconf("SC_CLK_TCK")
+START_SECONDS = 120
+
+
+def free_ports(count):
+    """Ports in a row that are free, below those of outgoing connections."""
+    for base in range(30100 + os.getpid() % 50 * 20, 32000, count):
+        try:
+            for port in range(base, base + count):
+                with socket.socket() as probe:
+                    probe.bind(("127.0.0.1", port))
+            return list(range(base, base + count))
+        except OSError:
+            continue
+    raise SystemExit("no free ports")
+
+
+def url(port):
+    return f"http://127.0.0.1:{port}"
+
+
+def program(name):
+    """The path of a program, which is looked for on PATH if it is only a name."""
+    found = shutil.which(name)
+    if not found:
+        raise SystemExit(f"there is no program {name}")
+    return found
+
+
+def load_generator():
+    default = pathlib.Path(__file__).resolve().parent.parent / "target/release/examples/s3-load"
+    return program(os.environ.get("S3_LOAD", str(default)))
+
+
+class Servers:
+    """Processes with a temporary folder. Subclasses set `commands`."""
+
+    commands: list[list[str]]
+    s3_ports: list[int]
+
+    def __init__(self):
+        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="quorate-bench-"))
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "MINIO"))}
+        self.processes = {}
+
+    def __enter__(self):
+        try:
+            for at in range(len(self.commands)):
+                self.launch(at)
+            self.prepare()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        for at in list(self.processes):
+            self.kill(at)
+        shutil.rmtree(self.folder)
+        # So that the next server does not pay for this one's writes.
+        os.sync()
+
+    def prepare(self):
+        raise NotImplementedError
+
+    def launch(self, at):
+        with (self.folder / f"{at}.log").open("a") as log:
+            self.processes[at] = subprocess.Popen(self.commands[at], stdout=log, stderr=log, env=self.environment)
+
+    def kill(self, at):
+        process = self.processes.pop(at)
+        process.kill()
+        process.wait()
+
+    def until_success(self, *command):
+        deadline = time.monotonic() + START_SECONDS
+        while (done := subprocess.run(command, check=False, capture_output=True, text=True)).returncode:
+            if time.monotonic() > deadline or any(process.poll() is not None for process in self.processes.values()):
+                raise SystemExit(f"{command}: {done.stderr}{self.logs()}")
+            time.sleep(0.1)
+
+    def logs(self):
+        return "".join(f"--- {log.name}\n{log.read_text()[-2000:]}" for log in sorted(self.folder.glob("*.log")))
+
+    def cpu_seconds(self):
+        stats = (pathlib.Path(f"/proc/{process.pid}/stat").read_text() for process in self.processes.values())
+        return sum(int(field) for stat in stats for field in stat.rsplit(")", 1)[1].split()[11:13]) / TICKS
+
+    def resident_bytes(self):
+        pages = (pathlib.Path(f"/proc/{process.pid}/statm").read_text().split()[1] for process in self.processes.values())
+        return sum(map(int, pages)) * os.sysconf("SC_PAGE_SIZE")
+
+    def load_command(self, *words):
+        return [load_generator(), ",".join(map(str, self.s3_ports)), *map(str, words)]
+
+    def load(self, *words):
+        """Run the load generator. Returns its `count` and `seconds`, and the servers' `cpu_seconds`."""
+        before = self.cpu_seconds()
+        done = subprocess.run(self.load_command(*words), check=False, capture_output=True, text=True)
+        if done.returncode:
+            raise SystemExit(f"{words}: {done.stderr}{self.logs()}")
+        return json.loads(done.stdout) | {"cpu_seconds": self.cpu_seconds() - before}
+
+
+class Etcd(Servers):
+    """Three members that take etcd's flags. `quorate` is their client."""
+
+    def __init__(self, command, quorate):
+        super().__init__()
+        ports = free_ports(9)
+        clients, peers, self.s3_ports = ports[0:3], ports[3:6], ports[6:9]
+        self.quorate, self.endpoints = quorate, ",".join(map(url, clients))
+        listed = ",".join(f"m{at}={url(peer)}" for at, peer in enumerate(peers))
+        self.commands = [
+            [*command, f"--name=m{at}", f"--data-dir={self.folder}/m{at}", f"--initial-cluster={listed}",
+             f"--listen-client-urls={url(client)}", f"--advertise-client-urls={url(client)}",
+             f"--listen-peer-urls={url(peer)}", f"--initial-advertise-peer-urls={url(peer)}"]
+            for at, (client, peer) in enumerate(zip(clients, peers))
+        ]
+
+    def client_command(self, *words):
+        return [self.quorate, *words, "--endpoints", self.endpoints]
+
+    def prepare(self):
+        self.until_success(*self.client_command("endpoint", "health"))
+
+
+class Quorate(Etcd):
+    """Three members with S3 ports, an access key and a bucket."""
+
+    def __init__(self, quorate):
+        super().__init__([quorate, "serve"], quorate)
+        for command, port in zip(self.commands, self.s3_ports):
+            command.append(f"--listen-s3-urls={url(port)}")
+
+    def prepare(self):
+        super().prepare()
+        key = ["files", "key", "create", "bench", "--admin", "*", "--id", KEY_ID, "--secret", SECRET]
+        self.until_success(*self.client_command(*key))
+        self.until_success(*self.load_command("create"))
+
+
+class Minio(Servers):
+    """One process with four folders and a bucket: two shards of data and two of parity, synced as by default."""
+
+    def __init__(self, minio):
+        super().__init__()
+        self.s3_ports = free_ports(1)
+        self.commands = [[minio, "server", "--quiet", f"--address=127.0.0.1:{self.s3_ports[0]}",
+                          f"--certs-dir={self.folder}/certs", f"{self.folder}/disk{{1...4}}"]]
+        # MINIO_CI_CD lets it use folders of the root file system.
+        self.environment |= {"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_CI_CD": "on",
+                             "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+
+    def prepare(self):
+        self.until_success(*self.load_command("create"))

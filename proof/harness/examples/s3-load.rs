@@ -1,0 +1,105 @@
+//! A load on S3 ports of this machine that costs little processor time. `benches/files.py` runs it against each server.
+//!
+//! Objects are numbered. Their keys have 60 bytes, and are spread over 1,000 folders. The result is one line of JSON. A request that
+//! fails ends the run with an error, so that no figure counts refusals.
+
+use std::error::Error;
+use std::io::Read;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use quorate_harness::s3::{Client, KEY_ID, List, Request, SECRET};
+
+const USAGE: &str = "usage: s3-load PORT,... create|list|folders
+       s3-load PORT,... put|get|delete CLIENTS BYTES OBJECTS SECONDS
+put and delete end after the last object, get begins again. All end after SECONDS; with 0, when standard input does.";
+
+const BUCKET: &str = "bench";
+const FOLDERS: u64 = 1_000;
+
+type Failed = Box<dyn Error + Send + Sync>;
+
+static IS_OVER: AtomicBool = AtomicBool::new(false);
+
+fn main() -> ExitCode {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    let begun = Instant::now();
+    match run(&words) {
+        Ok(count) => {
+            println!("{{\"count\": {count}, \"seconds\": {}}}", begun.elapsed().as_secs_f64());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns the number of requests, or of listed entries.
+fn run(words: &[String]) -> Result<u64, Failed> {
+    let [ports, operation, numbers @ ..] = words else { return Err(USAGE.into()) };
+    let ports: Vec<u16> = ports.split(',').map(str::parse).collect::<Result<_, _>>().or(Err(USAGE))?;
+    let numbers: Vec<u64> =
+        numbers.iter().map(|word| word.parse()).collect::<Result<_, _>>().or(Err(USAGE))?;
+    let client = |number: u64| Client::new(ports[number as usize % ports.len()], KEY_ID, SECRET);
+    match (operation.as_str(), &numbers[..]) {
+        ("create", []) => Ok(client(0).create_bucket(BUCKET).map(|()| 1)?),
+        ("list", []) => Ok(client(0).list_all(BUCKET, List::default())?.len() as u64),
+        ("folders", []) => {
+            let page = client(0).list(BUCKET, List { delimiter: Some("/"), ..List::default() })?;
+            Ok(page.folders.len() as u64)
+        }
+        ("put" | "get" | "delete", &[clients, bytes, objects @ 1..=u64::MAX, seconds]) => {
+            std::thread::spawn(move || end_after(seconds));
+            let body = (0..251).collect::<Vec<u8>>().repeat(bytes as usize / 251 + 1);
+            let (method, next) = (operation.to_uppercase(), AtomicU64::new(0));
+            let load = Load { method, body: &body[..bytes as usize], objects, next };
+            std::thread::scope(|scope| {
+                let (load, client) = (&load, &client);
+                let spawn = |number| scope.spawn(move || load.run(client(number)));
+                let threads: Vec<_> = (0..clients).map(spawn).collect();
+                threads.into_iter().map(|thread| thread.join().expect("it does not panic")).sum()
+            })
+        }
+        _ => Err(USAGE.into()),
+    }
+}
+
+fn end_after(seconds: u64) {
+    match seconds {
+        0 => _ = std::io::stdin().read_to_end(&mut Vec::new()),
+        _ => std::thread::sleep(Duration::from_secs(seconds)),
+    }
+    IS_OVER.store(true, Ordering::Relaxed);
+}
+
+struct Load<'a> {
+    method: String,
+    body: &'a [u8],
+    objects: u64,
+    next: AtomicU64,
+}
+
+impl Load<'_> {
+    /// Returns the number of requests that this client has made.
+    fn run(&self, mut client: Client) -> Result<u64, Failed> {
+        let (mut count, mut buffer) = (0, Vec::new());
+        while !IS_OVER.load(Ordering::Relaxed) {
+            let number = match self.next.fetch_add(1, Ordering::Relaxed) {
+                number if number < self.objects || self.method == "GET" => number % self.objects,
+                _ => break,
+            };
+            let path = format!("/{BUCKET}/folder-{:03}/object-{number:042}", number % FOLDERS);
+            let body = if self.method == "PUT" { self.body } else { &[] };
+            let answer = client.send_reusing(&Request::new(&self.method, &path).body(body), buffer);
+            buffer = answer.inspect_err(|_| IS_OVER.store(true, Ordering::Relaxed))?.body;
+            if self.method == "GET" && buffer.len() != self.body.len() {
+                return Err(format!("{path} has {} bytes", buffer.len()).into());
+            }
+            count += 1;
+        }
+        Ok(count)
+    }
+}
