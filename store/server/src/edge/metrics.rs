@@ -4,6 +4,7 @@
 //! end in `_total` in both, its description in the older one only.
 
 mod calls;
+mod family;
 mod files;
 mod peers;
 mod readings;

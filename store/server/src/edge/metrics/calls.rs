@@ -6,7 +6,7 @@ use prometheus_client::metrics::MetricType::{Counter, Histogram};
 use quorate_api::schema::Method;
 use tonic::Code;
 
-use super::readings::{Family, Labels, Value};
+use super::family::{Family, Labels, Value};
 use crate::node::metrics::rpcs::{Rpc, Rpcs};
 
 /// RPCs that nobody has called are left out, as by Go's middleware.

@@ -2,7 +2,7 @@
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
-use super::readings::{Family, one};
+use super::family::{Family, one};
 use crate::group::Group;
 
 /// None for a keyspace.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use prometheus_client::metrics::MetricType::{Counter, Gauge, Histogram};
 use quorate_protocol::NodeId;
 
-use super::readings::{Family, Labels, Value};
+use super::family::{Family, Labels, Value};
 use crate::node::NodeContext;
 use crate::node::peers::link::Link;
 use crate::node::peers::traffic::Traffic;

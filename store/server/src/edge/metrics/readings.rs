@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType::{self, Counter, Gauge, Unknown};
-use prometheus_client::metrics::histogram;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType::{Counter, Gauge, Unknown};
 use quorate_api::version::{CLUSTER_VERSION, VERSION};
 use quorate_kv::Storage;
 
+use super::family::{Family, Labels, Value, one};
 use super::{calls, files, peers, replicas};
 use crate::group::Group;
 use crate::group::capacity::shown_bytes;
@@ -17,26 +17,6 @@ use crate::node::process;
 
 #[derive(Debug)]
 pub struct Readings(Vec<Family>);
-
-/// A metric with all its labels.
-#[derive(Debug)]
-pub struct Family {
-    /// Without `_total` for a counter.
-    pub name: &'static str,
-    pub help: &'static str,
-    /// `Unknown` for a counter whose name has no `_total`: OpenMetrics has no such thing.
-    pub kind: MetricType,
-    pub samples: Vec<(Labels, Value)>,
-}
-
-pub type Labels = Vec<(&'static str, String)>;
-
-#[derive(Clone, Debug)]
-pub enum Value {
-    Number(i64),
-    Seconds(f64),
-    Histogram(histogram::Histogram),
-}
 
 impl Readings {
     pub fn new(group: &Group) -> Self {
@@ -50,14 +30,6 @@ impl Readings {
         families.extend(calls::families(&group.node.metrics.rpcs));
         families.iter_mut().for_each(Family::sort);
         Readings(families)
-    }
-}
-
-impl Family {
-    /// Labels by name, and samples by their labels, as Go's library writes them: scripts look for whole lines.
-    fn sort(&mut self) {
-        self.samples.iter_mut().for_each(|(labels, _)| labels.sort_unstable());
-        self.samples.sort_by(|(one, _), (other, _)| one.cmp(other));
     }
 }
 
@@ -76,24 +48,6 @@ impl Collector for Readings {
         }
         Ok(())
     }
-}
-
-impl Value {
-    fn encode(&self, kind: MetricType, mut metric: MetricEncoder<'_>) -> Result<(), std::fmt::Error> {
-        match (kind, self) {
-            (Counter, Value::Number(value)) => {
-                metric.encode_counter::<NoLabelSet, _, u64>(&(*value as u64), None)
-            }
-            (Counter, Value::Seconds(value)) => metric.encode_counter::<NoLabelSet, _, u64>(value, None),
-            (_, Value::Number(value)) => metric.encode_gauge(value),
-            (_, Value::Seconds(value)) => metric.encode_gauge(value),
-            (_, Value::Histogram(histogram)) => histogram.encode(metric),
-        }
-    }
-}
-
-pub fn one(kind: MetricType, name: &'static str, help: &'static str, value: i64) -> Family {
-    Family { name, help, kind, samples: vec![(Labels::new(), Value::Number(value))] }
 }
 
 fn store(group: &Group) -> Vec<Family> {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use prometheus_client::metrics::MetricType::Gauge;
 
-use super::readings::{Family, Value};
+use super::family::{Family, Value};
 use crate::group::{Group, Scope};
 
 /// Keyspaces with series of their own, at most.

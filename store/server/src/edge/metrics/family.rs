@@ -1,0 +1,51 @@
+//! A metric as it was read, and its encoding.
+
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType::{self, Counter};
+use prometheus_client::metrics::histogram;
+
+/// A metric with all its labels.
+#[derive(Debug)]
+pub struct Family {
+    /// Without `_total` for a counter.
+    pub name: &'static str,
+    pub help: &'static str,
+    /// `Unknown` for a counter whose name has no `_total`: OpenMetrics has no such thing.
+    pub kind: MetricType,
+    pub samples: Vec<(Labels, Value)>,
+}
+
+pub type Labels = Vec<(&'static str, String)>;
+
+#[derive(Clone, Debug)]
+pub enum Value {
+    Number(i64),
+    Seconds(f64),
+    Histogram(histogram::Histogram),
+}
+
+impl Family {
+    /// Labels by name, and samples by their labels, as Go's library writes them: scripts look for whole lines.
+    pub fn sort(&mut self) {
+        self.samples.iter_mut().for_each(|(labels, _)| labels.sort_unstable());
+        self.samples.sort_by(|(one, _), (other, _)| one.cmp(other));
+    }
+}
+
+impl Value {
+    pub fn encode(&self, kind: MetricType, mut metric: MetricEncoder<'_>) -> Result<(), std::fmt::Error> {
+        match (kind, self) {
+            (Counter, Value::Number(value)) => {
+                metric.encode_counter::<NoLabelSet, _, u64>(&(*value as u64), None)
+            }
+            (Counter, Value::Seconds(value)) => metric.encode_counter::<NoLabelSet, _, u64>(value, None),
+            (_, Value::Number(value)) => metric.encode_gauge(value),
+            (_, Value::Seconds(value)) => metric.encode_gauge(value),
+            (_, Value::Histogram(histogram)) => histogram.encode(metric),
+        }
+    }
+}
+
+pub fn one(kind: MetricType, name: &'static str, help: &'static str, value: i64) -> Family {
+    Family { name, help, kind, samples: vec![(Labels::new(), Value::Number(value))] }
+}
