@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorate_server::config::{Config, LogFormat, LogLevel, Url};
+use quorate_server::config::{Config, FileSettings, LogFormat, LogLevel, Url};
 use quorate_server::{Node, Protocol};
 
 use crate::ending::{End, ExitReasons};
@@ -189,8 +189,11 @@ impl Dev {
             data_dir: home.join(name(at)),
             listen_client_urls: vec![client(at)],
             advertise_client_urls: vec![client(at)],
-            listen_s3_urls: vec![Url::http(HOST, s3_port + at * PORT_STEP)],
-            s3_root_key: Some((s3::KEY_ID.into(), s3::SECRET.into())),
+            files: FileSettings {
+                listen_s3_urls: vec![Url::http(HOST, s3_port + at * PORT_STEP)],
+                s3_root_key: Some((s3::KEY_ID.into(), s3::SECRET.into())),
+                ..FileSettings::default()
+            },
             listen_peer_urls: vec![peer(at)],
             initial_advertise_peer_urls: vec![peer(at)],
             initial_cluster: cluster.clone(),
@@ -221,8 +224,10 @@ impl Dev {
         let mut variables = certificates.map(Certificates::variables).unwrap_or_default();
         variables.push(("ETCDCTL_ENDPOINTS", Some(urls.join(",").into())));
         if let Some((config, _)) = nodes.first().filter(|_| self.aws_env) {
-            variables
-                .extend(s3::variables(&config.listen_s3_urls[0], certificates.map(Certificates::authority)));
+            variables.extend(s3::variables(
+                &config.files.listen_s3_urls[0],
+                certificates.map(Certificates::authority),
+            ));
         }
         variables
     }
@@ -234,7 +239,7 @@ impl Dev {
             .map(|(config, node)| Row {
                 name: config.name.clone(),
                 endpoint: config.advertise_client_urls[0].to_string(),
-                s3_endpoint: config.listen_s3_urls[0].to_string(),
+                s3_endpoint: config.files.listen_s3_urls[0].to_string(),
                 leads: node.leader() == Some(node.id()),
             })
             .collect();

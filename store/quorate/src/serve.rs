@@ -48,7 +48,7 @@ fn refuse(error: &FlagError) -> u8 {
 }
 
 fn run(serve: Serve) -> u8 {
-    if let Err(why) = logging::start(serve.config.log_level, serve.config.log_format, &serve.log) {
+    if let Err(why) = logging::start(serve.config.log.level, serve.config.log.format, &serve.log) {
         eprintln!("quorate serve: {why}");
         return 1;
     }

@@ -20,12 +20,12 @@
 //! from the text.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 mod auth_token;
 mod error;
+mod files;
 mod parse;
 mod protocol;
 #[cfg(test)]
@@ -36,6 +36,7 @@ mod validate;
 
 pub use auth_token::{AuthToken, JwtOptions, SignMethod};
 pub use error::ConfigError;
+pub use files::FileSettings;
 pub use parse::{parse_cluster, parse_compaction};
 pub use protocol::Protocol;
 pub use quorate_tls::{Allowed, Policy as TlsPolicy, Version as TlsVersion};
@@ -91,8 +92,14 @@ pub enum LogFormat {
     Console,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogSettings {
+    pub level: LogLevel,
+    pub format: LogFormat,
+}
+
 /// The defaults are etcd's.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// Must have an entry in `initial_cluster`.
     pub name: String,
@@ -100,20 +107,13 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// A directory for the log alone, if it shall be on a disk of its own.
     pub wal_dir: Option<PathBuf>,
-    /// A directory for the blocks of the object store; see [`Config::files_directory`].
-    pub files_dir: Option<PathBuf>,
+    pub files: FileSettings,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
     /// Where plain HTTP is served instead of on the client URLs. Empty: it is served there.
     pub listen_client_http_urls: Vec<Url>,
     /// Where metrics and health are served, too.
     pub listen_metrics_urls: Vec<Url>,
-    /// Where S3 is served, with the clients' TLS. Empty: nowhere; the member stores its share of the objects all the same.
-    pub listen_s3_urls: Vec<Url>,
-    /// An S3 client that asks for the host `BUCKET.DOMAIN` means that bucket. In lower case, without ports.
-    pub s3_domains: Vec<String>,
-    /// The id and the secret of an access key that may do everything, and is not stored. No flag sets it.
-    pub s3_root_key: Option<(String, String)>,
     /// Measure how long each RPC takes.
     pub has_extensive_metrics: bool,
     /// Applying a batch of entries for longer than this is logged.
@@ -157,8 +157,7 @@ pub struct Config {
     pub wal_segment_bytes: u64,
     /// Nodes that share the process, and its limit of open files.
     pub nodes_in_process: usize,
-    pub log_level: LogLevel,
-    pub log_format: LogFormat,
+    pub log: LogSettings,
     /// Between two comparisons of the members' data. Zero for none.
     pub corrupt_check_time: Duration,
     /// Compare this member's data with those of others before it serves clients.
@@ -204,18 +203,6 @@ pub struct Config {
     pub bcrypt_cost: u32,
 }
 
-/// Shows which member it is, and no secret.
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Config")
-            .field("name", &self.name)
-            .field("data_dir", &self.data_dir)
-            .field("listen_client_urls", &self.listen_client_urls)
-            .field("listen_peer_urls", &self.listen_peer_urls)
-            .finish_non_exhaustive()
-    }
-}
-
 fn local(port: u16) -> Vec<Url> {
     vec![Url::http("localhost", port)]
 }
@@ -227,14 +214,11 @@ impl Default for Config {
             name: "default".into(),
             data_dir: "default.etcd".into(),
             wal_dir: None,
-            files_dir: None,
+            files: FileSettings::default(),
             listen_client_urls: local(2379),
             advertise_client_urls: local(2379),
             listen_client_http_urls: Vec::new(),
             listen_metrics_urls: Vec::new(),
-            listen_s3_urls: Vec::new(),
-            s3_domains: Vec::new(),
-            s3_root_key: None,
             has_extensive_metrics: false,
             warning_apply_duration: Duration::from_millis(100),
             cors: Vec::new(),
@@ -278,8 +262,7 @@ impl Default for Config {
             keyspace_domain: String::new(),
             first_client_port: None,
             max_level: quorate_protocol::Levels::OWN.max,
-            log_level: LogLevel::Info,
-            log_format: LogFormat::Json,
+            log: LogSettings { level: LogLevel::Info, format: LogFormat::Json },
             unsafe_no_fsync: false,
             auth_token: AuthToken::Simple,
             auth_token_ttl: Duration::from_secs(300),
@@ -318,13 +301,13 @@ impl Config {
             ("listen-client-urls", &self.listen_client_urls),
             ("listen-client-http-urls", &self.listen_client_http_urls),
             ("listen-metrics-urls", &self.listen_metrics_urls),
-            ("listen-s3-urls", &self.listen_s3_urls),
+            ("listen-s3-urls", &self.files.listen_s3_urls),
         ]
     }
 
     /// Where the blocks of the object store are.
     pub fn files_directory(&self) -> PathBuf {
-        self.files_dir.clone().unwrap_or_else(|| self.data_dir.join("files"))
+        self.files.directory.clone().unwrap_or_else(|| self.data_dir.join("files"))
     }
 
     /// Returns true if a member has run with this data directory.

@@ -58,7 +58,8 @@ impl RunningFiles {
         let (served, handle) = (files.clone(), runtime.handle().clone());
         let serve = move |tunnel| drop(handle.spawn(links::serve(served.clone(), tunnel)));
         node.peers.set_tunnels(Purpose::Files, Some(Box::new(serve)));
-        let (root_key, domains) = (node.config.s3_root_key.clone(), node.config.s3_domains.clone());
+        let (root_key, domains) =
+            (node.config.files.s3_root_key.clone(), node.config.files.s3_domains.clone());
         let s3 = quorate_s3::Service::new(files.clone(), quorate_s3::Options { root_key, domains });
         cluster.set_object_store(Some(ObjectStore { files, s3, runtime: runtime.handle().clone() }));
         RunningFiles { cluster: Arc::clone(cluster), runtime: Some(runtime), buckets }

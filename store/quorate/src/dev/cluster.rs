@@ -111,7 +111,7 @@ impl<'a> Cluster<'a> {
 /// Looks at all ports before the first node writes anything.
 fn check_ports(configs: &[Config]) -> Result<(), String> {
     let clients = configs.iter().flat_map(|config| [&config.listen_client_urls, &config.listen_peer_urls]);
-    let s3 = configs.iter().flat_map(|config| &config.listen_s3_urls);
+    let s3 = configs.iter().flat_map(|config| &config.files.listen_s3_urls);
     // Kept open, since the ports of two nodes can meet, too.
     let mut open = Vec::new();
     for (url, flag) in clients.flatten().map(|url| (url, "client-port")).chain(s3.map(|url| (url, "s3-port")))

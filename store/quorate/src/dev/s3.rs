@@ -23,7 +23,7 @@ pub(super) const PORT_DISTANCE: u16 = 7;
 pub(super) fn avoid_taken_ports(configs: &mut [Config]) -> Result<(), String> {
     // Kept open, so that no two nodes get the same.
     let mut reserved = Vec::new();
-    for url in configs.iter_mut().flat_map(|config| &mut config.listen_s3_urls) {
+    for url in configs.iter_mut().flat_map(|config| &mut config.files.listen_s3_urls) {
         let listener = TcpListener::bind((HOST, url.port())).or_else(|_| TcpListener::bind((HOST, 0)));
         let bound = listener.and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (address, listener) = bound.map_err(|error| format!("cannot find a port for S3: {error}"))?;

@@ -55,7 +55,7 @@ impl Certificates {
             |urls: &mut Vec<Url>| urls.iter_mut().for_each(|url| *url = Url::https(url.host(), url.port()));
         secure(&mut config.listen_client_urls);
         secure(&mut config.advertise_client_urls);
-        secure(&mut config.listen_s3_urls);
+        secure(&mut config.files.listen_s3_urls);
         secure(&mut config.listen_peer_urls);
         secure(&mut config.initial_advertise_peer_urls);
         config.initial_cluster.iter_mut().for_each(|(_, urls)| secure(urls));

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorate_api::duration::parse_duration;
 use quorate_server::config::{
-    ClusterState, Config, ConfigError, LogFormat, LogLevel, MAX_REQUEST_BYTES, Url, parse_cluster,
-    parse_compaction,
+    ClusterState, Config, ConfigError, FileSettings, LogFormat, LogLevel, LogSettings, MAX_REQUEST_BYTES,
+    Url, parse_cluster, parse_compaction,
 };
 
 use super::table::boolean;
@@ -109,8 +109,8 @@ impl Values {
             max_concurrent_streams: self.number("max-concurrent-streams")?,
             watch_progress_notify_interval: self.progress_interval()?,
             wal_segment_bytes: self.number("wal-segment-bytes")?,
-            log_level: self.log_level(),
-            log_format: self.log_format(),
+            log: LogSettings { level: self.log_level(), format: self.log_format() },
+            files: self.files()?,
             unsafe_no_fsync: self.truth("unsafe-no-fsync"),
             client_tls: self.client_tls(),
             peer_tls: self.peer_tls()?,
@@ -154,18 +154,17 @@ impl Values {
             enable_console: self.truth("enable-console"),
             host_whitelist: self.whitelist("host-whitelist"),
             keyspace_domain: self.get("keyspace-domain").trim_matches('.').into(),
-            ..self.files()?
+            ..Config::default()
         })
     }
 
-    /// Of the object store only.
-    fn files(&self) -> Result<Config, FlagError> {
+    fn files(&self) -> Result<FileSettings, FlagError> {
         let normal = |domain: &String| domain.trim_matches('.').to_ascii_lowercase();
-        Ok(Config {
+        Ok(FileSettings {
             listen_s3_urls: self.optional_urls("listen-s3-urls")?,
             s3_domains: self.list("s3-domains").iter().map(normal).collect(),
-            files_dir: self.path("files-dir"),
-            ..Config::default()
+            directory: self.path("files-dir"),
+            s3_root_key: None,
         })
     }
 

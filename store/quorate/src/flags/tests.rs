@@ -71,7 +71,7 @@ fn a_whole_cluster() {
     assert_eq!((config.snapshot_count, config.max_txn_ops, config.max_request_bytes), (7, 9, 1000));
     assert_eq!(config.auto_compaction, quorate_server::config::AutoCompaction::Revision(1000));
     assert_eq!(config.watch_progress_notify_interval.as_secs(), 5);
-    assert_eq!(config.log_level, quorate_server::config::LogLevel::Error);
+    assert_eq!(config.log.level, quorate_server::config::LogLevel::Error);
     assert_eq!(serve.log, [LogTarget::Stdout]);
 }
 
@@ -306,10 +306,10 @@ fn settings_of_the_object_store() {
     let line =
         "--listen-s3-urls http://127.0.0.1:1 --s3-domains S3.example.org.,my-s3.example.org --files-dir /f";
     let config = serve(line, &[]).expect(line).config;
-    assert_eq!((config.listen_s3_urls.len(), config.files_directory()), (1, "/f".into()));
-    assert_eq!(config.s3_domains, words("s3.example.org my-s3.example.org"));
+    assert_eq!((config.files.listen_s3_urls.len(), config.files_directory()), (1, "/f".into()));
+    assert_eq!(config.files.s3_domains, words("s3.example.org my-s3.example.org"));
     let config = serve("--data-dir /d", &[]).expect("the defaults").config;
-    assert_eq!((config.listen_s3_urls.len(), config.files_directory()), (0, "/d/files".into()));
+    assert_eq!((config.files.listen_s3_urls.len(), config.files_directory()), (0, "/d/files".into()));
 }
 
 #[test]

@@ -42,7 +42,8 @@ fn port_0_may_be_advertised_where_nobody_dials() {
 
 #[test]
 fn debug_output_has_no_secret() {
-    let config = Config { s3_root_key: Some(("id".into(), "hunter2".into())), ..three() };
+    let mut config = three();
+    config.files.s3_root_key = Some(("id".into(), "hunter2".into()));
     let text = format!("{config:?}");
     assert!(text.contains("n1.etcd") && !text.contains("hunter2"), "{text}");
 }

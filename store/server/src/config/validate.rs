@@ -94,7 +94,7 @@ impl Config {
 
     fn validate_files(&self) -> Result<(), ConfigError> {
         let mut bound = BTreeSet::new();
-        for url in &self.listen_s3_urls {
+        for url in &self.files.listen_s3_urls {
             let Some(address) = url.bind_address() else {
                 return Err(ConfigError::S3Socket { url: url.clone() });
             };
@@ -102,12 +102,12 @@ impl Config {
                 return Err(ConfigError::ListenTwice { flag: "listen-s3-urls", url: url.clone() });
             }
         }
-        for (at, domain) in self.s3_domains.iter().enumerate() {
+        for (at, domain) in self.files.s3_domains.iter().enumerate() {
             if !is_domain(domain) {
                 return Err(ConfigError::S3Domain { domain: domain.clone() });
             }
             let overlaps = |other: &&String| is_within(domain, other) || is_within(other, domain);
-            if let Some(other) = self.s3_domains[..at].iter().find(overlaps) {
+            if let Some(other) = self.files.s3_domains[..at].iter().find(overlaps) {
                 return Err(ConfigError::S3DomainsOverlap { first: other.clone(), second: domain.clone() });
             }
         }

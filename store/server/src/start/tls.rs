@@ -40,7 +40,7 @@ pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
     warn_of_weak_suites(config);
     let made = certificate(config, &config.client_tls, "client", &urls)?;
     let settings = config.client_tls.server(made, &config.tls_policy, CLIENT_PROTOCOLS);
-    let s3 = settings.clone().filter(|_| config.listen_s3_urls.iter().any(Url::is_secure));
+    let s3 = settings.clone().filter(|_| config.files.listen_s3_urls.iter().any(Url::is_secure));
     let s3 = s3.map(|settings| ServerSettings { trusted_ca_file: None, crl_file: None, ..settings });
     let server = |settings: Option<ServerSettings>| {
         settings.map(Server::new).transpose().map_err(|error| StartError::Tls { who: "clients", error })
