@@ -18,6 +18,9 @@ use crate::query::{Answer, Query};
 
 pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// A request that is on its way: see [`Host::call`].
+pub type Call = Task<'static, Result<Response, Error>>;
+
 /// Whether a member's disks have room. They may be the same disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
@@ -59,7 +62,7 @@ pub trait Host: Send + Sync {
 
     /// Have a member, which may be this one, [`serve`](crate::Files::serve) a request. That begins at once, and goes on whether or
     /// not the task is polled. [`Error::Unavailable`] if it was not sent, [`Error::OutcomeUnknown`] if no answer came.
-    fn call(&self, member: u64, request: Request) -> Task<'static, Result<Response, Error>>;
+    fn call(&self, member: u64, request: Request) -> Call;
 
     /// Ends when the block is durable. [`Error::Full`], or [`Error::Unavailable`] if the disk fails.
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;

@@ -16,9 +16,13 @@ type Entries<T> = Result<Vec<(Option<VersionId>, T)>, Error>;
 impl View<'_> {
     pub fn objects(&self, list: &List) -> Result<Page<Summary>, Error> {
         let list = &List { after_version: None, ..list.clone() };
-        self.page(list, &|from| self.next_latest(from, &list.prefix), &|name, _, _| {
-            Ok(self.get(&keys::latest(name))?.map(|summary| (None, summary)).into_iter().collect())
-        })
+        self.page(
+            list,
+            |from| self.next_latest(from, &list.prefix),
+            |name, _, _| {
+                Ok(self.get(&keys::latest(name))?.map(|summary| (None, summary)).into_iter().collect())
+            },
+        )
     }
 
     pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
@@ -27,20 +31,26 @@ impl View<'_> {
                 [self.next_latest(from, &list.prefix), self.next_in(keys::NONCURRENT, from, &list.prefix)];
             names.into_iter().flatten().min()
         };
-        self.page(list, &next, &|name, after, limit| self.versions_of(name, after, limit))
+        self.page(list, next, |name, after, limit| self.versions_of(name, after, limit))
     }
 
     pub fn uploads(&self, list: &List) -> Result<Page<Upload>, Error> {
-        self.page(list, &|from| self.next_in(keys::UPLOAD, from, &list.prefix), &|name, after, limit| {
-            let prefix = keys::of_name(keys::UPLOAD, name);
-            let from = match after {
-                Some(VersionId::Number(id)) => keys::after(&keys::upload(name, id)),
-                _ => prefix.clone(),
-            };
-            let read = |key: Vec<u8>| self.get::<Upload>(&key)?.ok_or(Error::Damaged);
-            let uploads = self.keys(&from, &prefix, limit).into_iter().map(read);
-            uploads.map(|upload| upload.map(|upload| (Some(VersionId::Number(upload.id)), upload))).collect()
-        })
+        self.page(
+            list,
+            |from| self.next_in(keys::UPLOAD, from, &list.prefix),
+            |name, after, limit| {
+                let prefix = keys::of_name(keys::UPLOAD, name);
+                let from = match after {
+                    Some(VersionId::Number(id)) => keys::after(&keys::upload(name, id)),
+                    _ => prefix.clone(),
+                };
+                let read = |key: Vec<u8>| self.get::<Upload>(&key)?.ok_or(Error::Damaged);
+                let uploads = self.keys(&from, &prefix, limit).into_iter().map(read);
+                uploads
+                    .map(|upload| upload.map(|upload| (Some(VersionId::Number(upload.id)), upload)))
+                    .collect()
+            },
+        )
     }
 
     fn next_latest(&self, from: &[u8], prefix: &str) -> Option<Vec<u8>> {
@@ -99,8 +109,8 @@ impl View<'_> {
     fn page<T>(
         &self,
         list: &List,
-        next: &dyn Fn(&[u8]) -> Option<Vec<u8>>,
-        entries: &dyn Fn(&[u8], Option<VersionId>, usize) -> Entries<T>,
+        next: impl Fn(&[u8]) -> Option<Vec<u8>>,
+        entries: impl Fn(&[u8], Option<VersionId>, usize) -> Entries<T>,
     ) -> Result<Page<T>, Error> {
         let mut page = Page { entries: Vec::new(), folders: Vec::new(), next: None, revision: self.revision };
         let mut room = list.limit.min(MAX_PAGE) as usize;

@@ -13,7 +13,7 @@ use super::buckets::Bucket;
 use super::files::Files;
 use crate::blob::{Blob, BlockId};
 use crate::error::Error;
-use crate::host::Task;
+use crate::host::Call;
 use crate::message::{Request, Response};
 use crate::object::Content;
 
@@ -36,7 +36,7 @@ pub struct Download {
     /// Those that are not asked for completely. `range` counts from the beginning of the first.
     blobs: VecDeque<Blob>,
     range: Range<u64>,
-    asked: VecDeque<(Section, u64, Task<'static, Result<Response, Error>>)>,
+    asked: VecDeque<(Section, u64, Call)>,
     /// Members that have not answered are asked last.
     silent: BTreeSet<u64>,
 }

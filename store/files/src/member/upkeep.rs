@@ -29,13 +29,13 @@ impl Files {
             Box::pin(self.clone().run_repair()),
             Box::pin(self.clone().run_scrub()),
             Box::pin(self.clone().watch()),
-            Box::pin(self.clone().as_leader(self.options.sweep_ms, sweep)),
-            Box::pin(self.clone().as_leader(self.options.expiry_ms, expire)),
+            Box::pin(self.clone().run_as_leader(self.options.sweep_ms, sweep)),
+            Box::pin(self.clone().run_as_leader(self.options.expiry_ms, expire)),
         ]
     }
 
     /// Do something for each bucket that this member leads, once in an interval. It returns false if it should be repeated soon.
-    async fn as_leader<F: Future<Output = bool>>(self, interval_ms: u64, act: impl Fn(Bucket) -> F) {
+    async fn run_as_leader<F: Future<Output = bool>>(self, interval_ms: u64, act: impl Fn(Bucket) -> F) {
         // Since when each was left alone. A new leader waits a whole interval: its predecessor may just have done it.
         let mut since: BTreeMap<u32, u64> = BTreeMap::new();
         loop {

@@ -17,8 +17,8 @@ use super::files::Files;
 use crate::blob::{Blob, BlobId, BlockId};
 use crate::command::Command;
 use crate::error::Error;
-use crate::host::Task;
-use crate::message::{Request, Response};
+use crate::host::Call;
+use crate::message::Request;
 use crate::object::Content;
 
 /// Blocks of one upload that are on their way at a time.
@@ -50,7 +50,7 @@ pub struct Writer {
 struct Sent {
     block: BlockId,
     data: Bytes,
-    calls: Vec<(u64, Task<'static, Result<Response, Error>>)>,
+    calls: Vec<(u64, Call)>,
     majority: usize,
     /// Of the volume, when its replicas were looked up.
     generation: u64,
