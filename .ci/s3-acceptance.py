@@ -21,7 +21,7 @@ from pathlib import Path
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--endpoints", required=True, help="S3 addresses of the members, with commas")
+    parser.add_argument("--endpoints", required=True, help="S3 addresses of the members, each with http://, with commas")
     parser.add_argument("--key", required=True, help="id of the root key")
     parser.add_argument("--secret", required=True)
     parser.add_argument("--quorate", required=True, help="the command that creates access keys, with its flags")

@@ -288,6 +288,7 @@ mod tests {
             ("PUT /web/a?policy", "MethodNotAllowed"),
             ("DELETE /web?versioning", "MethodNotAllowed"),
             ("GET /web?policy&policy", "InvalidArgument"),
+            ("GET /web/a?versionId=1&versionId=2", "InvalidArgument"),
             ("PUT /web/a?acl&renameObject", "InvalidArgument"),
         ] {
             assert_eq!(outcome(line, &[]), expected, "{line}");
