@@ -79,7 +79,7 @@ fn a_renamed_folder_is_never_seen_in_part() {
             assert_eq!(whole_folder(&mut roaming, &names), to.to_string());
         }
     });
-    println!("a folder of {} objects is renamed in at most {longest:.0?}", names.len());
+    println!("a folder of {} objects is renamed in at most {longest:.2?}", names.len());
     // The blocks must still belong to the objects.
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
     store.verify(1, BUCKET, &within(0).collect());

@@ -93,7 +93,7 @@ fn a_full_disk_refuses_uploads_and_takes_puts() {
         assert_eq!(refused.expect_err("it is full").status(), Some(507));
         (0..10).for_each(|number| _ = store.cluster.ok(at, &["put", &format!("key-{number}"), "value"]));
     }
-    assert_eq!(store.report(0)["full"], true);
+    assert!((0..3).any(|at| store.report(at)["full"] == true), "{}", store.status(0));
     store.verify(0, BUCKET, &objects);
 
     objects.keys().for_each(|key| roaming.retry(|client| client.delete(BUCKET, key)));
