@@ -37,6 +37,7 @@ mod base;
 mod chord;
 mod draw;
 mod faults;
+#[cfg(not(target_arch = "wasm32"))]
 pub mod files;
 mod label;
 mod live;
