@@ -6,9 +6,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use quorate_wal::{Disk, RealDisk, RealFile, WalError};
+use quorate_wal::{Disk, RealDisk, WalError};
 
 use crate::blocks::{Blocks, Options, lock};
+use crate::direct::PackFile;
 use crate::error::BlockError;
 use crate::format::PREFIX;
 
@@ -77,7 +78,7 @@ fn open_locked(path: &Path) -> io::Result<RealDisk> {
 }
 
 impl Disk for Directory {
-    type File = RealFile;
+    type File = PackFile;
 
     fn path(&self, file: &str) -> String {
         self.path.join(file).display().to_string()
@@ -87,12 +88,12 @@ impl Disk for Directory {
         self.existing().map_or(Ok(Vec::new()), |disk| disk.list())
     }
 
-    fn create(&self, file: &str) -> io::Result<RealFile> {
-        self.created()?.create(file)
+    fn create(&self, file: &str) -> io::Result<PackFile> {
+        Ok(PackFile::new(self.created()?.create(file)?, self.path.join(file)))
     }
 
-    fn open(&self, file: &str) -> io::Result<RealFile> {
-        self.existing()?.open(file)
+    fn open(&self, file: &str) -> io::Result<PackFile> {
+        Ok(PackFile::new(self.existing()?.open(file)?, self.path.join(file)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

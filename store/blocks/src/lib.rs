@@ -49,6 +49,9 @@
 
 mod append;
 mod blocks;
+mod buffer;
+#[cfg(unix)]
+mod direct;
 #[cfg(unix)]
 mod directory;
 mod error;

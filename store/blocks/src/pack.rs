@@ -9,6 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_wal::{Disk, DiskFile};
 
+use crate::buffer::Buffer;
 use crate::format::{Key, Location, PIECE_BYTES, PackName, SLOT_BYTES, Slot, piece_checksums};
 
 pub(crate) struct Pack<D: Disk> {
@@ -56,15 +57,15 @@ impl<D: Disk> Pack<D> {
         };
         let first = start / PIECE_BYTES;
         let from = first * PIECE_BYTES;
-        let mut data = vec![0; end.next_multiple_of(PIECE_BYTES).min(location.length as usize) - from];
-        self.file.read_at(&mut data, u64::from(location.offset) + from as u64)?;
-        if !piece_checksums(key, first, &data)
+        let mut data = Buffer::new(end.next_multiple_of(PIECE_BYTES).min(location.length as usize) - from);
+        self.file.read_at(data.as_mut(), u64::from(location.offset) + from as u64)?;
+        if !piece_checksums(key, first, data.as_ref())
             .zip(&checksums[first..])
             .all(|(found, stored)| found == *stored)
         {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        Ok(Bytes::from(data).slice(start - from..end - from))
+        Ok(Bytes::from_owner(data).slice(start - from..end - from))
     }
 
     /// Frees slots and the space of their blocks. `sync` must make the file durable.

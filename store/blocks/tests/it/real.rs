@@ -36,6 +36,28 @@ fn removed_blocks_give_their_space_back() {
     assert!(!pack.exists());
 }
 
+/// Whole pages of a large block bypass the page cache, and all else does not; buffers are used again.
+#[test]
+fn large_and_small_blocks_and_reads_mix() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || DiskBlocks::open_directory(folder.path(), CLUSTER).unwrap();
+    let sizes = || (0..).zip([1 << 20, 5000, 256 << 10, (1 << 20) - 1, 1, 1 << 20]);
+    let check = |blocks: &DiskBlocks, number, size: usize| {
+        for (offset, length) in [(0, size), (size / 3, size / 2), (size - 1, 1)] {
+            let read = blocks.read(key(number), offset as u32, length as u32).unwrap().unwrap();
+            assert!(read == data(number, size)[offset..][..length], "{number}: {length} bytes at {offset}");
+        }
+    };
+    let blocks = open();
+    for (number, size) in sizes() {
+        blocks.write(key(number), &data(number, size)).unwrap();
+        check(&blocks, number, size);
+    }
+    drop(blocks);
+    let blocks = open();
+    sizes().for_each(|(number, size)| check(&blocks, number, size));
+}
+
 #[test]
 fn threads_write_read_and_remove_the_same_keys() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,0 +1,61 @@
+//! Memory for blocks, aligned as direct I/O needs it. Large buffers are used again: a fresh megabyte costs more in page faults than it
+//! costs to read.
+
+use std::sync::Mutex;
+
+use crate::blocks::lock;
+use crate::format::MAX_BLOCK_BYTES;
+
+/// Of addresses, offsets and lengths in direct I/O.
+pub(crate) const ALIGN_BYTES: usize = 4 << 10;
+
+/// Less than this goes through the page cache.
+pub(crate) const LARGE_BYTES: usize = 256 << 10;
+
+const POOLED_BYTES: usize = MAX_BLOCK_BYTES + ALIGN_BYTES;
+
+const MAX_POOLED: usize = 32;
+
+static POOL: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+
+pub(crate) struct Buffer {
+    memory: Vec<u8>,
+    start: usize,
+    length: usize,
+}
+
+impl Buffer {
+    /// It may have the bytes of another block: fill all of it.
+    pub fn new(length: usize) -> Buffer {
+        if !(LARGE_BYTES..=MAX_BLOCK_BYTES).contains(&length) {
+            return Buffer { memory: vec![0; length], start: 0, length };
+        }
+        let pooled = lock(&POOL).pop();
+        let memory = pooled.unwrap_or_else(|| vec![0; POOLED_BYTES]);
+        let address = memory.as_ptr().addr();
+        Buffer { start: address.next_multiple_of(ALIGN_BYTES) - address, memory, length }
+    }
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.memory[self.start..][..self.length]
+    }
+}
+
+impl AsMut<[u8]> for Buffer {
+    fn as_mut(&mut self) -> &mut [u8] {
+        &mut self.memory[self.start..][..self.length]
+    }
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        if self.memory.len() == POOLED_BYTES {
+            let mut pool = lock(&POOL);
+            if pool.len() < MAX_POOLED {
+                pool.push(std::mem::take(&mut self.memory));
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! A pack on the file system, whose large blocks bypass the page cache.
+//!
+//! In the cache, uploads would push out the states of all groups, and an fdatasync would write many megabytes at once while the log
+//! waits for the same disk. A scrub would verify memory instead of the disk. The price is that a large object comes from the disk each
+//! time it is read. Where the file system refuses direct I/O, the cache is used.
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use quorate_wal::{DiskFile, RealFile};
+
+use crate::buffer::{ALIGN_BYTES, Buffer, LARGE_BYTES};
+
+#[cfg(target_os = "linux")]
+const DIRECT: i32 = rustix::fs::OFlags::DIRECT.bits().cast_signed();
+#[cfg(not(target_os = "linux"))]
+const DIRECT: i32 = 0;
+
+#[derive(Debug)]
+pub struct PackFile {
+    cached: RealFile,
+    path: PathBuf,
+    /// Opened when it is first needed.
+    direct: OnceLock<Option<File>>,
+}
+
+impl PackFile {
+    pub(crate) fn new(cached: RealFile, path: PathBuf) -> Self {
+        PackFile { cached, path, direct: OnceLock::new() }
+    }
+
+    /// `None` if this must go through the cache.
+    fn directly(
+        &self,
+        offset: u64,
+        length: usize,
+        transfer: impl FnOnce(&File) -> io::Result<()>,
+    ) -> Option<io::Result<()>> {
+        if length < LARGE_BYTES || !(offset | length as u64).is_multiple_of(ALIGN_BYTES as u64) {
+            return None;
+        }
+        let open = || OpenOptions::new().read(true).write(true).custom_flags(DIRECT).open(&self.path).ok();
+        let result = transfer(self.direct.get_or_init(open).as_ref()?);
+        // The memory is not aligned, or the device wants more alignment.
+        Some(result)
+            .filter(|result| !matches!(result, Err(error) if error.kind() == io::ErrorKind::InvalidInput))
+    }
+}
+
+impl DiskFile for PackFile {
+    fn size(&self) -> io::Result<u64> {
+        self.cached.size()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let read = self.directly(offset, buffer.len(), |file| file.read_exact_at(buffer, offset));
+        read.unwrap_or_else(|| self.cached.read_at(buffer, offset))
+    }
+
+    fn write_at(&self, parts: &[Bytes], offset: u64) -> io::Result<()> {
+        let [data] = parts else { return self.cached.write_at(parts, offset) };
+        let written = self.directly(offset, data.len(), |file| {
+            let mut aligned = Buffer::new(data.len());
+            aligned.as_mut().copy_from_slice(data);
+            file.write_all_at(aligned.as_ref(), offset)
+        });
+        written.unwrap_or_else(|| self.cached.write_at(parts, offset))
+    }
+
+    fn allocate(&self, size: u64) -> io::Result<()> {
+        self.cached.allocate(size)
+    }
+
+    fn punch(&self, offsets: Range<u64>) -> io::Result<()> {
+        self.cached.punch(offsets)
+    }
+
+    /// It covers what was written directly, too: both descriptors are of one file.
+    fn sync(&self) -> io::Result<()> {
+        self.cached.sync()
+    }
+}
