@@ -1,6 +1,7 @@
 //! The object store on a node: the world around [`quorate_files::Files`], which decides everything.
 //!
 //! It has threads of its own, so that hashing and copying uploads never stands in a queue before a client of a keyspace.
+//! They have a lower priority: where uploads take all processors, that more than halves the latency of a put.
 
 mod bucket;
 mod disk;
@@ -23,6 +24,9 @@ use host::NodeHost;
 /// Threads that wait for the disk, at most.
 const DISK_THREADS: usize = 64;
 
+/// Added to the threads' nice value. They get a quarter of a processor for which they compete with one other thread.
+const NICENESS: i32 = 5;
+
 /// How long a write of a block may take to end when the node stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -32,8 +36,18 @@ pub fn runtime() -> std::io::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(DISK_THREADS)
         .thread_name("files")
+        .on_thread_start(lower_priority)
         .enable_all()
         .build()
+}
+
+/// Only on Linux has a thread a priority of its own. A thread inherits its parent's, so it counts from that of the process.
+fn lower_priority() {
+    use rustix::process::{getpid, getpriority_process, setpriority_process};
+    if cfg!(target_os = "linux") {
+        // Where that is not allowed, it stays as it is.
+        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
+    }
 }
 
 /// The object store of a running node.

@@ -138,6 +138,7 @@ impl Settings {
             sweep_ms: one_of(random, &[900, 1_500, 3_000]),
             repair_ms: one_of(random, if is_attended { &[500, 2_000, 15_000] } else { &[500, 1_000, 2_000] }),
             expiry_ms: 20_000,
+            read_blocks: 2,
             scrub_ms: if is_attended { 3_600_000 } else { 6_000 },
         };
         Settings {

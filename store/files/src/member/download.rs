@@ -17,9 +17,6 @@ use crate::host::Call;
 use crate::message::{Request, Response};
 use crate::object::Content;
 
-/// Blocks that are read at a time.
-const WINDOW: usize = 2;
-
 /// A part of a block.
 #[derive(Clone, Copy)]
 struct Section {
@@ -68,7 +65,7 @@ impl Download {
     /// # Errors
     /// [`Error::Unreadable`]. It must not be called again.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        while self.asked.len() < WINDOW
+        while self.asked.len() < self.files.options.read_blocks
             && let Some(section) = self.next_section()
         {
             let source = self.files.sources(section.block, &self.silent).first().copied();

@@ -21,6 +21,8 @@ pub struct Options {
     /// An object of at most this size is kept in its record.
     pub inline_bytes: usize,
     pub block_bytes: u32,
+    /// That a download reads at a time; at least 1.
+    pub read_blocks: usize,
     /// Created with the first bucket. Members get whole volumes, so there should be many more than members.
     pub volumes: u32,
     /// Between two sweeps of a bucket.
@@ -38,6 +40,7 @@ impl Default for Options {
         Options {
             inline_bytes: 8 << 10,
             block_bytes: 1 << 20,
+            read_blocks: 4,
             volumes: 64,
             sweep_ms: 5 * MINUTE_MS,
             repair_ms: 2 * MINUTE_MS,
