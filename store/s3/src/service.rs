@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures_util::StreamExt;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use hyper::body::Incoming;
@@ -9,7 +11,7 @@ use quorate_files::Files;
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, S3Error, S3Result, s3_error};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::access::{Gate, Hooks};
 use crate::cors::Question;
@@ -20,8 +22,8 @@ use crate::request::{Domains, Intake, Kind, Target, correct_region, screen, scre
 use crate::request::{MAX_DOCUMENT_BYTES, MAX_FORM_BYTES, MAX_SKEW_SECONDS};
 use crate::text::escape_controls;
 
-/// That are in memory at a time.
-const MAX_FORMS: usize = 8;
+/// Of all forms that are in memory. They count as they arrive, so connections that send nothing take nothing of it.
+const ALL_FORMS_BYTES: usize = 8 * MAX_FORM_BYTES;
 
 #[derive(Clone, Default)]
 pub struct Options {
@@ -62,7 +64,7 @@ impl Service {
         s3.set_access(Hooks(gate.clone()));
         s3.set_host(domains.clone());
         s3.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-        Service(Arc::new(Inner { gate, domains, s3: s3.build(), forms: Semaphore::new(MAX_FORMS) }))
+        Service(Arc::new(Inner { gate, domains, s3: s3.build(), forms: Semaphore::new(ALL_FORMS_BYTES) }))
     }
 
     /// Every failure is an answer with one of S3's codes. It needs a runtime of tokio with timers.
@@ -104,6 +106,22 @@ impl Service {
     }
 }
 
+/// A form, and its share of the memory for all forms.
+async fn receive_form(mut body: Body, memory: &Semaphore) -> S3Result<(Bytes, Option<SemaphorePermit<'_>>)> {
+    let (mut form, mut taken) = (Vec::new(), None::<SemaphorePermit>);
+    while let Some(piece) = body.next().await {
+        let piece = piece.map_err(|_| s3_error!(IncompleteBody))?;
+        let busy = |_| s3_error!(SlowDown, "too many forms are being received: try again");
+        let share = memory.try_acquire_many(piece.len() as u32).map_err(busy)?;
+        match &mut taken {
+            Some(held) => held.merge(share),
+            None => taken = Some(share),
+        }
+        form.extend_from_slice(&piece);
+    }
+    Ok((form.into(), taken))
+}
+
 impl Inner {
     async fn answer(&self, request: Parts, intake: &Intake) -> S3Result<Response<Body>> {
         let target = Target::parse(&request, &self.domains)?;
@@ -137,13 +155,12 @@ impl Inner {
         }
         let kind = screen(&mut request, &target)?;
         let mut body = intake.body(&request, kind)?;
-        let mut _turn = None;
+        let mut _memory = None;
         match kind {
             Kind::Form => {
-                let busy = |_| s3_error!(SlowDown, "{MAX_FORMS} forms are being received: try again");
-                _turn = Some(self.forms.try_acquire().map_err(busy)?);
-                let form =
-                    body.store_all_limited(MAX_FORM_BYTES).await.map_err(|_| s3_error!(IncompleteBody))?;
+                let form;
+                (form, _memory) = receive_form(body, &self.forms).await?;
+                body = form.clone().into();
                 request.extensions.insert(screen_form(&form)?);
             }
             Kind::Other => {}
@@ -158,5 +175,25 @@ impl Inner {
             *response.body_mut() = escaped.into();
         }
         Ok(response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn forms_take_memory_by_their_size() {
+        let memory = Semaphore::new(10);
+        let receive = |size| receive_form(vec![0; size].into(), &memory).now_or_never().expect("it is there");
+        let held: Vec<_> = (0..9).map(|_| receive(1).expect("there is room")).collect();
+        assert_eq!(
+            receive(2).map(drop).map_err(|error| error.code().as_str().to_owned()),
+            Err("SlowDown".into())
+        );
+        drop(held);
+        assert!(receive(10).is_ok());
     }
 }
