@@ -1,3 +1,5 @@
+//! Tests of the S3 client.
+
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::time::{Duration, UNIX_EPOCH};

@@ -23,7 +23,7 @@ impl Files {
             Request::Read { block, offset, length } => {
                 Response::Data(self.read(block, offset, length).await?)
             }
-            Request::Lacks(blocks) => Response::Blocks(self.lacks(blocks)?),
+            Request::Lacks(blocks) => Response::Blocks(self.missing_of(blocks)?),
             Request::Moved { joining, leaving } => Response::Volumes(self.moved(joining, leaving).await?),
             Request::Full { member, for_records, for_blocks } => {
                 let said = (Room { for_records: !for_records, for_blocks: !for_blocks }, self.now_ms());
@@ -66,11 +66,11 @@ impl Files {
             self.host.write_block(block, data).await?;
         }
         // Again: a member that has said that it has nothing of a volume any more acknowledges nothing afterwards.
-        if self.lacks([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
+        if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
     }
 
     /// A member hands over only what it has confirmed before it began, so the disk is looked at last.
-    fn lacks(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
+    fn missing_of(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
         if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
             return Err(Error::NotHere);
         }

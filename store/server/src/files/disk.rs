@@ -63,7 +63,7 @@ impl Disk {
         let result =
             self.runtime.spawn_blocking(move || work(&blocks)).await.map_err(|_| Error::Unavailable)?;
         result.map_err(|error| match error {
-            BlockError::Full { .. } => Error::Full,
+            BlockError::Full => Error::Full,
             BlockError::Damaged { .. } => {
                 tracing::warn!("{error}");
                 Error::Damaged

@@ -48,10 +48,7 @@ pub fn start<C: Core>(config: Config) -> Result<Node, StartError> {
 }
 
 fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> Result<Node, StartError> {
-    let signer = match &config.auth_token {
-        AuthToken::Simple => None,
-        AuthToken::Jwt(options) => Some(Arc::new(Jwt::load(options)?)),
-    };
+    let signer = signer(&config)?;
     // A node that has to ask others does so before they can reach it.
     let asked = match config.has_run() {
         true => None,
@@ -106,6 +103,13 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
         manager: Some(manager.expect("the system has room for a thread")),
         stop_reasons: inputs.stop_reasons,
         peer_addresses,
+    })
+}
+
+fn signer(config: &Config) -> Result<Option<Arc<Jwt>>, StartError> {
+    Ok(match &config.auth_token {
+        AuthToken::Simple => None,
+        AuthToken::Jwt(options) => Some(Arc::new(Jwt::load(options)?)),
     })
 }
 

@@ -19,7 +19,7 @@ fn body(writer: usize, text: &str) -> Vec<u8> {
 }
 
 /// Returns true if the key is this writer's.
-fn claim(roaming: &mut Roaming, writer: usize, key: &str) -> bool {
+fn put_if_absent(roaming: &mut Roaming, writer: usize, key: &str) -> bool {
     let (own, mut may_have_won) = (body(writer, &writer.to_string()), false);
     let has_won = roaming.retry(|client| match client.put_if(BUCKET, key, &own, Condition::Absent) {
         Err(failure) if failure.status() == Some(412) => Ok(false),
@@ -36,7 +36,7 @@ fn each_contested_key_has_one_winner(protocol: &str) {
         let mut claims = Vec::new();
         while next.load(Ordering::SeqCst) < scaled(30, 1_000) || !is_enough.load(Ordering::SeqCst) {
             let number = next.load(Ordering::SeqCst);
-            claims.push((number, writer, claim(&mut roaming, writer, &number.to_string())));
+            claims.push((number, writer, put_if_absent(&mut roaming, writer, &number.to_string())));
             next.fetch_max(number + 1, Ordering::SeqCst);
         }
         claims
