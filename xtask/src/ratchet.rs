@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! file 514 proof/golden/src/script.rs
-//! function 71 store/quorate/src/bench/run.rs run
+//! function 71 store/bench/src/run.rs run
 //! ```
 //!
 //! `verify` demands that what is past a limit stands in the table with exactly its size. Something new that is

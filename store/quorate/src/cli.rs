@@ -13,7 +13,7 @@ use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_client::Options;
 
 use crate::verbs::Output;
-use crate::{bench, dev, flags, manual, verbs};
+use crate::{dev, flags, manual, verbs};
 
 mod habits;
 
@@ -47,7 +47,7 @@ enum Verb {
     #[command(flatten)]
     Client(verbs::Verb),
     Follow(Box<verbs::follow::Follow>),
-    Bench(bench::BenchArgs),
+    Bench(quorate_bench::BenchArgs),
     /// Print the completions of a shell
     #[command(visible_alias = "completion")]
     Completions {
@@ -163,7 +163,11 @@ fn run(Cli { options, output, verb }: Cli) -> u8 {
         Verb::Dev(dev) => dev::main(&dev),
         Verb::Client(verb) => verbs::run(verb, &options, output),
         Verb::Follow(follow) => verbs::follow::main(&follow, &options),
-        Verb::Bench(args) => bench::main(&args, &options),
+        Verb::Bench(args) => {
+            // It may hold thousands of connections.
+            quorate_server::raise_file_limit();
+            quorate_bench::main(&args, &options)
+        }
         Verb::Completions { shell, no_descriptions: _ } => {
             clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut std::io::stdout());
             0

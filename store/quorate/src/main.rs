@@ -6,12 +6,11 @@
 //! | `dev` | [`dev`]: a whole cluster in one process |
 //! | `get`, `put`, `lock`, `member` and all others of a client | [`verbs`], over [`quorate_client`] |
 //! | `snapshot restore` | [`restore`] |
-//! | `bench` | [`bench`] |
+//! | `bench` | [`quorate_bench`] |
 //! | `manual`, hidden | [`manual`]: man pages and `docs/flags.md` |
 //!
 //! The simulator, the search and all measurements are in the binary `quorate-lab`, in `proof/lab`.
 
-mod bench;
 mod cli;
 mod dev;
 mod ending;

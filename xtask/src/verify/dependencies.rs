@@ -50,7 +50,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("web", &["sim"]),
     ("figures", &["protocol", "raft", "paxos", "zab", "ring", "chord"]),
     ("search", &["protocol", "raft", "paxos", "zab"]),
-    ("quorate", &["api", "client", "server", "tls"]),
+    ("bench", &["api", "client", "tls"]),
+    ("quorate", &["api", "bench", "client", "server", "tls"]),
     ("lab", &["protocol", "ring", "sim", "figures", "search", "harness"]),
 ];
 

@@ -6,6 +6,9 @@
 //!
 //! A run: connect; with `--fill`, put every key once; make `--warmup` calls that are not counted, then `--total` calls that
 //! are. The servers' processor time covers the counted calls only.
+//!
+//! It is a crate of its own so that it is optimised where the binary's other commands need not be.
+#![forbid(unsafe_code)]
 
 mod args;
 mod held;
@@ -19,7 +22,7 @@ mod target;
 
 use std::time::{Duration, Instant};
 
-pub(crate) use args::BenchArgs;
+pub use args::BenchArgs;
 use args::{Common, Op};
 use held::IdleConnections;
 use load::{KeyOrder, KeySpace, Load};
@@ -35,7 +38,7 @@ use quorate_client::{Client, ClientError, Endpoint, Options};
 const FILL_CLIENTS: u32 = 256;
 
 /// Runs `quorate bench`. Returns the exit code.
-pub(crate) fn main(args: &BenchArgs, options: &Options) -> u8 {
+pub fn main(args: &BenchArgs, options: &Options) -> u8 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let run = |runtime| tokio::task::LocalSet::new().block_on(&runtime, bench(args, options));
     match runtime.map_err(BenchError::Start).and_then(run) {
@@ -70,9 +73,6 @@ async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError
         Op::Put(_) | Op::Mix(_) | Op::Transaction(_) => None,
         Op::Range(_) => Some(Hits { keys: count(&client, keys).await?, of: keys.count, answers: 0 }),
     };
-    if common.idle_connections + common.slow_connections > 0 {
-        quorate_server::raise_file_limit();
-    }
     let held = IdleConnections::open(&targets, common.idle_connections, common.slow_connections);
     let _held = held.await.map_err(BenchError::IdleConnections)?;
     let load = |seed: u64| match &args.op {

@@ -6,7 +6,7 @@ use super::load::KeyOrder;
 
 /// Measure a running cluster
 #[derive(Debug, Clone, Args)]
-pub(crate) struct BenchArgs {
+pub struct BenchArgs {
     #[command(subcommand)]
     pub(super) op: Op,
 }
