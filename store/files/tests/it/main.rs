@@ -1,6 +1,7 @@
-//! Tests of the bucket's state machine. What a member does around it is tested by the simulator's world of files.
+//! Tests of the bucket's state machine. What a member does around it is mostly tested by the simulator's world of files.
 
 mod common;
 mod encodings;
+mod member;
 mod model;
 mod rules;
