@@ -6,6 +6,7 @@
 mod conditions;
 mod durability;
 mod histories;
+mod lifecycle;
 mod listings;
 mod moves;
 mod packs;
