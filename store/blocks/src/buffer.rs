@@ -1,9 +1,8 @@
 //! Memory for blocks, aligned as direct I/O needs it. Large buffers are used again: a fresh megabyte costs more in page faults than it
 //! costs to read.
 
-use std::sync::Mutex;
+use std::sync::{Mutex, PoisonError};
 
-use crate::blocks::lock;
 use crate::format::MAX_BLOCK_BYTES;
 
 /// Of addresses, offsets and lengths in direct I/O.
@@ -30,7 +29,7 @@ impl Buffer {
         if !(LARGE_BYTES..=MAX_BLOCK_BYTES).contains(&length) {
             return Buffer { memory: vec![0; length], start: 0, length };
         }
-        let pooled = lock(&POOL).pop();
+        let pooled = POOL.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let memory = pooled.unwrap_or_else(|| vec![0; POOLED_BYTES]);
         let address = memory.as_ptr().addr();
         Buffer { start: address.next_multiple_of(ALIGN_BYTES) - address, memory, length }
@@ -52,7 +51,7 @@ impl AsMut<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         if self.memory.len() == POOLED_BYTES {
-            let mut pool = lock(&POOL);
+            let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
             if pool.len() < MAX_POOLED {
                 pool.push(std::mem::take(&mut self.memory));
             }
