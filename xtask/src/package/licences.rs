@@ -1,7 +1,8 @@
 //! The licences of all libraries that the binary contains, as their terms demand.
 //!
 //! The libraries are those of `cargo tree`, without what only runs at build time, and their texts are those in the sources that Cargo
-//! has unpacked. Equal texts are listed once. A library without a text has that of another from the same repository.
+//! has unpacked. Equal texts are listed once. A library without a text has that of another from the same repository; failing that,
+//! the standard terms if it names the MIT licence.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,19 +41,27 @@ pub fn collect() -> Result<String, String> {
     }
     let mut out =
         format!("Quorate contains Rust's standard library and {} other libraries:\n\n", libraries.len());
-    let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (library, own) in &texts {
         let [name, licence, repository] = library;
         out += &format!("  {name}: {licence}\n");
         let related = || texts.iter().find(|(other, texts)| other[2] == *repository && !texts.is_empty());
         let own = if own.is_empty() { related().map(|(_, texts)| texts) } else { Some(own) };
+        let own = own.cloned().or_else(|| standard_terms(licence, repository).map(|text| vec![text]));
         let own = own.ok_or_else(|| format!("{name} comes without the text of its licence, {licence}"))?;
-        own.iter().for_each(|text| groups.entry(text).or_default().push(name));
+        own.into_iter().for_each(|text| groups.entry(text).or_default().push(name));
     }
     for (text, names) in groups {
         out += &format!("\n{}\n{}\n\n{text}\n", "=".repeat(80), names.join(", "));
     }
     Ok(out)
+}
+
+/// For a library that is published without a text, and so without a copyright notice.
+fn standard_terms(licence: &str, repository: &str) -> Option<String> {
+    let ours = include_str!("../../../LICENSE-MIT");
+    let terms = &ours[ours.find("Permission is hereby granted").filter(|_| licence == "MIT")?..];
+    Some(format!("Copyright the authors of {repository}\n\n{}", terms.trim_end()))
 }
 
 /// Parses the lines of `cargo tree`. Our own crates have a path.
