@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
-use quorate_storage::{File, absolute, check_free, files_in, remove_folder};
+use quorate_filesystem::{File, absolute, check_free, files_in, remove_folder};
 use serde_json::Value;
 use tokio::time::interval;
 

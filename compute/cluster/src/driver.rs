@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
 use quorate_dataset::cluster::{Part, commit};
 use quorate_dataset::{Context, Settings};
-use quorate_storage::{check_free, create_folder, hidden_beside, is_in_bucket, remove_folder};
+use quorate_filesystem::{check_free, create_folder, hidden_beside, is_in_bucket, remove_folder};
 use tokio::sync::watch;
 use tokio::time::sleep;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use etcd_client::{Client, Compare, GetOptions, Txn, TxnOp};
 use quorate_dataset::cluster::unescape;
 use quorate_dataset::{Context, Dataset, Text};
-use quorate_storage::File;
+use quorate_filesystem::File;
 use tokio::runtime::Builder;
 
 use crate::error::Error;

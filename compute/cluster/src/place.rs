@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_dataset::{Context, Settings};
-use quorate_storage::{files_in, is_in_bucket, unique_name};
+use quorate_filesystem::{files_in, is_in_bucket, unique_name};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -162,7 +162,7 @@ impl Place {
 
 /// A path or a pattern as other processes need it.
 pub fn absolute(path: &str) -> Result<String, Error> {
-    Ok(quorate_storage::absolute(Path::new(path))?.to_string_lossy().into_owned())
+    Ok(quorate_filesystem::absolute(Path::new(path))?.to_string_lossy().into_owned())
 }
 
 fn print(lines: &[impl AsRef<str>]) -> io::Result<()> {

@@ -12,7 +12,7 @@ use quorate_dataset::cluster::{Plan, Report, StageExec};
 use quorate_dataset::datafusion::physical_plan::repartition::RepartitionExec;
 use quorate_dataset::datafusion::physical_plan::sorts::sort::SortExec;
 use quorate_dataset::datafusion::physical_plan::union::UnionExec;
-use quorate_storage::{File, concurrently, files_in};
+use quorate_filesystem::{File, concurrently, files_in};
 use serde::{Deserialize, Serialize};
 
 /// What a stage has done, with one partition or with all.
@@ -55,7 +55,7 @@ pub fn write(folder: &Path, reports: Vec<Report>) -> io::Result<()> {
     let Some((node, partition)) = lines.iter().map(|(node, partition, _)| (node, partition)).min() else {
         return Ok(());
     };
-    quorate_storage::write(folder, &format!("{node}-{partition}"), serde_json::to_vec(&lines)?)
+    quorate_filesystem::write(folder, &format!("{node}-{partition}"), serde_json::to_vec(&lines)?)
 }
 
 /// The totals of all tasks. What several tasks needed, each has done for itself; it counts once.

@@ -2,7 +2,7 @@
 //!
 //! Tasks write into a folder beside the output, whose name begins with a dot, each under a name of its own, and report what
 //! they have written. Only when all have succeeded do the files get their final names, and last the folder: what exists under
-//! the output's name is complete. A failure removes all of it. [`storage::publish`] says how that differs in a bucket.
+//! the output's name is complete. A failure removes all of it. [`filesystem::publish`] says how that differs in a bucket.
 
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -13,8 +13,8 @@ use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::parquet::arrow::ArrowWriter;
 use datafusion::parquet::basic::Compression;
 use datafusion::parquet::file::properties::WriterProperties;
+use quorate_filesystem::{self as filesystem, NewFile, Purpose};
 use quorate_reader::{Format, Options};
-use quorate_storage::{self as storage, NewFile, Purpose};
 
 use crate::context::Context;
 use crate::dataset::Dataset;
@@ -55,7 +55,7 @@ pub trait TableWriter: Send {
 /// Something else has the name of the output.
 pub fn commit(partial: &Path, parts: &[Part], extension: &str, folder: &Path) -> io::Result<()> {
     let names = |part: &Part| (part.name.clone(), format!("part-{:05}{extension}", part.partition));
-    storage::publish(partial, &parts.iter().map(names).collect::<Vec<_>>(), folder)
+    filesystem::publish(partial, &parts.iter().map(names).collect::<Vec<_>>(), folder)
 }
 
 /// A new folder beside `folder`, whose name begins with a dot. It is removed unless it is kept.
@@ -66,10 +66,10 @@ struct Partial {
 
 impl Partial {
     fn beside(folder: &Path) -> io::Result<Self> {
-        storage::check_free(folder)?;
+        filesystem::check_free(folder)?;
         // Short enough to leave room for the output's name within the 255 bytes of a file's.
-        let path = storage::hidden_beside(folder, &format!("partial-{:.16}", storage::unique_name()))?;
-        storage::create_folder(&path)?;
+        let path = filesystem::hidden_beside(folder, &format!("partial-{:.16}", filesystem::unique_name()))?;
+        filesystem::create_folder(&path)?;
         Ok(Partial { path, is_kept: false })
     }
 }
@@ -78,7 +78,7 @@ impl Drop for Partial {
     fn drop(&mut self) {
         if !self.is_kept {
             // What stays is hidden.
-            let _ = storage::remove_folder(&self.path);
+            let _ = filesystem::remove_folder(&self.path);
         }
     }
 }
@@ -123,7 +123,7 @@ impl FileOutput {
         let committed = commit(&partial.path, &parts, self.extension, folder);
         // A rename that is still under way must not find half of the files.
         let is_refused = committed.as_ref().is_err_and(|error| error.kind() == ErrorKind::AlreadyExists);
-        partial.is_kept = storage::is_in_bucket(folder) && !is_refused;
+        partial.is_kept = filesystem::is_in_bucket(folder) && !is_refused;
         committed.map_err(failed)?;
         Ok(parts.iter().map(|part| part.records).sum())
     }

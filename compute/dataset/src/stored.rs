@@ -11,7 +11,7 @@ use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
-use quorate_storage::{File, NewFile, Purpose};
+use quorate_filesystem::{File, NewFile, Purpose};
 
 use crate::encode::{decode, encoded, first, records, single};
 use crate::error::Error;

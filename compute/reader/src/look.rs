@@ -90,7 +90,7 @@ impl Looking<'_> {
 
     fn look(&self, format: Format) -> Result<Look, Error> {
         let failed = |error: io::Error| self.error(None, error);
-        let bytes = quorate_storage::size(self.path).map_err(failed)?;
+        let bytes = quorate_filesystem::size(self.path).map_err(failed)?;
         let coding = Coding::detect(self.path, self.options.encoding.as_deref()).map_err(failed)?;
         if format == Format::Text {
             if self.depth == Depth::All {

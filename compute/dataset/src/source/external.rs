@@ -7,8 +7,8 @@ use datafusion::catalog::{Session, TableProvider, TableProviderFactory};
 use datafusion::error::Result;
 use datafusion::logical_expr::CreateExternalTable;
 use datafusion::prelude::SessionContext;
+use quorate_filesystem::is_in_bucket;
 use quorate_reader::{Format, Options};
-use quorate_storage::is_in_bucket;
 
 use crate::error::unreadable;
 use crate::source::files;

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use parking_lot::RwLock;
+use quorate_filesystem::{is_in_bucket, matching};
 use quorate_reader::{ColumnLayout, Depth, Format, Layout, Options, look};
-use quorate_storage::{is_in_bucket, matching};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 

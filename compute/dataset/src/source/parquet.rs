@@ -12,8 +12,8 @@ use datafusion::parquet::file::statistics::Statistics;
 use datafusion::prelude::{ParquetReadOptions, SessionContext};
 use futures::stream::iter;
 use futures::{StreamExt, TryStreamExt};
+use quorate_filesystem::File;
 use quorate_reader::Coding;
-use quorate_storage::File;
 
 use crate::error::unreadable;
 
@@ -48,7 +48,8 @@ pub async fn table(session: &SessionContext, paths: &[PathBuf]) -> Result<Arc<dy
 }
 
 fn url(path: &Path) -> Result<String> {
-    quorate_storage::url(path).map_err(|error| unreadable(format!("cannot read {}: {error}", path.display())))
+    quorate_filesystem::url(path)
+        .map_err(|error| unreadable(format!("cannot read {}: {error}", path.display())))
 }
 
 fn merge(first: (&FieldRef, &Path), second: (&FieldRef, &Path)) -> Result<FieldRef> {
@@ -91,7 +92,7 @@ fn merge(first: (&FieldRef, &Path), second: (&FieldRef, &Path)) -> Result<FieldR
 
 /// A file ends with its metadata, their length in four bytes, and `PAR1`.
 fn metadata(path: &Path) -> Option<ParquetMetaData> {
-    let end = quorate_storage::size(path).ok()?.checked_sub(8)?;
+    let end = quorate_filesystem::size(path).ok()?.checked_sub(8)?;
     let (mut length, mut bytes) = ([0; 4], vec![]);
     File::open_range(path, end..end + 4).ok()?.read_exact(&mut length).ok()?;
     let begin = end.checked_sub(u32::from_le_bytes(length).into())?;

@@ -24,7 +24,7 @@ impl ObjectStoreRegistry for Stores {
 
     fn get_store(&self, url: &Url) -> Result<Arc<dyn ObjectStore>> {
         match self.0.get_store(url) {
-            Err(_) if url.scheme() == "s3" => quorate_storage::store(url.host_str().unwrap_or_default())
+            Err(_) if url.scheme() == "s3" => quorate_filesystem::store(url.host_str().unwrap_or_default())
                 .map_err(|error| unreadable(format!("cannot read {url}: {error}"))),
             registered => registered,
         }

@@ -16,8 +16,8 @@ use datafusion::execution::TaskContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use quorate_filesystem::{concurrently, size};
 use quorate_reader::Coding;
-use quorate_storage::{concurrently, size};
 
 use crate::encode::{Batches, decode};
 use crate::error::{Error, unreadable};
