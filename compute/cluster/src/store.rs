@@ -9,6 +9,7 @@ use etcd_client::{
     Certificate, Client, ConnectOptions, EventType, GetOptions, Identity, KeyValue, TlsOptions, WatchOptions,
 };
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::error::Error;
@@ -196,6 +197,20 @@ impl Lease {
     }
 }
 
+/// A client of one endpoint. One of all would draw an endpoint for each call, and may draw a dead one until the lease has expired.
+async fn first_to_answer(access: &Access) -> Option<Client> {
+    let mut attempts = JoinSet::new();
+    for endpoint in &access.endpoints {
+        let one = Access { endpoints: vec![endpoint.clone()], ..access.clone() };
+        attempts.spawn(async move { one.connect().await.ok() });
+    }
+    loop {
+        if let Ok(Some(client)) = attempts.join_next().await? {
+            return Some(client);
+        }
+    }
+}
+
 /// Returns when the lease may have expired.
 async fn renew(mut client: Client, access: &Access, id: i64) {
     let limit = Duration::from_secs(LEASE_SECONDS as u64);
@@ -218,9 +233,9 @@ async fn renew(mut client: Client, access: &Access, id: i64) {
             }
         }
         // A machine that is gone closes no connection, and pings notice it too late. Another one may answer.
-        match timeout_at(renewed + limit, access.connect()).await {
-            Ok(Ok(connected)) => client = connected,
-            Ok(Err(_)) => sleep(RETRY).await,
+        match timeout_at(renewed + limit, first_to_answer(access)).await {
+            Ok(Some(connected)) => client = connected,
+            Ok(None) => sleep(RETRY).await,
             Err(_) => return,
         }
     }
