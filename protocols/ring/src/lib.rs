@@ -11,7 +11,7 @@
 //!
 //! In addition, [`Bounded`]: consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, SODA 2018), for
 //! directories in which no node may have much more than its share; and the same for the replicas of many groups
-//! ([`rebalance`], [`leaders`]).
+//! ([`rebalance`], [`equalize`], [`leaders`]).
 //!
 //! | module | content |
 //! |---|---|
@@ -55,5 +55,5 @@ pub use jump::{Jump, jump};
 pub use maglev::{Maglev, fill};
 pub use placement::{Key, Node, Placement, Refused, Zone};
 pub use rendezvous::Rendezvous;
-pub use replicas::{Group, leaders, rebalance};
+pub use replicas::{Group, equalize, leaders, rebalance};
 pub use ring::{Ring, token};

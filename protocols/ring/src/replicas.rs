@@ -27,6 +27,19 @@ pub struct Group {
 /// Move as few replicas as possible, so that every group has as many as it should, none is on a node without weight, and no node
 /// has more than `factor` times its share. Without any node with a weight, nothing changes.
 pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
+    bound(ring, groups, |replicas, weight, total| factor.capacity(replicas, weight, total));
+}
+
+/// [`rebalance`] so that each node has its share, rounded up or down, as far as zones allow. An upper bound alone leaves a node that
+/// joins only what the others have above it, which with few groups is much less than its share.
+pub fn equalize(ring: &Ring, groups: &mut [Group]) {
+    rebalance(ring, Factor::percent(100), groups);
+    // Those above the share, rounded down, give only to those below it.
+    bound(ring, groups, |replicas, weight, total| (replicas as u64 * u64::from(weight) / total) as usize);
+}
+
+/// `capacity`: of a node, given the number of all replicas, its weight, and the sum of all weights.
+fn bound(ring: &Ring, groups: &mut [Group], capacity: impl Fn(usize, u32, u64) -> usize) {
     let nodes: BTreeMap<NodeId, Node> =
         ring.nodes().iter().filter(|node| node.weight > 0).map(|node| (node.id, *node)).collect();
     if nodes.is_empty() {
@@ -34,7 +47,7 @@ pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
     }
     let replicas = groups.iter().map(|group| group.wanted.min(nodes.len())).sum();
     let total = nodes.values().map(|node| u64::from(node.weight)).sum();
-    let room = |node: &Node| factor.capacity(replicas, node.weight, total) as i64;
+    let room = |node: &Node| capacity(replicas, node.weight, total) as i64;
     let mut balance =
         Balance { ring, room: nodes.values().map(|node| (node.id, room(node))).collect(), nodes };
     for group in &mut *groups {

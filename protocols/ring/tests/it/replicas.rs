@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::common::keys;
 use quorate_protocol::NodeId;
-use quorate_ring::{Factor, Group, Node, Ring, leaders, rebalance};
+use quorate_ring::{Factor, Group, Node, Ring, equalize, leaders, rebalance};
 
 const FACTOR: u32 = 110;
 
@@ -50,6 +50,22 @@ fn no_node_has_more_than_its_bound() {
         let highest = loads(&placed).into_values().max().unwrap();
         assert!(highest <= bound(300, nodes as usize), "{nodes} nodes: {highest}");
         assert_eq!(balanced(&ring, placed.clone()), placed, "nothing moves without need");
+    }
+}
+
+#[test]
+fn equalized_nodes_have_their_share_and_only_the_new_one_takes() {
+    let mut placed = balanced(&ring((1..=3).map(Node::new)), groups(64));
+    for nodes in 4..=20 {
+        let (ring, before) = (ring((1..=nodes).map(Node::new)), placed.clone());
+        equalize(&ring, &mut placed);
+        let (loads, nodes) = (loads(&placed), nodes as usize);
+        let share = 192 / nodes..=192_usize.div_ceil(nodes);
+        assert!(loads.len() == nodes && loads.values().all(|load| share.contains(load)), "{loads:?}");
+        assert_eq!(moves(&before, &placed), loads[&NodeId(nodes as u64)], "{nodes} nodes");
+        let mut again = placed.clone();
+        equalize(&ring, &mut again);
+        assert_eq!(again, placed, "nothing moves without need");
     }
 }
 

@@ -11,7 +11,7 @@ use quorate_ring::{self as ring, Factor, Key, Node, Ring};
 /// Points of each node on the ring.
 const RING_POINTS: u32 = 64;
 
-/// No member has more than this percentage of its fair share, of replicas and of leaders.
+/// No member has more than this percentage of its fair share, of groups' replicas and of leaders.
 const MAX_LOAD_PERCENT: u32 = 110;
 
 /// The replicas of dead members are replaced only while at least this many members are alive.
@@ -23,6 +23,14 @@ fn key(id: u32) -> Key {
 
 fn factor() -> Factor {
     Factor::percent(MAX_LOAD_PERCENT)
+}
+
+/// Volumes are few and of one size, and decide how full the disks are. So their shares are exact.
+fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
+    match kind {
+        GroupKind::Volume => ring::equalize(ring, groups),
+        GroupKind::Keyspace | GroupKind::Bucket => ring::rebalance(ring, factor(), groups),
+    }
 }
 
 fn group(keyspace: &Keyspace) -> ring::Group {
@@ -74,7 +82,7 @@ fn begin(
     let mut groups: Vec<ring::Group> = directory.of_kind(kind).map(|(_, keyspace)| group(keyspace)).collect();
     let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
     groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
-    ring::rebalance(&ring_of(members, directory, |_| false), factor(), &mut groups);
+    balance(&ring_of(members, directory, |_| false), kind, &mut groups);
     groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
 }
 
@@ -89,7 +97,7 @@ pub fn plan(
     if groups.is_empty() {
         return Vec::new();
     }
-    ring::rebalance(&ring_of(members, directory, is_dead), factor(), &mut groups);
+    balance(&ring_of(members, directory, is_dead), kind, &mut groups);
     let planned = directory.of_kind(kind).zip(groups).filter_map(|((_, keyspace), group)| {
         let replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
         let is_move = keyspace.is_settled() && replicas != keyspace.replicas && !replicas.is_empty();

@@ -85,14 +85,14 @@ fn a_new_member_gets_its_share_and_a_drained_one_keeps_nothing(protocol: &str) {
     let mut written = under_load(&mut store, 0, &old, |store| {
         let begun = Instant::now();
         store.cluster.grow(3, 1, &[0, 1, 2, 3]);
-        let bound = store.status(1)["volumes"].as_u64().expect("a number") * 3 * 115 / 400;
+        let share = store.status(1)["volumes"].as_u64().expect("a number") * 3 / 4;
         let volumes = || (0..4).map(|at| store.report(at)["volumes"].as_u64().expect("a number"));
-        wait_until!(volumes().all(|count| count <= bound), 5 * TIMEOUT, "{}", store.status(1));
+        wait_until!(volumes().all(|count| count == share), 5 * TIMEOUT, "{}", store.status(1));
         await_settled(store, 1);
         println!("four members have {:?} volumes after {:.1?}", Vec::from_iter(volumes()), begun.elapsed());
     });
     await_three_copies(&store, old.len() + block_count(&written));
-    assert!(store.blocks(3).len() > old.len() / 3, "the new member has {} blocks", store.blocks(3).len());
+    assert!(store.blocks(3).len() > old.len() / 2, "the new member has {} blocks", store.blocks(3).len());
     // One of the four has no replica of the bucket.
     (0..4).for_each(|at| store.verify(at, BUCKET, &old));
 
