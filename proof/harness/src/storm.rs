@@ -27,6 +27,7 @@ pub mod history;
 pub mod leases;
 pub mod nemesis;
 mod report;
+pub mod schedule;
 mod verdict;
 
 use std::path::PathBuf;
@@ -52,7 +53,7 @@ pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub struct Options {
     pub binary: PathBuf,
-    /// Duration of the fault injection.
+    /// Least duration of the fault injection.
     pub duration: Duration,
     /// Determines the sequence of faults. Their effect on real processes is not repeatable.
     pub seed: u64,

@@ -1,8 +1,6 @@
-//! The nemesis: injects faults.
+//! The nemesis: injects the faults of a [schedule](super::schedule).
 //!
-//! Fault classes come in rounds: every class once, in a new random order each round. A fault lasts a moment, then everything
-//! is healed for another moment; one fault in four is accompanied by a slow or delayed link. The target is determined when
-//! the fault begins, so "the leader" is the current one.
+//! The target is determined when the fault begins, so "the leader" is the current one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +12,7 @@ use quorate_protocol::Random;
 use tokio::runtime::Runtime;
 
 use super::history::History;
+use super::schedule::{self, Class};
 use crate::proxy::{Proxies, Rule};
 use crate::tmpfs::Tmpfs;
 use crate::{Cluster, raw};
@@ -24,57 +23,6 @@ pub const SMALL_DISK: usize = 2;
 /// Timeout of a query for the leader.
 const LOOK: Duration = Duration::from_millis(300);
 
-/// Duration of a fault and of the pause after it in a long run, in milliseconds. A run shorter than
-/// [`LONG`] uses shorter ones, to reach every class.
-const LASTS_MS: (u64, u64) = (800, 4_500);
-const CALM_MS: (u64, u64) = (500, 3_500);
-/// A disk stays full long enough for a checkpoint to fall into that time.
-const FULL_MS: u64 = 7_000;
-const LONG: Duration = Duration::from_secs(120);
-
-/// The fault classes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Class {
-    KillLeader,
-    KillFollower,
-    KillTwo,
-    KillAll,
-    CrashLoop,
-    PauseLeader,
-    PauseFollower,
-    PauseTwo,
-    IsolateLeader,
-    IsolateFollower,
-    LeaderMute,
-    LeaderDeaf,
-    OneWay,
-    Delay,
-    Slow,
-    Flap,
-    DiskFull,
-}
-
-/// All classes, with their names in reports.
-const CLASSES: [(Class, &str); 17] = [
-    (Class::KillLeader, "kill the leader"),
-    (Class::KillFollower, "kill a follower"),
-    (Class::KillTwo, "kill two"),
-    (Class::KillAll, "kill all"),
-    (Class::CrashLoop, "crash loop"),
-    (Class::PauseLeader, "stop the leader"),
-    (Class::PauseFollower, "stop a follower"),
-    (Class::PauseTwo, "stop two"),
-    (Class::IsolateLeader, "cut off the leader"),
-    (Class::IsolateFollower, "cut off a follower"),
-    (Class::LeaderMute, "leader unheard"),
-    (Class::LeaderDeaf, "leader hears nobody"),
-    (Class::OneWay, "one link cut"),
-    (Class::Delay, "late links"),
-    (Class::Slow, "slow links"),
-    (Class::Flap, "flapping links"),
-    (Class::DiskFull, "disk full"),
-];
-
 /// Injects faults and counts them.
 pub struct Nemesis {
     random: Random,
@@ -82,8 +30,6 @@ pub struct Nemesis {
     counts: BTreeMap<&'static str, u64>,
     /// Number of times a member ended because of its full disk.
     pub ended_of_full_disk: u64,
-    /// Remaining classes of this round.
-    left: Vec<Class>,
     runtime: Runtime,
     /// Member ids by index.
     ids: Vec<u64>,
@@ -102,13 +48,11 @@ struct Stage<'a> {
 impl Nemesis {
     pub fn new(random: Random, history: Arc<History>) -> Nemesis {
         let runtime = Runtime::new().expect("a runtime");
-        let (counts, left) = (BTreeMap::new(), Vec::new());
         Nemesis {
             random,
             history,
-            counts,
+            counts: BTreeMap::new(),
             ended_of_full_disk: 0,
-            left,
             runtime,
             ids: Vec::new(),
             paused: Vec::new(),
@@ -121,7 +65,7 @@ impl Nemesis {
         self.counts.clone()
     }
 
-    /// Injects faults for this long, then heals everything.
+    /// Injects faults for at least this long, and heals everything.
     ///
     /// # Errors
     /// A member ended by itself.
@@ -133,45 +77,25 @@ impl Nemesis {
         duration: Duration,
     ) -> Result<(), Violation> {
         let mut stage = Stage { cluster, proxies, disk };
-        let begun = Instant::now();
-        let hurry = if duration < LONG { 3 } else { 1 };
         self.learn_ids(stage.cluster);
         self.calm(700);
-        let mut result = Ok(());
-        while begun.elapsed() < duration && result.is_ok() {
-            let class = self.next(stage.disk.is_some());
-            let lasts = match class {
-                Class::DiskFull => FULL_MS,
-                _ => self.random.between(LASTS_MS.0, LASTS_MS.1) / hurry,
-            };
-            self.strike(class, lasts, &mut stage);
-            if self.random.percent(25) {
-                let class = if self.random.percent(50) { Class::Delay } else { Class::Slow };
-                self.strike(class, lasts, &mut stage);
+        for step in schedule::draw(&mut self.random, duration, stage.disk.is_some()) {
+            for class in step.classes {
+                self.strike(class, step.lasts_ms, &mut stage);
             }
-            self.calm(lasts);
-            result = self.heal(&mut stage);
-            let calm = self.random.between(CALM_MS.0, CALM_MS.1) / hurry;
-            self.calm(calm);
+            self.calm(step.lasts_ms);
+            self.heal(&mut stage)?;
+            self.calm(step.calm_ms);
         }
-        result.and_then(|()| self.heal(&mut stage))
+        self.heal(&mut stage)
     }
 
     fn calm(&self, ms: u64) {
         std::thread::sleep(Duration::from_millis(ms));
     }
 
-    fn next(&mut self, disk: bool) -> Class {
-        if self.left.is_empty() {
-            self.left = CLASSES.map(|(class, _)| class).to_vec();
-            self.left.retain(|class| disk || *class != Class::DiskFull);
-        }
-        let at = self.random.below(self.left.len() as u64) as usize;
-        self.left.swap_remove(at)
-    }
-
     fn strike(&mut self, class: Class, lasts: u64, stage: &mut Stage<'_>) {
-        let (_, name) = CLASSES.into_iter().find(|(listed, _)| *listed == class).expect("all are listed");
+        let name = class.name();
         *self.counts.entry(name).or_default() += 1;
         let members = stage.cluster.len();
         let leader = self.leader(stage.cluster);

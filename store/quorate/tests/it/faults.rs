@@ -21,7 +21,8 @@ fn every_promise_is_kept_through_a_storm(protocol: &str) {
     let options = storm::Options {
         binary: PROGRAM.into(),
         duration: Duration::from_secs(20),
-        seed: 1,
+        // Its faults include a full disk, and the end of all members.
+        seed: 2,
         clients: 8,
         disk_bytes: 512 << 20,
         flags: flags(protocol),
@@ -31,7 +32,7 @@ fn every_promise_is_kept_through_a_storm(protocol: &str) {
             println!("{report}");
             // A run in which hardly anything happened would prove nothing.
             assert!(report.operations > 700 && report.ambiguous > 0 && report.resumed > 0, "{report}");
-            assert!(report.faults.len() > 6, "{report}");
+            assert!(report.faults.len() > 10, "{report}");
         }
         Err(broken) => panic!("{broken}"),
     }
