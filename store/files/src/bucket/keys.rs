@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use quorate_protocol::layout;
 
 use crate::blob::{Blob, BlobId};
-use crate::object::Versioning;
+use crate::object::{VersionId, Versioning};
 
 pub const SETTINGS: &[u8] = b"s";
 pub const LIFECYCLE: &[u8] = b"l";
@@ -65,6 +65,19 @@ pub fn of_name(table: u8, name: &[u8]) -> Vec<u8> {
 /// The name in a key that [`of_name`] began.
 pub fn name_in(key: &[u8]) -> Vec<u8> {
     key.iter().skip(1).map_while(|byte| byte.checked_sub(1)).collect()
+}
+
+/// The keys that may have a version of an object, the likeliest first. `with_prefix` lists keys.
+pub fn of_version(
+    name: &[u8],
+    version: VersionId,
+    with_prefix: impl FnOnce(&[u8]) -> Vec<Vec<u8>>,
+) -> impl Iterator<Item = Vec<u8>> {
+    let others = match version {
+        VersionId::Number(sequence) => [noncurrent(name, sequence)].into(),
+        VersionId::Null => with_prefix(&of_name(NONCURRENT, name)),
+    };
+    [latest(name)].into_iter().chain(others)
 }
 
 pub fn noncurrent(name: &[u8], sequence: u64) -> Vec<u8> {

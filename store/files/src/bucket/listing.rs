@@ -66,12 +66,7 @@ impl View<'_> {
 
     /// The key of a version in the store.
     pub fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Vec<u8>>, Error> {
-        let prefix = keys::of_name(keys::NONCURRENT, name);
-        let noncurrent = match version {
-            VersionId::Number(sequence) => [keys::noncurrent(name, sequence)].into(),
-            VersionId::Null => self.keys(&prefix, &prefix, usize::MAX),
-        };
-        for key in [keys::latest(name)].into_iter().chain(noncurrent) {
+        for key in keys::of_version(name, version, |prefix| self.keys(prefix, prefix, usize::MAX)) {
             if self.get::<Summary>(&key)?.is_some_and(|summary| summary.version() == version) {
                 return Ok(Some(key));
             }

@@ -148,11 +148,7 @@ impl Change<'_> {
     }
 
     fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Stored>, Error> {
-        let noncurrent = match version {
-            VersionId::Number(sequence) => [keys::noncurrent(name, sequence)].into(),
-            VersionId::Null => self.keys(&keys::of_name(keys::NONCURRENT, name), usize::MAX),
-        };
-        for key in [keys::latest(name)].into_iter().chain(noncurrent) {
+        for key in keys::of_version(name, version, |prefix| self.keys(prefix, usize::MAX)) {
             if let Some(object) =
                 self.get::<Object>(&key)?.filter(|object| object.summary.version() == version)
             {
