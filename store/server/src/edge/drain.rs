@@ -1,6 +1,7 @@
 //! Which connections are open, and that they are to end.
 
 use std::convert::Infallible;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,20 @@ impl DrainGuard {
     pub async fn closing(&mut self) {
         // An error means that nobody is left to say so.
         let _ = self.closing.wait_for(|&closing| closing).await;
+    }
+
+    /// Run a connection to its end. If the holder is to end before, `shut_down` tells the connection so.
+    pub async fn run<C: Future>(&mut self, connection: C, shut_down: impl FnOnce(Pin<&mut C>)) -> C::Output {
+        let mut connection = pin!(connection);
+        tokio::select! {
+            // The connection first: it must know of a request that has begun.
+            biased;
+            result = &mut connection => result,
+            () = self.closing() => {
+                shut_down(connection.as_mut());
+                connection.await
+            }
+        }
     }
 }
 

@@ -6,7 +6,6 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,17 +76,9 @@ pub async fn serve(
         }
     });
     let connection = builder.serve_connection(TokioIo::new(socket), TowerToHyperService::new(app));
-    let mut connection = pin!(connection.with_upgrades());
     let served = async {
-        let result = tokio::select! {
-            // The connection first: it must know of a request that has begun.
-            biased;
-            result = &mut connection => result,
-            () = open.closing() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
-        };
+        let result =
+            open.run(connection.with_upgrades(), http1::UpgradeableConnection::graceful_shutdown).await;
         // It may have become a WebSocket.
         drop(held);
         let _ = holders.recv().await;

@@ -1,7 +1,6 @@
 //! A connection to the S3 port: HTTP/1, on the object store's threads.
 
 use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,17 +25,8 @@ pub fn serve(store: &Arc<ObjectStore>, socket: Socket, mut open: DrainGuard) {
         let mut builder = http1::Builder::new();
         // Vectored writes, or every block of a download would be copied.
         builder.writev(true).timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
-        let mut connection = pin!(builder.serve_connection(TokioIo::new(socket), service));
-        let result = tokio::select! {
-            // The connection first: it must know of a request that has begun.
-            biased;
-            result = &mut connection => result,
-            () = open.closing() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
-        };
-        if let Err(error) = result {
+        let connection = builder.serve_connection(TokioIo::new(socket), service);
+        if let Err(error) = open.run(connection, http1::Connection::graceful_shutdown).await {
             tracing::debug!("an S3 client's connection ends: {error}");
         }
     });
