@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::quorate::BucketListRequest;
 use quorate_client::{ClientError, Connection};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -41,6 +42,8 @@ enum Action {
 
 /// Longest wait for the next part. The whole may take any time, unless `--command-timeout` is given.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest wait for the list of buckets, which serves only a warning.
+const BUCKETS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Length of the sum at the end.
 const SUM_BYTES: usize = 32;
 
@@ -65,7 +68,18 @@ impl Snapshot {
         }
         let (bytes, shown) = (saved?, file.display().to_string());
         eprintln!("quorate: {} saved", size(bytes as i64));
+        warn_of_buckets(&connection).await;
         context.output.show(&json!({ "path": shown, "size": bytes }), format!("Snapshot saved at {shown}\n"))
+    }
+}
+
+/// Says nothing if the member cannot tell, as etcd, or one without a majority.
+async fn warn_of_buckets(connection: &Connection) {
+    let listed = tokio::time::timeout(BUCKETS_TIMEOUT, connection.call(&BucketListRequest {})).await;
+    if matches!(listed, Ok(Ok(answer)) if !answer.buckets.is_empty()) {
+        eprintln!(
+            "quorate: the cluster has buckets, and a snapshot contains none of them: copy them with a client of S3"
+        );
     }
 }
 

@@ -117,6 +117,20 @@ fn buckets_are_created_listed_and_deleted() {
 }
 
 #[test]
+fn a_snapshot_says_that_it_leaves_buckets_out() {
+    let cluster = filled(1, 0);
+    let file = cluster.home().join("snapshot");
+    let warns = || {
+        let output = cluster.run(&[0], &["snapshot", "save", file.to_str().expect("a path")]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("has buckets")
+    };
+    assert!(warns());
+    files(&cluster, "bucket delete data");
+    assert!(!warns());
+}
+
+#[test]
 fn a_rename_replaces_nothing_unless_it_is_told_to() {
     let cluster = filled(1, 0);
     let mut s3 = cluster.s3(0);
