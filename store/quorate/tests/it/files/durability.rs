@@ -12,6 +12,7 @@ use super::store::{
 
 quorate_harness::under_each_protocol!(
     kills_during_uploads_lose_nothing_acknowledged,
+    the_last_member_goes_on_alone_with_its_objects,
     everything_is_there_after_a_restart_of_all_members
 );
 
@@ -118,4 +119,23 @@ fn everything_is_there_after_a_restart_of_all_members(protocol: &str) {
         objects.insert(key, size);
         (0..3).for_each(|at| store.verify(at, BUCKET, &objects));
     }
+}
+
+fn the_last_member_goes_on_alone_with_its_objects(protocol: &str) {
+    let mut store = Store::start(protocol);
+    let mut objects = small_blobs("old/", 10);
+    objects.insert("inline".into(), INLINE_BYTES);
+    store.fill(BUCKET, &objects);
+    store.await_copies(10);
+    // A linearizable read: its replica of the bucket has every record.
+    store.verify(1, BUCKET, &objects);
+    (0..3).for_each(|at| store.cluster.kill(at));
+
+    store.cluster.launch_with(1, &["--force-new-cluster"]);
+    store.cluster.await_ready(1);
+    let added = small_blobs("new/", 10);
+    store.fill(BUCKET, &added);
+    objects.extend(added);
+    (0..2).for_each(|_| _ = store.cluster.retry(&[1], &["files", "sweep"], TIMEOUT));
+    store.verify(1, BUCKET, &objects);
 }
