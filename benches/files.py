@@ -19,7 +19,7 @@ import subprocess
 import sys
 import time
 
-from files_servers import Etcd, Minio, Quorate, load_generator, program
+from files_servers import FOLDERS, Etcd, Minio, Quorate, load_generator, program
 
 SMALL_BYTES, SMALL_CLIENTS = 4 << 10, 32
 LARGE_BYTES, LARGE_CLIENTS = 16 << 20, 4
@@ -77,15 +77,15 @@ def neighbour(servers, options):
 
 def listing(servers, options):
     is_quorate = isinstance(servers, Quorate)
-    count, empty = options.objects if is_quorate else options.minio_objects, servers.resident_bytes()
-    filled = servers.load("put", 4 * SMALL_CLIENTS if is_quorate else SMALL_CLIENTS, 16, count, 3_600)
-    yield "listing: objects, with keys of 60 bytes", filled["count"]
+    count, empty = options.objects, servers.resident_bytes()
+    servers.fill(count)
+    yield "listing: objects, with keys of 60 bytes", count
     if is_quorate:
         time.sleep(SETTLE_SECONDS)
         yield "memory after writing them: bytes per object and replica", (servers.resident_bytes() - empty) / 3 / count
     for _ in range(options.rounds):
         folders, keys = servers.load("folders"), servers.load("list")
-        if (keys["count"], folders["count"]) != (count, min(count, 1_000)):
+        if (keys["count"], folders["count"]) != (count, min(count, FOLDERS)):
             raise SystemExit(f"{keys['count']} of {count} objects are listed, in {folders['count']} folders")
         yield "listing all: µs per key", 1e6 * keys["seconds"] / count
         yield "listing all: processor time of the servers, µs per key", 1e6 * keys["cpu_seconds"] / count
@@ -133,10 +133,9 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5, help="of each run of PUT or GET")
     parser.add_argument("--puts", type=int, default=1_000, help="of each run in the cell neighbour")
-    parser.add_argument("--objects", type=int, default=100_000, help="to list")
-    parser.add_argument("--minio-objects", type=int, default=10_000, help="to list in MinIO, which takes far longer to fill")
+    parser.add_argument("--objects", type=int, default=100_000, help="to list; MinIO takes 16 KiB of disk for each")
     options = parser.parse_args()
-    if min(options.rounds, options.seconds, options.puts, options.objects, options.minio_objects) < 1:
+    if min(options.rounds, options.seconds, options.puts, options.objects) < 1:
         parser.error("numbers must be 1 or more")
     if "neighbour" in options.cells:
         options.etcd = program(options.etcd)

@@ -17,6 +17,9 @@ BUCKET = "bench"
 TICKS = os.sysconf("SC_CLK_TCK")
 START_SECONDS = 120
 
+# The load generator spreads its objects over so many.
+FOLDERS = 1_000
+
 
 def free_ports(count):
     """Ports in a row that are free, below those of outgoing connections."""
@@ -155,6 +158,9 @@ class Quorate(Etcd):
         self.until_success(*self.client_command(*key))
         self.until_success(*self.load_command("create"))
 
+    def fill(self, count):
+        self.load("put", 128, 16, count, 3_600)
+
 
 class Minio(Servers):
     """One process with four folders and a bucket: two shards of data and two of parity, synced as by default."""
@@ -170,3 +176,21 @@ class Minio(Servers):
 
     def prepare(self):
         self.until_success(*self.load_command("create"))
+
+    def fill(self, count):
+        """Put one small object into each folder, and make the others on its disks: by S3, a million would take an hour.
+
+        Such an object is a directory with one file on each disk, and only the directory has its name. The files are hard links, which
+        saves MinIO reads.
+        """
+        self.load("put", 32, 16, min(count, FOLDERS), 3_600)
+        self.kill(0)
+        for first in list(self.folder.glob(f"disk*/{BUCKET}/*/*/xl.meta")):
+            stem, digits = str(first.parent).rsplit("-", 1)
+            for number in range(int(digits) + FOLDERS, count, FOLDERS):
+                directory = f"{stem}-{number:0{len(digits)}}"
+                os.mkdir(directory)
+                os.link(first, f"{directory}/xl.meta")
+        os.sync()
+        self.launch(0)
+        self.until_success(*self.load_command("folders"))
