@@ -24,8 +24,8 @@ use host::NodeHost;
 /// Threads that wait for the disk, at most.
 const DISK_THREADS: usize = 64;
 
-/// Added to the threads' nice value. They get a quarter of a processor for which they compete with one other thread.
-const NICENESS: i32 = 5;
+/// Added to the threads' nice value. They get a tenth of a processor for which they compete with one other thread.
+const NICENESS: i32 = 10;
 
 /// How long a write of a block may take to end when the node stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use crate::text::{header, http_date, version_text};
 /// Of one PUT, one part, or one copy that moves data.
 pub const MAX_PUT_BYTES: u64 = 5 << 30;
 
-/// Hashed before other requests get their turn: about half a millisecond of MD5.
+/// Hashed before other requests and threads get their turn: about half a millisecond of MD5.
 const TURN_BYTES: usize = 256 << 10;
 
 /// Hashes bytes and stores them.
@@ -46,6 +46,8 @@ impl Sink {
             self.since_yield += piece.len();
             if self.since_yield >= TURN_BYTES {
                 self.since_yield = 0;
+                // Even with a low priority, a thread keeps its processor for milliseconds while one of a keyspace waits.
+                std::thread::yield_now();
                 tokio::task::yield_now().await;
             }
         }
