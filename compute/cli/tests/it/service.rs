@@ -1,7 +1,6 @@
 //! A cluster in use: jobs of all kinds, their errors, and their ends.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -114,8 +113,10 @@ fn different_builds_do_not_meet() {
     let mut cluster = Cluster::start(program(), 0);
     let folder = folder(&[("in", b"x\n" as &[u8])]);
     let other = folder.path().join("other-build");
-    fs::copy(program(), &other).unwrap();
-    fs::OpenOptions::new().append(true).open(&other).unwrap().write_all(b"!").unwrap();
+    // Not written by this process: a child that another test starts meanwhile would hold the file open, and it could not be run.
+    let mut copy = Command::new("sh");
+    copy.args(["-c", r#"cp "$0" "$1" && printf ! >>"$1""#]).arg(program()).arg(&other);
+    assert!(copy.status().unwrap().success());
     let scheduler = std::mem::replace(&mut cluster.program, other);
     let input = below(&folder, "in");
     let error = cluster.error(&["run", "word-count", &input, "--cluster"]);
