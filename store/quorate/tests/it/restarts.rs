@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use quorate_harness::proxy::Proxies;
 use quorate_harness::{Cluster, raw};
 
 use crate::common::setup;
 
-quorate_harness::under_each_protocol!(async rolling_restarts_fail_no_request);
+quorate_harness::under_each_protocol!(async rolling_restarts_fail_no_request, a_leader_stops_behind_slow_links_and_no_request_fails);
 
 const ALL: [usize; 3] = [0, 1, 2];
 const CLIENTS: usize = 6;
@@ -79,4 +80,36 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
     assert_eq!(answer.count, created as i64);
     assert!(answer.kvs.iter().all(|kv| kv.version == 1), "each was applied once");
     assert!(created > 100, "{created} keys, {refused:?} calls refused");
+}
+
+/// What the leader hands back during its transfer takes several round trips until it is applied. A slow disk does the same.
+async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
+    let timing = setup(3).flag("--heartbeat-interval=1000").flag("--election-timeout=10000");
+    let mut cluster = Cluster::prepare(timing.protocol(protocol).proxied());
+    // They have a runtime of their own.
+    let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+    cluster.start_all();
+    let leader = cluster.leader().await;
+    cluster.raw(leader).call(raw::put("first", "v")).await.expect("a put");
+    cluster.agree().await;
+    for from in ALL {
+        let status = raw::status(&cluster.endpoint(from)).await.expect("it serves");
+        let id = status.header.expect("a header").member_id;
+        ALL.into_iter().for_each(|to| proxies.set((id, to), |rule| rule.delay = Duration::from_millis(400)));
+    }
+    let followers = [1, 2].map(|step| cluster.raw((leader + step) % 3));
+    let puts = tokio::spawn(async move {
+        let mut puts = Vec::new();
+        for number in 0..60 {
+            puts.push(tokio::spawn(followers[number % 2].call(raw::put(format!("k{number}"), "v"))));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        puts
+    });
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    tokio::task::block_in_place(|| cluster.stop(leader));
+    for put in puts.await.expect("no panic") {
+        put.await.expect("no panic").expect("no call failed");
+    }
+    tokio::task::block_in_place(|| drop(proxies));
 }

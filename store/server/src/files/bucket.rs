@@ -107,7 +107,14 @@ impl Host for BucketReplica {
     }
 
     fn on_new_leader(self: &Arc<Self>, leader: NodeId) {
-        self.replica.fail_lost_proposals(self, |bucket| &bucket.proposals, leader, Error::OutcomeUnknown);
+        let barrier =
+            |bucket: Arc<Self>| async move { _ = bucket.execute(Command::Change(Vec::new())).await };
+        self.replica.fail_lost_proposals(
+            self,
+            |bucket| &bucket.proposals,
+            (leader, Error::OutcomeUnknown),
+            barrier,
+        );
     }
 
     fn on_stop(&self) {

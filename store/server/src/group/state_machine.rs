@@ -111,7 +111,16 @@ impl Host for Group {
     }
 
     fn on_new_leader(self: &Arc<Self>, leader: NodeId) {
-        self.replica.fail_lost_proposals(self, |group| &group.proposals, leader, ProposalError::Lost);
+        let barrier = |group: Arc<Self>| async move {
+            let (principal, nothing) = (group.authenticator.own_principal(), Command::Txn(Box::default()));
+            let _ = group.replicate(&principal, &nothing, 0, group.deadline(None)).await;
+        };
+        self.replica.fail_lost_proposals(
+            self,
+            |group| &group.proposals,
+            (leader, ProposalError::Lost),
+            barrier,
+        );
     }
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {

@@ -9,7 +9,7 @@ use quorate_protocol::NodeId;
 use super::Replica;
 use super::waiters::Waiters;
 
-/// How long proposals that went to an earlier leader may still arrive after a new leader's first entry.
+/// How long an earlier leader may still hand back proposals after a new leader's first entry.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// Entries committed and not yet applied above which new writes are refused.
@@ -23,20 +23,31 @@ impl Replica {
 
     /// A new leader's first entry is applied, and with it everything that its predecessors have committed. A proposal that
     /// was sent to one of them and is not among that is probably lost: its client gets `error`, without waiting for the
-    /// request timeout. There is a short grace period, because a leader that transferred its leadership may still be
-    /// forwarding proposals.
-    pub fn fail_lost_proposals<H: Send + Sync + 'static, T: Send + 'static, E: Copy + Send + 'static>(
+    /// request timeout.
+    ///
+    /// But a leader that has transferred its leadership hands back what it has not taken, and that is proposed again. So there
+    /// is a short grace period, and then `barrier` replicates a command that does nothing. It is ordered after what was proposed
+    /// again, however slow disks and links are.
+    pub fn fail_lost_proposals<H, T, E, F>(
         &self,
         host: &Arc<H>,
         proposals: fn(&H) -> &Waiters<Result<T, E>>,
-        leader: NodeId,
-        error: E,
-    ) {
+        (leader, error): (NodeId, E),
+        barrier: fn(Arc<H>) -> F,
+    ) where
+        H: Send + Sync + 'static,
+        T: Send + 'static,
+        E: Copy + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
         let (host, before) = (Arc::clone(host), proposals(host).next());
         self.node.runtime.spawn(async move {
             tokio::time::sleep(FORWARDING_GRACE).await;
             let lost = proposals(&host).sent_to_others(before, leader.0);
-            proposals(&host).complete(lost.into_iter().map(|number| (number, Err(error))));
+            if !lost.is_empty() {
+                barrier(Arc::clone(&host)).await;
+                proposals(&host).complete(lost.into_iter().map(|number| (number, Err(error))));
+            }
         });
     }
 }
