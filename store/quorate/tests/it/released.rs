@@ -30,11 +30,13 @@ fn releases() -> Vec<PathBuf> {
 
 fn program_of(release: &Path, directory: &Path) -> PathBuf {
     let program = directory.join("quorate");
-    let file = std::fs::File::create(&program).expect("a file");
-    let unpacked = Command::new("xz").arg("-dc").arg(release.join("quorate.xz")).stdout(file).status();
-    assert!(unpacked.expect("xz").success());
-    use std::os::unix::fs::PermissionsExt;
-    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("permissions");
+    // A file that this process writes is open in the forks of other tests, too, and cannot be run meanwhile.
+    let mut unpack = Command::new("sh");
+    unpack
+        .args(["-c", r#"xz -dc "$0" >"$1" && chmod +x "$1""#])
+        .arg(release.join("quorate.xz"))
+        .arg(&program);
+    assert!(unpack.status().expect("sh").success());
     program
 }
 
