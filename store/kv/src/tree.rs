@@ -305,7 +305,7 @@ impl<V: Weigh> Node<V> {
     /// Split off the entries or children from `at` on.
     fn cut(&mut self, at: usize) -> Split<V> {
         match self {
-            Node::Leaf(leaf) => leaf.cut(at),
+            Node::Leaf(leaf) => leaf.split_off(at).into_split(),
             Node::Inner(inner) => inner.cut(at),
         }
     }
@@ -360,19 +360,33 @@ impl<V: Weigh> Leaf<V> {
     }
 
     fn insert(&mut self, at: usize, key: Box<[u8]>, value: V) -> Option<Split<V>> {
-        self.keys.insert(at, key);
-        self.values.insert(at, value);
-        let size = self.keys.len();
-        if size <= FANOUT {
+        if self.keys.len() < FANOUT {
+            self.put(at, key, value);
             return None;
         }
-        Some(self.cut(if at + 1 == size { at } else { size / 2 }))
+        // The split comes first: one more entry would double the leaf's memory for good.
+        let middle = if at == FANOUT { at } else { FANOUT / 2 };
+        let mut right = self.split_off(middle);
+        match at.checked_sub(middle) {
+            Some(at) => right.put(at, key, value),
+            None => self.put(at, key, value),
+        }
+        Some(right.into_split())
+    }
+
+    fn put(&mut self, at: usize, key: Box<[u8]>, value: V) {
+        self.keys.insert(at, key);
+        self.values.insert(at, value);
     }
 
     /// Split off the entries from `at` on.
-    fn cut(&mut self, at: usize) -> Split<V> {
-        let right = Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) };
-        Split { bound: right.keys[0].clone(), right: Node::Leaf(right) }
+    fn split_off(&mut self, at: usize) -> Leaf<V> {
+        Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) }
+    }
+
+    /// This leaf as the right half of a split.
+    fn into_split(self) -> Split<V> {
+        Split { bound: self.keys[0].clone(), right: Node::Leaf(self) }
     }
 }
 

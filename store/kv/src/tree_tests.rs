@@ -201,3 +201,24 @@ fn ascending_keys_pack_densely() {
     assert!(leaves.len() <= 10_000 / FANOUT + 2, "{} leaves", leaves.len());
     assert_eq!(tree.rank(&7_000u32.to_be_bytes()), 7_000);
 }
+
+/// For how many entries the leaves have memory.
+fn capacity(node: &Node<Cell>) -> usize {
+    match node {
+        Node::Leaf(leaf) => leaf.keys.capacity().max(leaf.values.capacity()),
+        Node::Inner(inner) => inner.children.iter().map(capacity).sum(),
+    }
+}
+
+#[test]
+fn leaves_have_little_unused_memory() {
+    let ascending: fn(u32) -> u32 = |id| id;
+    let scattered = |id: u32| id.wrapping_mul(0x9e37_79b9);
+    let in_folders = |id: u32| ((id % 10) << 16) + id;
+    for (key, percent) in [(ascending, 101), (scattered, 175), (in_folders, 200)] {
+        let mut tree = CountedTree::<Cell>::new();
+        (0..10_000).for_each(|id| tree.upsert(&key(id).to_be_bytes(), |cell| cell.live = true));
+        let capacity = capacity(&tree.root);
+        assert!(capacity <= 100 * percent, "{capacity} for 10,000 entries");
+    }
+}
