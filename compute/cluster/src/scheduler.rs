@@ -25,7 +25,7 @@ use crate::error::Error;
 use crate::jobs::Jobs;
 use crate::lineage::Lineage;
 use crate::listen::Listen;
-use crate::record::{Address, EXECUTORS, JOBS, Record, SCHEDULER, build};
+use crate::record::{Address, EXECUTORS, JOBS, Record, SCHEDULER, State, build};
 use crate::run::{MESSAGE_BYTES, Scheduler, ballista};
 use crate::signals;
 use crate::store::{Access, Entry, Keys, Lease, follow};
@@ -112,11 +112,13 @@ async fn lead(
     loop {
         let now = decoded(&records.borrow_and_update());
         known.retain(|id, task: &mut tokio::task::AbortHandle| {
-            let is_wanted = now.get(id).is_some_and(|(record, _)| !record.state.has_ended());
-            if !is_wanted {
-                task.abort();
+            match now.get(id).map(|(record, _)| &record.state) {
+                Some(state) if !state.has_ended() => return true,
+                // Its task has written this, and still has files to remove.
+                Some(State::Done { .. }) => {}
+                _ => task.abort(),
             }
-            is_wanted
+            false
         });
         for (id, (record, modified)) in &now {
             if record.state.has_ended() || known.contains_key(id) {

@@ -305,3 +305,15 @@ fn errors_name_their_cause() {
         check(&cluster, &["/dev/null", "--output", "s3://data/out"], cause);
     }
 }
+
+/// The scheduler may see the job's end in the store before its own write of it is answered.
+#[test]
+fn jobs_that_write_keys_leave_no_files() {
+    let (mut cluster, bucket) = start();
+    add_processes(&mut cluster, &[], 1);
+    for _ in 0..10 {
+        let job = ["sql", "SELECT 1, 2", "--output-keys", "/n/", "--partitions", "1"];
+        cluster.printed(&[&job[..], &["--cluster", "--scratch", "s3://data/tmp"]].concat());
+    }
+    wait_until("nothing temporary is left", || bucket.names("tmp").is_empty());
+}
