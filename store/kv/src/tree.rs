@@ -364,7 +364,7 @@ impl<V: Weigh> Leaf<V> {
             self.put(at, key, value);
             return None;
         }
-        // The split comes first: one more entry would double the leaf's memory for good.
+        // The split comes first: one more entry would double the leaf's memory.
         let middle = if at == FANOUT { at } else { FANOUT / 2 };
         let mut right = self.split_off(middle);
         match at.checked_sub(middle) {
@@ -379,9 +379,12 @@ impl<V: Weigh> Leaf<V> {
         self.values.insert(at, value);
     }
 
-    /// Split off the entries from `at` on.
+    /// Split off the entries from `at` on. Their memory is freed: where keys ascend under a prefix, the left half gets no more.
     fn split_off(&mut self, at: usize) -> Leaf<V> {
-        Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) }
+        let right = Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) };
+        self.keys.shrink_to_fit();
+        self.values.shrink_to_fit();
+        right
     }
 
     /// This leaf as the right half of a split.

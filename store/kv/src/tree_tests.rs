@@ -215,7 +215,7 @@ fn leaves_have_little_unused_memory() {
     let ascending: fn(u32) -> u32 = |id| id;
     let scattered = |id: u32| id.wrapping_mul(0x9e37_79b9);
     let in_folders = |id: u32| ((id % 10) << 16) + id;
-    for (key, percent) in [(ascending, 101), (scattered, 175), (in_folders, 200)] {
+    for (key, percent) in [(ascending, 101), (scattered, 175), (in_folders, 110)] {
         let mut tree = CountedTree::<Cell>::new();
         (0..10_000).for_each(|id| tree.upsert(&key(id).to_be_bytes(), |cell| cell.live = true));
         let capacity = capacity(&tree.root);
