@@ -234,10 +234,21 @@ async fn work(bank: Bank, seed: u64, ends: Arc<AtomicBool>, moved: Arc<AtomicU64
     }
 }
 
-/// Kill a member now and then, and start it again.
-async fn kill_members(cluster: &mut Cluster, duration: Duration) {
+async fn audit(bank: Bank, ends: Arc<AtomicBool>, audits: Arc<AtomicU64>) {
+    while !ends.load(Ordering::Relaxed) {
+        let done = audits.load(Ordering::Relaxed);
+        if let Ok(total) = bank.audit((done % MEMBERS) as usize).await {
+            assert_eq!(total, KEYSPACES as i64 * BALANCE, "after {done} audits");
+            audits.fetch_add(1, Ordering::Relaxed);
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Kill a member now and then, and start it again. On a slow machine it goes on, up to five times as long, until enough is done.
+async fn kill_members(cluster: &mut Cluster, duration: Duration, is_enough: impl Fn() -> bool) {
     let (begun, mut random) = (Instant::now(), Random::new(7));
-    while begun.elapsed() < duration {
+    while begun.elapsed() < duration * if is_enough() { 1 } else { 5 } {
         tokio::time::sleep(Duration::from_millis(500 + random.below(1500))).await;
         let at = random.below(MEMBERS) as usize;
         cluster.kill(at);
@@ -265,28 +276,18 @@ async fn no_money_appears_or_vanishes_while_members_are_killed(protocol: &str) {
     let workers: Vec<_> = (0..WORKERS)
         .map(|seed| tokio::spawn(work(bank.clone(), seed, Arc::clone(&ends), Arc::clone(&moved))))
         .collect();
-    let (auditor, over) = (bank.clone(), Arc::clone(&ends));
-    let audits = tokio::spawn(async move {
-        let mut audits = 0;
-        while !over.load(Ordering::Relaxed) {
-            if let Ok(total) = auditor.audit(audits % MEMBERS as usize).await {
-                assert_eq!(total, KEYSPACES as i64 * BALANCE, "after {audits} audits");
-                audits += 1;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        audits
-    });
+    let audits = Arc::new(AtomicU64::new(0));
+    let auditor = tokio::spawn(audit(bank.clone(), Arc::clone(&ends), Arc::clone(&audits)));
+    let is_enough = || moved.load(Ordering::Relaxed) > 20 && audits.load(Ordering::Relaxed) > 5;
     let seconds = std::env::var("QUORATE_TEST_TRANSFER_SECONDS").ok().and_then(|text| text.parse().ok());
-    kill_members(&mut cluster, Duration::from_secs(seconds.unwrap_or(12))).await;
+    kill_members(&mut cluster, Duration::from_secs(seconds.unwrap_or(12)), is_enough).await;
     ends.store(true, Ordering::Relaxed);
     for worker in workers {
         worker.await.expect("a worker does not panic");
     }
-    let audits = audits.await.expect("no money appears or vanishes");
-    let moved = moved.load(Ordering::Relaxed);
-    eprintln!("{moved} transfers, {audits} audits");
-    assert!(moved > 20 && audits > 5, "{moved} transfers, {audits} audits");
+    auditor.await.expect("no money appears or vanishes");
+    eprintln!("{moved:?} transfers, {audits:?} audits");
+    assert!(is_enough(), "{moved:?} transfers, {audits:?} audits");
 
     bank.has_no_doubts().await;
     assert_eq!(bank.audit(0).await.expect("an audit"), KEYSPACES as i64 * BALANCE);
