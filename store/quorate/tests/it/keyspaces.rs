@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ::etcd_client::Client;
+use quorate_harness::proxy::Proxies;
 use quorate_harness::{Cluster, wait_until};
 
 use crate::common::{free_ports, ok, refused, run, setup, start};
@@ -168,4 +169,22 @@ fn users_of_a_keyspace_are_nobody_elsewhere() {
     assert!(!put("a", "root:other") && !put("b", "root:secret"));
     // The default keyspace has no users yet, so it asks for none.
     ok(&["put", "k", "v", "--endpoints", &endpoint]);
+}
+
+/// One member hears of everything late, and a majority has a leader before it knows the keyspace.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_keyspace_is_served_by_a_slow_member_too() {
+    let mut cluster = Cluster::prepare(setup(3).proxied());
+    // They have a runtime of their own.
+    let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+    cluster.start_all();
+    let leader = cluster.leader().await;
+    let (creator, slow) = ((leader + 1) % 3, (leader + 2) % 3);
+    let id = u64::from_str_radix(&cluster.id(leader, leader), 16).expect("an id");
+    proxies.set((id, slow), |rule| rule.delay = Duration::from_millis(400));
+    for name in ["a", "b", "c"] {
+        cluster.ok(creator, &["keyspace", "create", name]);
+        cluster.ok(slow, &["put", "k", "v", "--keyspace", name]);
+    }
+    tokio::task::block_in_place(|| drop(proxies));
 }

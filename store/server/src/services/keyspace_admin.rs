@@ -2,7 +2,7 @@
 //! [loading a snapshot](super::load).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
@@ -10,6 +10,7 @@ use quorate_group::cluster::placement;
 use quorate_kv::{
     Command, Directory, GroupKind, Keyspace, KeyspaceChange, KeyspaceSettings, Member, NodeSettings, Placed,
 };
+use quorate_protocol::NodeId;
 use quorate_wire::{PeerRequest, PeerResponse};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
@@ -18,8 +19,11 @@ use super::load::{self, LoadStream};
 use crate::group::Group;
 use crate::group::routes::RemoteKeyspace;
 
-/// Between two looks whether a new keyspace has a leader.
+/// Between two looks whether a new keyspace is ready.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// How long the creation of a keyspace waits for replicas beyond a majority.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long another member may take to say how its keyspace is.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -118,6 +122,21 @@ impl Caller<'_> {
         }
     }
 
+    /// Wait until the other members have started their replicas of a new keyspace: before, they refuse its clients. A majority
+    /// has one already, so a member that is down or takes too long is no error.
+    async fn wait_for_replicas(&self, created: &pb::Keyspace) {
+        let (peers, end) = (&self.as_node().node.peers, Instant::now() + START_TIMEOUT);
+        for member in created.replicas.iter().copied().map(NodeId) {
+            while peers.is_connected(member)
+                && let Some(left) = end.checked_duration_since(Instant::now())
+                && let Some(PeerResponse::Unsupported) =
+                    peers.ask(created.id, member, &PeerRequest::Keyspace, left).await
+            {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        }
+    }
+
     fn node(&self, member: &Member, directory: &Directory) -> pb::Node {
         let NodeSettings { zone, is_drained } =
             directory.nodes().get(&member.id).cloned().unwrap_or_default();
@@ -152,8 +171,9 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let replicas = placement::choose(&caller.members(), &caller.directory(), settings.wanted_replicas());
         let change = KeyspaceChange::Create { name: name.clone(), settings, write_quorum, replicas };
         let created = caller.change_keyspace(&name, change).await?;
-        let keyspace = Some(caller.wait_for_leader(created).await?);
-        Ok(Response::new(pb::KeyspaceCreateResponse { keyspace }))
+        let keyspace = caller.wait_for_leader(created).await?;
+        caller.wait_for_replicas(&keyspace).await;
+        Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
     }
 
     async fn keyspace_list(
