@@ -6,7 +6,7 @@
 //! understand each other would be no majority.
 
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_checker::Violation;
@@ -19,6 +19,7 @@ struct Upgrade<'a> {
     cluster: &'a mut Cluster,
     runtime: &'a Runtime,
     progress: &'a Progress<'a>,
+    old: &'a Path,
     /// The release of each member.
     releases: Vec<PathBuf>,
     keyspaces: Vec<String>,
@@ -37,7 +38,8 @@ pub fn run(
 ) -> Result<Report, Violation> {
     chaos::run_while(cluster, records, 6, |cluster, runtime, progress| {
         let releases = vec![old.to_owned(); cluster.len()];
-        let mut upgrade = Upgrade { cluster, runtime, progress, releases, keyspaces: Vec::new(), steps: 0 };
+        let mut upgrade =
+            Upgrade { cluster, runtime, progress, old, releases, keyspaces: Vec::new(), steps: 0 };
         upgrade.hold(true);
         // A release that does not say its levels has level 3.
         let old_level = upgrade.levels()[0].1.max(3);
@@ -136,9 +138,26 @@ impl Upgrade<'_> {
 
     fn add_keyspace(&mut self, at: usize) {
         let name = format!("k{}", self.keyspaces.len());
-        self.command(at, &["keyspace", "create", &name]);
+        let create = || {
+            let output = self.cluster.run(&[at], &["keyspace", "create", &name]);
+            output.status.success() || String::from_utf8_lossy(&output.stderr).contains("already exists")
+        };
+        if !self.cluster.run(&[at], &["keyspace", "create", &name]).status.success() {
+            wait_until!(create(), TIMEOUT, "{name} is not created: {}", self.cluster.post_mortem());
+            self.pause_old_members();
+        }
         self.command(at, &["put", "name", &name, "--keyspace", &name]);
         self.keyspaces.push(name);
+    }
+
+    /// Lets the others elect a leader without each of them. Release 0.1 begins a new keyspace's campaign anew with every tick, so
+    /// on a slow disk none ends.
+    fn pause_old_members(&self) {
+        for at in (0..self.cluster.len()).filter(|&at| self.releases[at] == self.old) {
+            self.cluster.hang(at, true);
+            std::thread::sleep(Duration::from_secs(4));
+            self.cluster.hang(at, false);
+        }
     }
 
     fn compare_keyspaces(&self) {
