@@ -3,7 +3,7 @@
 
   delta  four Delta Lake writers append to one table while a member is killed every 10 s: no acknowledged row is lost.
          It needs the packages deltalake and pyarrow.
-  space  everything is deleted, and nobody asks for a sweep: 95 % of the blocks' space is free within 20 minutes.
+  space  everything is deleted, and nobody asks for a sweep: 95 % of the space in blocks and state files is free within 20 minutes.
 
 Both need the load generator, which files.sh builds; S3_LOAD names one that is elsewhere.
 """
@@ -80,14 +80,14 @@ def delta(servers, options):
 
 def allocated_bytes(servers):
     total = 0
-    for pack in servers.folder.glob("m*/files/*"):
+    for file in [*servers.folder.glob("m*/files/*"), *servers.folder.glob("m*/state*/*")]:
         with contextlib.suppress(FileNotFoundError):
-            total += pack.stat().st_blocks * 512
+            total += file.stat().st_blocks * 512
     return total
 
 
 def space(servers, options):
-    words = [4, 1 << 20, options.mebibytes, 600]
+    words = [4, options.kibibytes << 10, (options.mebibytes << 10) // options.kibibytes, 600]
     servers.load("put", *words)
     before = allocated_bytes(servers)
     if before < 2 * options.mebibytes << 20:
@@ -109,6 +109,7 @@ def main():
     parser.add_argument("quorate", type=program, help="the binary")
     parser.add_argument("--seconds", type=int, default=65, help="of delta")
     parser.add_argument("--mebibytes", type=int, default=200, help="that space writes and deletes")
+    parser.add_argument("--kibibytes", type=int, default=1024, help="of each of these objects")
     options = parser.parse_args()
     with Quorate(options.quorate) as servers:
         checks[options.check](servers, options)

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_kv::{LeaseId, Meta, Record, Revision, Size, Storage};
-use redb::StorageBackend;
+use redb::backends::InMemoryBackend;
+use redb::{CompactionError, StorageBackend};
 
 use crate::checkpoint::{Checkpoint, Committed, Retired};
 use crate::database::{self, Db, Options, Reading};
@@ -192,6 +193,26 @@ impl Store {
         let done = self.begin_checkpoint().commit(durable)?;
         drop(self.finish_checkpoint(done));
         Ok(())
+    }
+
+    /// Give the file's unused space back to the file system. Takes several fsyncs, and reads all that is in use. Does nothing while
+    /// a checkpoint, an image or a view is open. A disk error is [fatal](Options::fatal).
+    pub fn shrink(&mut self) {
+        let Some(db) = Arc::get_mut(&mut self.db) else { return };
+        let (options, reading) = (&self.options, &mut self.reading);
+        let mut shrink = || {
+            // The engine moves pages only while nobody reads, so the handle is one on an empty state meanwhile.
+            let empty = Db::with_backend(&db.path, InMemoryBackend::new(), options)?;
+            *reading = empty.reading()?;
+            match db.engine.compact() {
+                Ok(_) | Err(CompactionError::TransactionInProgress) => {}
+                Err(error) => return Err(db.failed("shrink", error)),
+            }
+            *reading = db.reading()?;
+            Ok(())
+        };
+        let result = shrink();
+        self.or_fatal(result);
     }
 
     /// A reader of the last committed checkpoint. It never changes and needs no lock; while it exists, the file cannot

@@ -79,6 +79,9 @@ impl BucketReplica {
 impl Host for BucketReplica {
     type Kind = Buckets<Store>;
 
+    /// It has the bytes of small objects.
+    const SHRINKS_FILE: bool = true;
+
     fn replica(&self) -> &Arc<Replica> {
         &self.replica
     }

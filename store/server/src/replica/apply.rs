@@ -37,6 +37,9 @@ type OutputOf<H> = <<H as Host>::Kind as Kind>::Output;
 pub trait Host: Sized + Send + Sync + 'static {
     type Kind: Kind<State: Replicated<Storage = Store>, Input: Send, Output: Send>;
 
+    /// A state file that a compaction leaves nearly empty gives its space back, for which clients wait some fsyncs.
+    const SHRINKS_FILE: bool = false;
+
     fn replica(&self) -> &Arc<Replica>;
 
     fn state(&self) -> &RwLock<StateOf<Self>>;
@@ -130,6 +133,10 @@ impl<H: Host> AnyMachine for Running<H> {
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {
         self.host.answer(request)
+    }
+
+    fn shrinks_file(&self) -> bool {
+        H::SHRINKS_FILE
     }
 
     fn fail_requests(&self) {

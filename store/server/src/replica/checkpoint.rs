@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use quorate_kv::State;
+use quorate_kv::{Size, State, Storage};
 use quorate_protocol::Index;
 use quorate_storage::{StorageError, Store};
 
@@ -24,6 +24,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Index steps of a compaction under one hold of the state's lock.
 const COMPACT_STEP: usize = 500;
+
+/// Bytes in use up to which a file is shrunk, since its clients wait meanwhile. A larger one only uses its space again.
+const MAX_SHRUNK_BYTES: u64 = 4 << 20;
+
+/// Unused bytes from which that is worth it.
+const MIN_UNUSED_BYTES: u64 = 8 << 20;
 
 /// What a checkpoint has to save: the last entry applied, and the last compaction whose removals are complete.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,9 +62,13 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
             || last.elapsed() >= MAX_PENDING_AGE
             || progress.compacted != saved.compacted;
         if progress != saved && is_due {
+            let has_compacted = progress.compacted != saved.compacted;
             match checkpoint(replica) {
                 Ok(applied) => (saved, last) = (Progress { applied, ..progress }, Instant::now()),
                 Err(error) => return replica.node.stop_signal.fail(error.to_string()),
+            }
+            if has_compacted && machine.shrinks_file() {
+                shrink_if_nearly_empty(replica, machine);
             }
             // The last entry in it may be a compaction, which has yet to begin.
             has_more = true;
@@ -74,6 +84,15 @@ fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool
     });
     replica.changed.notify_waiters();
     has_more
+}
+
+fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
+    let Size { total, in_use } = machine.read(|store| store.storage().size());
+    // The engine's pages may be half empty, and it doubles the file when that grows.
+    if in_use <= MAX_SHRUNK_BYTES && total >= 4 * in_use + MIN_UNUSED_BYTES {
+        let _files = replica.files_lock.lock();
+        machine.write(false, |store| store.storage_mut().shrink());
+    }
 }
 
 /// Write everything applied so far to the state's file, durably. Returns the index of the last entry in it; 0 if the replica has ended.

@@ -61,6 +61,9 @@ pub trait AnyMachine: Send + Sync {
     fn answer(&self, request: PeerRequest) -> PeerResponse;
 
     fn fail_requests(&self);
+
+    /// See [`Host::SHRINKS_FILE`](super::apply::Host::SHRINKS_FILE).
+    fn shrinks_file(&self) -> bool;
 }
 
 impl dyn AnyMachine {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use crate::common::{Disk, Model, chunks, contents, names, options, put, rev};
@@ -166,6 +167,57 @@ fn a_failed_checkpoint_loses_no_durable_data() {
             assert!(found == before || found == after_all, "{after}: half a checkpoint");
         }
         assert!(failures > 3, "{failures} failures only");
+    }
+}
+
+/// A store of which a compaction has left the last records only.
+fn nearly_emptied(disk: &Disk) -> Store {
+    let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
+    fill(&mut store, 2, 10_000);
+    store.checkpoint(true).unwrap();
+    store.remove(&Vec::from_iter((2..9_900).map(|main| rev(main, 0))));
+    store.checkpoint(true).unwrap();
+    store
+}
+
+#[test]
+fn a_file_shrinks_unless_it_is_read() {
+    let disk = Disk::default();
+    let mut store = nearly_emptied(&disk);
+    fill(&mut store, 10_000, 10_010);
+    let (expected, before, view) = (contents(&store), disk.bytes().len(), store.view().unwrap());
+    store.shrink();
+    assert_eq!((disk.bytes().len(), view.records().unwrap().count()), (before, 100));
+    drop(view);
+    store.shrink();
+    assert!(disk.bytes().len() < before / 10, "{} of {before} bytes", disk.bytes().len());
+    assert_eq!(contents(&store), expected);
+    store.checkpoint(true).unwrap();
+    let restarted = Store::with_backend("disk", disk.after_power_cut(|| false), &options()).unwrap();
+    assert_eq!(contents(&restarted), expected);
+}
+
+/// The disk breaks at every possible write, and keeps all, none or every other of those that were not synced.
+#[test]
+fn a_file_that_fails_to_shrink_loses_nothing() {
+    for after in 0.. {
+        let disk = Disk::default();
+        let mut store = nearly_emptied(&disk);
+        let expected = contents(&store);
+        disk.fail_after(after, ErrorKind::Other);
+        let has_shrunk = catch_unwind(AssertUnwindSafe(|| store.shrink())).is_ok();
+        for kept in [[true, true], [false, false], [true, false], [false, true]] {
+            let mut kept = kept.into_iter().cycle();
+            let restarted = disk.after_power_cut(|| kept.next() == Some(true));
+            assert_eq!(
+                contents(&Store::with_backend("disk", restarted, &options()).unwrap()),
+                expected,
+                "{after}"
+            );
+        }
+        if has_shrunk {
+            return assert!(after > 3, "{after} failures only");
+        }
     }
 }
 

@@ -1,12 +1,17 @@
 //! Space comes back, and a full disk stops nothing but uploads.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
 use quorate_harness::s3::{Condition, Request};
 use quorate_harness::tmpfs::Tmpfs;
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use super::durability::Multipart;
 use super::packs;
-use super::store::{BLOCK_BYTES, BUCKET, Objects, Store, block_count, content, scaled, small_blobs};
+use super::store::{
+    BLOCK_BYTES, BUCKET, INLINE_BYTES, Objects, Store, block_count, content, scaled, small_blobs,
+};
 
 fn sweep_twice(store: &Store) {
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
@@ -56,6 +61,39 @@ fn two_sweeps_leave_no_garbage_and_free_its_space() {
     (0..3).for_each(|at| assert_eq!(store.blocks(at).len(), 0, "m{at}"));
     println!("{} of {before} bytes are still allocated", allocated());
     assert!(allocated() <= before / 20);
+}
+
+/// Of the state files of all groups of a member.
+fn state_bytes(data_dir: &Path) -> u64 {
+    let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let groups = entries(data_dir).filter(|entry| entry.file_name().to_string_lossy().starts_with("state"));
+    let files = groups.flat_map(|group| entries(&group.path()));
+    files.flat_map(|file| file.metadata()).map(|file| file.blocks() * 512).sum()
+}
+
+/// Their bytes are in the bucket's state file, and its history is kept for two sweeps.
+#[test]
+fn three_sweeps_free_the_space_of_small_objects() {
+    let store = Store::start("raft");
+    let allocated = || (0..3).map(|at| state_bytes(&store.cluster.data_dir(at))).sum::<u64>();
+    let (empty, count) = (allocated(), scaled(2_000, 20_000));
+    let objects: Objects = (0..count).map(|number| (number.to_string(), INLINE_BYTES)).collect();
+    store.fill(BUCKET, &objects);
+    wait_until!(
+        allocated() > empty + (3 * count * INLINE_BYTES) as u64,
+        TIMEOUT,
+        "they are not in the files"
+    );
+    let (before, mut roaming) = (allocated(), store.roaming(0));
+    for keys in Vec::from_iter(objects.keys()).chunks(1_000) {
+        let keys: String = keys.iter().map(|key| format!("<Object><Key>{key}</Key></Object>")).collect();
+        let xml = format!("<Delete>{keys}</Delete>");
+        let request = Request::new("POST", &format!("/{BUCKET}")).query("delete", "").body(xml.as_bytes());
+        roaming.retry(|client| client.send(&request));
+    }
+    (0..3).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
+    wait_until!(allocated() <= empty + before / 20, TIMEOUT, "{} of {before} bytes are left", allocated());
+    println!("{} of {before} bytes are still allocated, {empty} were at first", allocated());
 }
 
 /// What members leave free of a small disk.
