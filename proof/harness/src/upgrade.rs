@@ -138,12 +138,13 @@ impl Upgrade<'_> {
 
     fn add_keyspace(&mut self, at: usize) {
         let name = format!("k{}", self.keyspaces.len());
-        let create = || {
-            let output = self.cluster.run(&[at], &["keyspace", "create", &name]);
+        let create = || self.cluster.run(&[at], &["keyspace", "create", &name]);
+        let exists = || {
+            let output = create();
             output.status.success() || String::from_utf8_lossy(&output.stderr).contains("already exists")
         };
-        if !self.cluster.run(&[at], &["keyspace", "create", &name]).status.success() {
-            wait_until!(create(), TIMEOUT, "{name} is not created: {}", self.cluster.post_mortem());
+        if !create().status.success() {
+            wait_until!(exists(), TIMEOUT, "{name} is not created: {}", self.cluster.post_mortem());
             self.pause_old_members();
         }
         self.command(at, &["put", "name", &name, "--keyspace", &name]);

@@ -1,7 +1,7 @@
 //! The checkpoint thread: writes what has been applied to the state's file, and advances compactions.
 //!
 //! A checkpoint is written when enough has gathered, enough time has passed, or a compaction is complete. Writing it needs no
-//! lock on the state. Once it is durable, the log may be shortened.
+//! lock on the state. Once it is durable, the log may be shortened. Shrinking a nearly empty file does hold the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,11 +58,9 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
         has_more = is_compacting && continue_compaction(replica, machine);
         let (progress, bytes) = machine.read(|store| (Progress::of(store), store.storage().pending_bytes()));
         // What a compaction has removed takes space until the file is written.
-        let is_due = bytes >= MAX_PENDING_BYTES
-            || last.elapsed() >= MAX_PENDING_AGE
-            || progress.compacted != saved.compacted;
+        let has_compacted = progress.compacted != saved.compacted;
+        let is_due = bytes >= MAX_PENDING_BYTES || last.elapsed() >= MAX_PENDING_AGE || has_compacted;
         if progress != saved && is_due {
-            let has_compacted = progress.compacted != saved.compacted;
             match checkpoint(replica) {
                 Ok(applied) => (saved, last) = (Progress { applied, ..progress }, Instant::now()),
                 Err(error) => return replica.node.stop_signal.fail(error.to_string()),

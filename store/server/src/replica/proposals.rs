@@ -26,8 +26,8 @@ impl Replica {
     /// request timeout.
     ///
     /// But a leader that has transferred its leadership hands back what it has not taken, and that is proposed again. So there
-    /// is a short grace period, and then `barrier` replicates a command that does nothing. It is ordered after what was proposed
-    /// again, however slow disks and links are.
+    /// is a short grace period, and then `barrier` replicates a command that does nothing. It is ordered after what has been
+    /// proposed again by then, however long that takes to commit.
     pub fn fail_lost_proposals<H, T, E, F>(
         &self,
         host: &Arc<H>,
