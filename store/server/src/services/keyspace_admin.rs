@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 use super::admission::{Caller, Service};
 use super::load::{self, LoadStream};
 use crate::group::Group;
-use crate::group::routes::RemoteKeyspace;
+use crate::node::groups::GroupId;
 
 /// Between two looks whether a new keyspace is ready.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
@@ -58,12 +58,12 @@ impl Condition {
 }
 
 impl Caller<'_> {
-    /// Ask a member that has a keyspace how it is. `None` if none answers.
-    pub async fn ask_elsewhere(&self, elsewhere: &RemoteKeyspace) -> Option<Condition> {
+    /// Ask one of the members that have a keyspace how it is. `None` if none answers.
+    pub async fn ask_elsewhere(&self, keyspace: GroupId, members: &[NodeId]) -> Option<Condition> {
         let peers = &self.as_node().node.peers;
-        for member in elsewhere.members.iter().filter(|member| peers.is_connected(**member)) {
+        for member in members.iter().filter(|member| peers.is_connected(**member)) {
             if let Some(PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }) =
-                peers.ask(elsewhere.id, *member, &PeerRequest::Keyspace, ASK_TIMEOUT).await
+                peers.ask(keyspace, *member, &PeerRequest::Keyspace, ASK_TIMEOUT).await
             {
                 return Some(Condition { leader, revision, in_use_bytes, is_full });
             }
@@ -88,15 +88,19 @@ impl Caller<'_> {
         Ok(self.describe(name, keyspace).await)
     }
 
+    /// Goes by the directory and not by this node's routes, which follow it only when the disk has done its part.
+    async fn condition(&self, name: &str, keyspace: &Keyspace) -> Option<Condition> {
+        let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
+        let is_here = serving.contains(&NodeId(self.as_node().member()));
+        match self.keyspaces().get(name).filter(|group| is_here && group.id == keyspace.id) {
+            Some(group) => Some(Condition::of(&group)),
+            None => self.ask_elsewhere(keyspace.id, &serving).await,
+        }
+    }
+
     async fn describe(&self, name: &str, keyspace: &Keyspace) -> pb::Keyspace {
-        let condition = match self.keyspaces().elsewhere(keyspace.id) {
-            Some(elsewhere) => self.ask_elsewhere(&elsewhere).await,
-            None => {
-                let group = self.keyspaces().get(name).filter(|group| group.id == keyspace.id);
-                group.as_deref().map(Condition::of)
-            }
-        };
-        let Condition { leader, revision, in_use_bytes, .. } = condition.unwrap_or_default();
+        let Condition { leader, revision, in_use_bytes, .. } =
+            self.condition(name, keyspace).await.unwrap_or_default();
         let KeyspaceSettings { port, quota_bytes, replicas, writes_per_second } = keyspace.settings;
         let port = port.into();
         pb::Keyspace {

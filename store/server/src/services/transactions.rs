@@ -65,11 +65,13 @@ impl Caller<'_> {
             "" | DEFAULT_KEYSPACE => check(self.as_node()),
             name => match self.keyspaces().route(name).ok_or(ApiError::KeyspaceNotFound)? {
                 Route::Here(group) => check(&group),
-                Route::RemoteKeyspace(elsewhere) => match self.ask_elsewhere(&elsewhere).await {
-                    Some(found) if found.is_full => Err(ApiError::NoSpace),
-                    Some(_) => Ok((elsewhere.id, false)),
-                    None => Err(ApiError::KeyspaceUnreachable),
-                },
+                Route::RemoteKeyspace(elsewhere) => {
+                    match self.ask_elsewhere(elsewhere.id, &elsewhere.members).await {
+                        Some(found) if found.is_full => Err(ApiError::NoSpace),
+                        Some(_) => Ok((elsewhere.id, false)),
+                        None => Err(ApiError::KeyspaceUnreachable),
+                    }
+                }
             },
         }
     }
