@@ -23,7 +23,7 @@ pub mod shutdown;
 pub mod stop_signal;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::config::Config;
 use descriptors::Slots;
@@ -82,5 +82,10 @@ impl NodeContext {
     /// Milliseconds since the node started.
     pub fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
+    }
+
+    /// How long a request may take: as in etcd, five seconds and two election timeouts.
+    pub fn request_timeout(&self) -> Duration {
+        self.config.request_timeout + Duration::from_millis(2 * self.config.election_timeout_ms)
     }
 }

@@ -243,19 +243,28 @@ fn a_watch_misses_nothing_while_replicas_move() {
     assert_eq!(seen, expected);
 }
 
-/// A member without a replica waits for the one that has it.
+/// A member without a replica waits for the one that has it, which takes calls only when all its replicas run.
 #[test]
 fn a_call_waits_for_a_member_that_restarts() {
-    let mut cluster = start(3);
+    let mut cluster = Cluster::start(setup(3).flag("--election-timeout=3000"));
     let endpoint = cluster.endpoint(0);
+    for number in 0..40 {
+        ok(&["keyspace", "create", &format!("before-{number}"), "--endpoints", &endpoint]);
+    }
     ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &endpoint]);
     ok(&["put", "k", "v", "--keyspace", "t", "--endpoints", &endpoint]);
     let [holder] = replicas(&endpoint, "t")[..] else { panic!("more than one replica") };
     let is_holder = |at: &usize| cluster.id(*at, 0) == format!("{holder:x}");
     let at = (0..3).find(is_holder).expect("one of the members");
     cluster.stop(at);
-    cluster.launch_among(at, &[0, 1, 2], &[]);
-    let read = cluster.ok((at + 1) % 3, &["get", "k", "--keyspace", "t"]);
+    let other = cluster.endpoint((at + 1) % 3);
+    let words = ["get", "k", "--keyspace", "t", "--command-timeout=30s", "--endpoints", &other];
+    let read = std::thread::scope(|scope| {
+        let read = scope.spawn(|| ok(&words));
+        std::thread::sleep(Duration::from_millis(2500));
+        cluster.restart(at);
+        read.join().expect("it is answered")
+    });
     assert_eq!(read, "k\nv\n");
 }
 

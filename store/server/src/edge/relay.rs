@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -37,9 +36,6 @@ use crate::services::connection::{CERTIFICATE_NAME, ConnectionInfo};
 
 /// The host name that the client has asked for.
 const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
-
-/// How long a call waits for a connection to one of the members: this one or they may just have started.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
@@ -89,9 +85,10 @@ impl Relay {
         channels.entry(to).or_insert_with(connect).clone()
     }
 
-    /// The first of these members that is connected. `None` after [`CONNECT_TIMEOUT`], or when this node stops.
+    /// The first of these members that is connected. They may be restarting, so a call waits as long as it would for a leader.
+    /// `None` after that, or when this node stops.
     async fn first_connected(&self, members: &[NodeId]) -> Option<NodeId> {
-        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        let deadline = Instant::now() + self.node.request_timeout();
         loop {
             let changed = self.node.groups.connected.notified();
             let connected = members.iter().copied().find(|member| self.node.peers.is_connected(*member));

@@ -55,7 +55,7 @@ impl NodeHost {
             buckets: Arc::clone(buckets),
             runtime: runtime.clone(),
             disk: Disk::new(blocks, &cluster.node.config, runtime),
-            links: Links::new(&cluster.node.peers, cluster.request_timeout()),
+            links: Links::new(&cluster.node.peers, cluster.node.request_timeout()),
             next_nonce: first_nonce.into(),
             shared: Mutex::default(),
         });

@@ -98,7 +98,7 @@ impl Group {
         let group = Arc::clone(self);
         let ours = tokio::task::spawn_blocking(move || group.hash_state(i64::MAX)).await.ok()??;
         let others = self.view.replicas().into_iter().filter(|node| node.0 != self.member());
-        let deadline = Instant::now() + self.request_timeout();
+        let deadline = Instant::now() + self.node.request_timeout();
         let asked: Vec<_> = others
             .map(|node| {
                 let group = Arc::clone(self);

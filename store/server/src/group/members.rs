@@ -36,7 +36,7 @@ impl Group {
             view.is_reconciled() || (added && view.is_reconciling()) || view.is_removed()
         };
         let wait = changed.wait_for(|()| is_done());
-        match tokio::time::timeout(self.request_timeout(), wait).await {
+        match tokio::time::timeout(self.node.request_timeout(), wait).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ApiError::Stopped),
             Err(_) => Err(self.timeout_error()),

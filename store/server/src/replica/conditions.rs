@@ -36,14 +36,9 @@ pub async fn wait_for<T>(deadline: Deadline, outcome: impl Future<Output = Optio
 }
 
 impl Replica {
-    /// How long a request may take: as in etcd, five seconds and two election timeouts.
-    pub fn request_timeout(&self) -> Duration {
-        self.node.config.request_timeout + Duration::from_millis(2 * self.node.config.election_timeout_ms)
-    }
-
     /// The deadline of a request that starts now, whose client waits no longer than `timeout`.
     pub fn deadline(&self, timeout: Option<Duration>) -> Deadline {
-        let limit = self.request_timeout();
+        let limit = self.node.request_timeout();
         let (timeout, is_clients) = match timeout {
             Some(timeout) if timeout < limit => (timeout, true),
             _ => (limit, false),
@@ -61,7 +56,7 @@ impl Replica {
 
     /// etcd's error for a request that took too long, by the likely reason.
     pub fn timeout_error(&self) -> ApiError {
-        let window_ms = self.request_timeout().as_millis() as u64;
+        let window_ms = self.node.request_timeout().as_millis() as u64;
         let peers = &self.node.peers;
         if peers.len() > 0 && peers.connected() == 0 {
             ApiError::TimeoutConnectionLost

@@ -76,11 +76,10 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.update_links();
     let files = RunningFiles::start(&cluster, files_runtime, blocks, entropy());
-    let peer_addresses = listen_to_peers(&mut threads, &node, peers);
     let (ports, opener, edge_threads) = ClientPorts::open(&cluster, runtime.handle(), clients);
     edge_threads.into_iter().for_each(|work| threads.spawn("edge", work));
     let groups = Arc::new(Mutex::new(vec![first]));
-    let manager = KeyspaceManager::new(
+    let mut manager = KeyspaceManager::new(
         (&cluster, &files.buckets),
         found,
         promises,
@@ -89,6 +88,8 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
         opener,
         handshakes,
     );
+    manager.follow_or_fail();
+    let peer_addresses = listen_to_peers(&mut threads, &node, peers);
     let manager = std::thread::Builder::new()
         .name(format!("keyspaces {}", node.config.name))
         .spawn(move || manager.run(&inputs.keyspaces));

@@ -119,8 +119,8 @@ impl KeyspaceManager {
             }
             if has_changed || Instant::now() >= next_port {
                 next_port = Instant::now() + PORT_INTERVAL;
-                if let Err(error) = self.follow() {
-                    return self.cluster.node.stop_signal.fail(error.to_string());
+                if !self.follow_or_fail() {
+                    return;
                 }
             }
             if has_caught_up {
@@ -131,6 +131,14 @@ impl KeyspaceManager {
                 next_balance = Instant::now() + self.balance();
             }
         }
+    }
+
+    /// Bring replicas, routes and ports in line with the directory. Returns false if the disk has failed, which ends the node.
+    ///
+    /// The first call resumes the replicas on the disk. It comes before the node listens to its peers, since they pass calls on
+    /// as soon as they are connected.
+    pub fn follow_or_fail(&mut self) -> bool {
+        self.follow().map_err(|error| self.cluster.node.stop_signal.fail(error.to_string())).is_ok()
     }
 
     fn follow(&mut self) -> Result<(), StartError> {

@@ -32,7 +32,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// More than a request may take that waits for nobody.
 fn long(group: &Group) -> Duration {
-    group.request_timeout() + Duration::from_millis(300)
+    group.node.request_timeout() + Duration::from_millis(300)
 }
 
 #[test]
