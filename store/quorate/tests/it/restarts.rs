@@ -4,12 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quorate_harness::proxy::Proxies;
-use quorate_harness::{Cluster, raw};
+use quorate_harness::proxy::{Proxies, Rule};
+use quorate_harness::{Cluster, Setup, raw};
+use rustix::process::Signal;
 
 use crate::common::setup;
 
-quorate_harness::under_each_protocol!(async rolling_restarts_fail_no_request, a_leader_stops_behind_slow_links_and_no_request_fails);
+quorate_harness::under_each_protocol!(
+    async rolling_restarts_fail_no_request,
+    a_leader_stops_behind_slow_links_and_no_request_fails,
+    a_leader_stops_while_its_followers_stall_and_no_request_fails
+);
 
 const ALL: [usize; 3] = [0, 1, 2];
 const CLIENTS: usize = 6;
@@ -82,34 +87,79 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
     assert!(created > 100, "{created} keys, {refused:?} calls refused");
 }
 
+/// A cluster behind proxies.
+struct Proxied {
+    cluster: Cluster,
+    proxies: Proxies,
+    leader: usize,
+    ids: Vec<u64>,
+}
+
+impl Proxied {
+    async fn start(setup: Setup) -> Proxied {
+        let mut cluster = Cluster::prepare(setup.proxied());
+        // They have a runtime of their own.
+        let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+        cluster.start_all();
+        cluster.raw(0).call(raw::put("first", "v")).await.expect("a put");
+        cluster.agree().await;
+        let mut ids = Vec::new();
+        for at in ALL {
+            let status = raw::status(&cluster.endpoint(at)).await.expect("it serves");
+            ids.push(status.header.expect("a header").member_id);
+        }
+        Proxied { leader: cluster.leader().await, cluster, proxies, ids }
+    }
+
+    fn followers(&self) -> [usize; 2] {
+        [1, 2].map(|step| (self.leader + step) % 3)
+    }
+
+    fn set_links_from(&self, members: &[usize], change: fn(&mut Rule)) {
+        for &from in members {
+            ALL.into_iter().for_each(|to| self.proxies.set((self.ids[from], to), change));
+        }
+    }
+
+    /// Puts keys at the followers, 50 ms apart, each without waiting for the one before. Panics if a call fails.
+    fn put_at_followers(&self, count: usize) -> tokio::task::JoinHandle<()> {
+        let followers = self.followers().map(|at| self.cluster.raw(at));
+        tokio::spawn(async move {
+            let mut puts = Vec::new();
+            for number in 0..count {
+                puts.push(tokio::spawn(followers[number % 2].call(raw::put(format!("k{number}"), "v"))));
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            for put in puts {
+                put.await.expect("no panic").expect("no call failed");
+            }
+        })
+    }
+}
+
 /// What the leader hands back during its transfer takes several round trips until it is applied. A slow disk does the same.
 async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
     let timing = setup(3).flag("--heartbeat-interval=1000").flag("--election-timeout=10000");
-    let mut cluster = Cluster::prepare(timing.protocol(protocol).proxied());
-    // They have a runtime of their own.
-    let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
-    cluster.start_all();
-    let leader = cluster.leader().await;
-    cluster.raw(leader).call(raw::put("first", "v")).await.expect("a put");
-    cluster.agree().await;
-    for from in ALL {
-        let status = raw::status(&cluster.endpoint(from)).await.expect("it serves");
-        let id = status.header.expect("a header").member_id;
-        ALL.into_iter().for_each(|to| proxies.set((id, to), |rule| rule.delay = Duration::from_millis(400)));
-    }
-    let followers = [1, 2].map(|step| cluster.raw((leader + step) % 3));
-    let puts = tokio::spawn(async move {
-        let mut puts = Vec::new();
-        for number in 0..60 {
-            puts.push(tokio::spawn(followers[number % 2].call(raw::put(format!("k{number}"), "v"))));
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        puts
-    });
+    let mut proxied = Proxied::start(timing.protocol(protocol)).await;
+    proxied.set_links_from(&ALL, |rule| rule.delay = Duration::from_millis(400));
+    let puts = proxied.put_at_followers(60);
     tokio::time::sleep(Duration::from_millis(500)).await;
-    tokio::task::block_in_place(|| cluster.stop(leader));
-    for put in puts.await.expect("no panic") {
-        put.await.expect("no panic").expect("no call failed");
-    }
-    tokio::task::block_in_place(|| drop(proxies));
+    tokio::task::block_in_place(|| proxied.cluster.stop(proxied.leader));
+    puts.await.expect("no call failed");
+    tokio::task::block_in_place(|| drop(proxied));
+}
+
+/// The leader loses its quorum before it has a successor. Only it can say that it has not taken what was forwarded meanwhile.
+async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol: &str) {
+    let mut proxied = Proxied::start(setup(3).protocol(protocol)).await;
+    proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
+    proxied.cluster.member(proxied.leader).signal(Signal::TERM);
+    let puts = proxied.put_at_followers(10);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    proxied.proxies.heal();
+    puts.await.expect("no call failed");
+    tokio::task::block_in_place(|| {
+        proxied.cluster.member_mut(proxied.leader).ends_with(0, &[]);
+        drop(proxied);
+    });
 }

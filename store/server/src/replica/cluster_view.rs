@@ -105,6 +105,11 @@ impl ClusterView {
         self.known.read().in_force.contains(node)
     }
 
+    /// Returns true if these voters of the membership in force can elect a leader.
+    pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
+        self.known.read().in_force.has_election_quorum(holds)
+    }
+
     /// Take over what the core reports. Returns true if another membership is in force.
     pub fn set_status(&self, status: &Status, settled: Option<u64>) -> bool {
         self.repairing.store(status.repairing, Ordering::Relaxed);

@@ -24,10 +24,6 @@ use crate::node::{KeyspacesInput, NodeContext};
 use crate::replica::Replica;
 use crate::replica::checkpoint::checkpoint;
 
-/// How many election timeouts a leader that stops waits for another one. A transfer takes one at most; then another member
-/// may be asked.
-const TRANSFER_ELECTIONS: u32 = 2;
-
 /// How long the requests in progress may take, and their clients to close their connections.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -123,28 +119,37 @@ impl Node {
 
     /// Transfer the leadership of all groups: they would otherwise have no leader for an election timeout. Returns when that
     /// was done, if this node led any.
+    ///
+    /// It is done when another member leads, and not when this one has ceased to: the election may need its vote, and the
+    /// others have yet to learn which of their proposals it has taken. As in etcd, that may take as long as a request.
     fn transfer_leadership(&self) -> Option<Instant> {
-        let election = Duration::from_millis(self.node.config.election_timeout_ms);
-        let deadline = Instant::now() + TRANSFER_ELECTIONS * election;
+        let deadline = Instant::now() + self.node.request_timeout();
         let groups = self.all_groups();
         let mut targets: Vec<Option<NodeId>> = vec![None; groups.len()];
         loop {
             let mut is_pending = false;
             for (group, asked) in groups.iter().zip(&mut targets) {
                 let is_leader = group.leadership.is_leader();
-                let Some(target) = group.view.successor().filter(|_| is_leader) else { continue };
-                is_pending = true;
-                if asked.replace(target) != Some(target) {
-                    tracing::info!("transferring the leadership to member {:x}", target.0);
+                if let Some(target) = group.view.successor().filter(|_| is_leader) {
+                    if asked.replace(target) != Some(target) {
+                        tracing::info!("transferring the leadership to member {:x}", target.0);
+                    }
+                    // Repeated: a core gives up after an election timeout.
+                    group.orderer().transfer_leadership(target);
                 }
-                // Repeated: a core gives up after an election timeout.
-                group.orderer().transfer_leadership(target);
+                let has_successor = !is_leader && group.leadership.leader().is_some();
+                is_pending |= asked.is_some() && !has_successor && self.can_elect(group);
             }
             if !is_pending || Instant::now() >= deadline {
                 return targets.iter().any(Option::is_some).then(Instant::now);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
+    }
+
+    /// Returns true if enough of a group's voters are connected to elect another leader.
+    fn can_elect(&self, group: &Replica) -> bool {
+        group.view.has_election_quorum(|voter| voter.0 == self.id() || self.node.peers.is_connected(voter))
     }
 
     /// Refuse new connections, answer what has been requested, and tell clients to go elsewhere.
