@@ -13,6 +13,7 @@ use tonic::Code;
 
 quorate_harness::under_each_protocol!(
     async a_cluster_grows_from_one_to_five_and_loses_follower_and_leader,
+    a_second_member_joins_after_the_first_has_lost_its_quorum,
     a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync,
     a_damaged_state_is_set_aside_and_sent_anew,
     a_damaged_log_is_read_around_and_named,
@@ -49,6 +50,19 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     assert_eq!(cluster.ok(1, &["member", "list"]).lines().count(), 4);
     load.goes_on();
     load.ends_kept(&cluster.endpoint(0)).await;
+}
+
+/// As it goes when a person types the commands. Under Zab, the snapshot is then sent by a member that is not the leader yet.
+async fn a_second_member_joins_after_the_first_has_lost_its_quorum(protocol: &str) {
+    let mut cluster = Cluster::found(setup(2).protocol(protocol), 1);
+    cluster.ok(0, &["put", "k", "before"]);
+    cluster.ok(0, &["member", "add", "m1", "--peer-urls", &cluster.peer_url(1)]);
+    cluster.shows(0, "etcd_server_has_leader 0");
+    cluster.launch_with(1, &["--initial-cluster-state=existing"]);
+    cluster.await_ready(1);
+    assert_eq!(cluster.ok(1, &["get", "k"]), "k\nbefore\n");
+    cluster.ok(1, &["put", "k", "after"]);
+    cluster.agree().await;
 }
 
 async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync(protocol: &str) {

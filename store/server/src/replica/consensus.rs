@@ -173,13 +173,21 @@ impl<C: Core> Driver<C> {
         let (peers, id) = (&self.replica.node.peers, self.replica.id);
         match input {
             // The follower will need the entries after its image.
-            Input::Core(Event::Compact(_)) if peers.is_sending_image(id) => return,
-            Input::Core(Event::SnapshotReady { .. }) if !self.replica.leadership.is_leader() => {
-                peers.drop_staged_images(id)
-            }
-            _ => {}
+            Input::Core(Event::Compact(_)) if peers.is_sending_image(id) => {}
+            Input::Core(Event::SnapshotReady { to, .. }) => self.offer_image(to, input),
+            _ => self.step(input),
         }
-        self.step(input);
+    }
+
+    /// Tell the core of a staged image, and drop that unless the core sends it. The role does not decide: under Zab, a candidate
+    /// synchronises its followers before it is the leader.
+    fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
+        self.orderer.step(ready, &mut self.outputs);
+        let sends_it = |output: &Output<C::Message>| matches!(output, Output::Core(Effect::Send { message, .. }) if C::carries_snapshot(message).is_some());
+        if !self.outputs.iter().any(sends_it) {
+            self.replica.node.peers.drop_staged_image(self.replica.id, to);
+        }
+        self.carry_out();
     }
 
     fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {

@@ -185,7 +185,13 @@ impl Peers {
         self.images.lock().staged.insert((group, to), image);
     }
 
-    /// Drop a group's images that were not sent: an image keeps the space of everything newer from being reused.
+    /// Drop an image that will not be sent: it keeps the space of everything newer from being reused.
+    pub fn drop_staged_image(&self, group: GroupId, to: NodeId) {
+        let dropped = self.images.lock().staged.remove(&(group, to));
+        drop(dropped);
+    }
+
+    /// The same for all images of a group.
     pub fn drop_staged_images(&self, group: GroupId) {
         let dropped: Vec<_> = self.images.lock().staged.extract_if(.., |(of, _), _| *of == group).collect();
         drop(dropped);
