@@ -236,7 +236,7 @@ fn a_cluster_ends_with_its_command() {
     let output = output(&mut dev(&["--tls"], "quorate put a 1 && quorate get a && exit 7"));
     assert_eq!((output.status.code(), output.stdout), (Some(7), b"OK\na\n1\n".to_vec()));
     let mut process =
-        Process::start(&mut dev(&["--nodes", "1"], "echo begun; sleep 60 & trap 'exit 3' TERM; wait"));
+        Process::start(&mut dev(&["--nodes", "1"], "trap 'exit 3' TERM; sleep 60 & echo begun; wait"));
     process.prints("begun");
     process.signal(Signal::TERM);
     assert_eq!(process.ends().code(), Some(3), "{}", process.everything());
