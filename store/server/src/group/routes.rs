@@ -26,6 +26,15 @@ pub enum Route {
     RemoteKeyspace(Arc<RemoteKeyspace>),
 }
 
+impl Route {
+    pub fn id(&self) -> GroupId {
+        match self {
+            Route::Here(group) => group.id,
+            Route::RemoteKeyspace(elsewhere) => elsewhere.id,
+        }
+    }
+}
+
 #[derive(Default)]
 pub struct Keyspaces {
     known: RwLock<Routes>,

@@ -116,11 +116,13 @@ impl Caller<'_> {
         }
     }
 
-    /// Wait until somebody leads a keyspace.
+    /// Wait until somebody leads a keyspace, and this member serves it.
     async fn wait_for_leader(&self, created: pb::Keyspace) -> Result<pb::Keyspace, ApiError> {
+        let is_served =
+            || self.keyspaces().route(&created.name).is_some_and(|route| route.id() == created.id);
         loop {
             match self.keyspace(&created.name).await? {
-                keyspace if keyspace.leader != 0 => return Ok(keyspace),
+                keyspace if keyspace.leader != 0 && is_served() => return Ok(keyspace),
                 _ => self.pause(CHECK_INTERVAL).await?,
             }
         }

@@ -12,7 +12,7 @@ use crate::services::admission::Service;
 use crate::start::running::Node;
 
 #[test]
-fn a_keyspace_is_described_before_the_member_has_a_route_to_it() {
+fn a_member_without_a_route_describes_a_keyspace_and_does_not_report_it_created() {
     let (directory, ports) = (tempfile::tempdir().expect("a directory"), free_ports(6));
     let mut nodes = [0, 1, 2].map(|own| Node::start(config(own, &ports, directory.path())).expect("a node"));
     assert!(nodes.iter().all(|node| node.wait_ready(Duration::from_secs(20))));
@@ -20,11 +20,15 @@ fn a_keyspace_is_described_before_the_member_has_a_route_to_it() {
     nodes[2].manager.take().expect("it runs").join().expect("no panic");
 
     let service = |node: &Node| Service::new(node.first().clone());
+    let create = |name: &str| Request::new(pb::KeyspaceCreateRequest { name: name.into(), settings: None });
     let listed = nodes[0].node.runtime.block_on(async {
-        let create = pb::KeyspaceCreateRequest { name: "t".into(), settings: None };
-        service(&nodes[0]).keyspace_create(Request::new(create)).await.expect("a majority has it");
+        service(&nodes[0]).keyspace_create(create("t")).await.expect("a majority has it");
         service(&nodes[2]).keyspace_list(Request::new(Default::default())).await.expect("a list").into_inner()
     });
     assert!(matches!(&listed.keyspaces[..], [t] if t.leader != 0 && t.revision == 1), "{listed:?}");
+    let created = nodes[2].node.runtime.block_on(async {
+        tokio::time::timeout(Duration::from_secs(2), service(&nodes[2]).keyspace_create(create("u"))).await
+    });
+    assert!(created.is_err(), "the next call of its creator would not find it: {created:?}");
     nodes.into_iter().for_each(Node::shutdown);
 }
