@@ -1,7 +1,8 @@
 //! Free ports on the loopback interface.
 
-use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use tokio::net::TcpSocket;
 
 /// Returns a port p such that the pairs (p, p + 1), (p + 10, p + 11), ... are free, and the two ports after each pair as
 /// well, for a proxy in front of it and for S3.
@@ -13,10 +14,36 @@ pub fn free_pairs(pairs: u16) -> u16 {
     for _ in 0..200 {
         let block = (std::process::id() + NEXT.fetch_add(1, Ordering::Relaxed)) % 200;
         let base = 10_000 + 100 * block as u16;
-        let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if (0..pairs).all(|at| (0..4).all(|offset| free(base + at * 10 + offset))) {
+        if (0..pairs).all(|at| (0..4).all(|offset| is_free(base + at * 10 + offset))) {
             return base;
         }
     }
     panic!("no free ports");
+}
+
+/// Binds the port without listening. A listener would keep it for a moment after it is closed, if another thread has just forked.
+fn is_free(port: u16) -> bool {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(([127, 0, 0, 1], port).into())).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_port_stays_free_while_other_threads_start_processes() {
+        let port = free_pairs(1);
+        std::thread::scope(|scope| {
+            let forking = scope.spawn(|| (0..200).for_each(|_| drop(Command::new("true").status())));
+            while !forking.is_finished() {
+                assert!(is_free(port));
+            }
+        });
+        let _listener = TcpListener::bind(("127.0.0.1", port)).expect("it is free");
+        assert!(!is_free(port));
+    }
 }

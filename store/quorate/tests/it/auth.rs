@@ -29,6 +29,10 @@ async fn every_member_knows_the_users() {
     let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
     auth.call(grant).await.expect("a role");
     auth.call(pb::AuthEnableRequest {}).await.expect("enabled");
+    // A member that has not applied that looks at no token. A linearizable read lets it catch up, whatever it answers.
+    for member in &members {
+        let _ = member.call(raw::range("k", "l")).await;
+    }
 
     for round in 0..20 {
         let token = token(&members[round % 3]).await;
