@@ -183,7 +183,10 @@ impl<C: Core> Driver<C> {
     /// synchronises its followers before it is the leader.
     fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
         self.orderer.step(ready, &mut self.outputs);
-        let sends_it = |output: &Output<C::Message>| matches!(output, Output::Core(Effect::Send { message, .. }) if C::carries_snapshot(message).is_some());
+        let sends_it = |output: &Output<C::Message>| match output {
+            Output::Core(Effect::Send { message, .. }) => C::carries_snapshot(message).is_some(),
+            _ => false,
+        };
         if !self.outputs.iter().any(sends_it) {
             self.replica.node.peers.drop_staged_image(self.replica.id, to);
         }
