@@ -14,6 +14,7 @@ use quorate_kv::{Command as KvCommand, KeyRange, KeyspaceChange, Put, Range};
 use super::{config, free_ports};
 use crate::config::Config;
 use crate::group::Group;
+use crate::replica::checkpoint::checkpoint;
 use crate::start::running::Node;
 
 /// Set in a node's process: its number, the directory, and all ports.
@@ -251,6 +252,8 @@ fn an_idle_keyspace_does_not_pin_the_log() {
     let mut largest = 0;
     for n in 0..80 {
         put(node.first(), format!("k{}", n % 4), vec![b'v'; 1 << 20]);
+        // On a fast disk, the busy one would otherwise keep the log itself, until its next checkpoint.
+        checkpoint(&node.first().replica).expect("a checkpoint");
         largest = largest.max(size(&wal));
     }
     node.shutdown();
