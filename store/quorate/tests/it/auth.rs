@@ -29,7 +29,7 @@ async fn every_member_knows_the_users() {
     let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
     auth.call(grant).await.expect("a role");
     auth.call(pb::AuthEnableRequest {}).await.expect("enabled");
-    // A member that has not applied that looks at no token. A linearizable read lets it catch up, whatever it answers.
+    // A member ignores tokens until it has applied `AuthEnable`. A linearizable read waits for that, whatever it answers.
     for member in &members {
         let _ = member.call(raw::range("k", "l")).await;
     }

@@ -52,7 +52,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// As it goes when a person types the commands. Under Zab, the snapshot is then sent by a member that is not the leader yet.
+/// The second member starts late, as when a person types the commands. Under Zab, its snapshot then comes from a candidate.
 async fn a_second_member_joins_after_the_first_has_lost_its_quorum(protocol: &str) {
     let mut cluster = Cluster::found(setup(2).protocol(protocol), 1);
     cluster.ok(0, &["put", "k", "before"]);

@@ -246,8 +246,10 @@ fn a_watch_misses_nothing_while_replicas_move() {
 /// A member without a replica waits for the one that has it, which takes calls only when all its replicas run.
 #[test]
 fn a_call_waits_for_a_member_that_restarts() {
+    // The request timeout grows with the election timeout, and must cover the pause below and a start.
     let mut cluster = Cluster::start(setup(3).flag("--election-timeout=3000"));
     let endpoint = cluster.endpoint(0);
+    // Their replicas are started before that of `t`.
     for number in 0..40 {
         ok(&["keyspace", "create", &format!("before-{number}"), "--endpoints", &endpoint]);
     }

@@ -88,7 +88,7 @@ impl Caller<'_> {
         Ok(self.describe(name, keyspace).await)
     }
 
-    /// Goes by the directory and not by this node's routes, which follow it only when the disk has done its part.
+    /// Uses the directory to find a replica. This node's routes lag behind it while the disk is slow.
     async fn condition(&self, name: &str, keyspace: &Keyspace) -> Option<Condition> {
         let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
         let is_here = serving.contains(&NodeId(self.as_node().member()));

@@ -191,7 +191,7 @@ impl Peers {
         drop(dropped);
     }
 
-    /// The same for all images of a group.
+    /// Drop all staged images of a group.
     pub fn drop_staged_images(&self, group: GroupId) {
         let dropped: Vec<_> = self.images.lock().staged.extract_if(.., |(of, _), _| *of == group).collect();
         drop(dropped);
