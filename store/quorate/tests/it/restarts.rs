@@ -163,3 +163,19 @@ async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol:
         drop(proxied);
     });
 }
+
+/// CheckQuorum forgets which followers were heard. The cut prolongs the moment until they are heard again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_stops_right_after_check_quorum_transfers_its_leadership() {
+    let mut proxied = Proxied::start(setup(3).flag("--election-timeout=8000")).await;
+    proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
+    // After the first check, and well before the second, which would end the leadership.
+    tokio::time::sleep(Duration::from_millis(8500)).await;
+    proxied.cluster.member(proxied.leader).signal(Signal::TERM);
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    proxied.proxies.heal();
+    tokio::task::block_in_place(|| {
+        proxied.cluster.member_mut(proxied.leader).ends_with(0, &["transferring the leadership"]);
+        drop(proxied);
+    });
+}

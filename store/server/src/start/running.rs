@@ -125,11 +125,13 @@ impl Node {
     fn transfer_leadership(&self) -> Option<Instant> {
         let deadline = Instant::now() + self.node.request_timeout();
         let groups = self.all_groups();
-        let mut targets: Vec<Option<NodeId>> = vec![None; groups.len()];
+        let mut transfers: Vec<(bool, Option<NodeId>)> = vec![(false, None); groups.len()];
         loop {
             let mut is_pending = false;
-            for (group, asked) in groups.iter().zip(&mut targets) {
+            for (group, (has_led, asked)) in groups.iter().zip(&mut transfers) {
                 let is_leader = group.leadership.is_leader();
+                *has_led |= is_leader;
+                // There is no successor for a moment after each CheckQuorum, until the followers are heard again.
                 if let Some(target) = group.view.successor().filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!("transferring the leadership to member {:x}", target.0);
@@ -138,18 +140,20 @@ impl Node {
                     group.orderer().transfer_leadership(target);
                 }
                 let has_successor = !is_leader && group.leadership.leader().is_some();
-                is_pending |= asked.is_some() && !has_successor && self.can_elect(group);
+                is_pending |= *has_led && !has_successor && self.can_elect_another(group);
             }
             if !is_pending || Instant::now() >= deadline {
-                return targets.iter().any(Option::is_some).then(Instant::now);
+                return transfers.iter().any(|(_, asked)| asked.is_some()).then(Instant::now);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
     /// Returns true if enough of a group's voters are connected to elect another leader.
-    fn can_elect(&self, group: &Replica) -> bool {
-        group.view.has_election_quorum(|voter| voter.0 == self.id() || self.node.peers.is_connected(voter))
+    fn can_elect_another(&self, group: &Replica) -> bool {
+        let is_own = |voter: NodeId| voter.0 == self.id();
+        !group.view.has_election_quorum(is_own)
+            && group.view.has_election_quorum(|voter| is_own(voter) || self.node.peers.is_connected(voter))
     }
 
     /// Refuse new connections, answer what has been requested, and tell clients to go elsewhere.
