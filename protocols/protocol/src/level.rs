@@ -19,7 +19,7 @@ pub struct Levels {
 
 impl Levels {
     /// Those of this release.
-    pub const OWN: Levels = Levels { min: 3, max: 5 };
+    pub const OWN: Levels = Levels { min: 3, max: 6 };
 
     /// Of a release that does not say them.
     pub const UNSAID: Levels = Levels { min: 3, max: 3 };
@@ -40,6 +40,7 @@ pub fn release(level: u32) -> &'static str {
         ..=3 => "0.1",
         4 => "0.2",
         5 => "0.3",
+        6 => "0.4",
         _ => "a later one",
     }
 }
@@ -72,7 +73,7 @@ mod tests {
     #[test]
     fn the_level_rises_one_step_at_a_time() {
         let (own, previous) = (Some(Levels::OWN), Some(Levels { min: 3, max: 4 }));
-        assert_eq!([3, 4, 5].map(|level| next(level, [own, own])), [Some(4), Some(5), None]);
+        assert_eq!([3, 4, 5, 6].map(|level| next(level, [own, own])), [Some(4), Some(5), Some(6), None]);
         assert_eq!([3, 4].map(|level| next(level, [own, previous])), [Some(4), None]);
         assert_eq!(next(3, [own, Some(Levels::UNSAID)]), None);
     }

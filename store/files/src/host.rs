@@ -2,8 +2,10 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 use core::pin::Pin;
 use core::task::Waker;
 
@@ -28,6 +30,22 @@ pub struct Room {
     pub for_blocks: bool,
 }
 
+/// What a member knows of the disk with its blocks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskState {
+    /// Why it takes no blocks at present, if that is not for lack of room: it is read-only, or its folder is gone.
+    pub failure: Option<String>,
+    /// What the blocks' files take on it. That is more than the blocks' size where the file system cannot punch holes.
+    pub used_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    Info,
+    Warning,
+    Error,
+}
+
 /// A member's clock, disk, connections and replicas. Every task ends in bounded time.
 pub trait Host: Send + Sync {
     /// This member's id.
@@ -45,6 +63,11 @@ pub trait Host: Send + Sync {
     /// Ends when the change is applied here. The errors of the directory become [`Error::BucketExists`] and
     /// [`Error::TooManyBuckets`].
     fn change_directory(&self, change: KeyspaceChange) -> Task<'_, Result<(), Error>>;
+
+    /// The cluster's [level](quorate_protocol::level), as far as this member knows. Nothing of a higher one may be sent or proposed.
+    fn level(&self) -> u32 {
+        5
+    }
 
     /// That of the cluster, for new groups.
     fn write_quorum(&self) -> u32;
@@ -67,21 +90,31 @@ pub trait Host: Send + Sync {
     /// Ends when the block is durable. [`Error::Full`], or [`Error::Unavailable`] if the disk fails.
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;
 
-    /// [`Error::NotHere`]; or [`Error::Damaged`] if it fails its checksum, after which the disk does not have it.
+    /// [`Error::NotHere`]; [`Error::Damaged`] if it fails its checksum; [`Error::Unavailable`] if the disk fails. After either of the
+    /// last two the block is *in doubt*: its bytes are kept and can be asked for again, but [`has_block`](Self::has_block) denies it
+    /// until it has been read whole or written again.
     fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>>;
 
     fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>>;
 
-    /// Returns true if it is durable here.
+    /// Returns true if it is durable here, and not in doubt.
     fn has_block(&self, block: BlockId) -> bool;
 
-    /// The durable blocks from this one on, ascending.
+    /// The durable blocks from this one on, ascending, with those that are in doubt.
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
 
     /// The number of blocks, and their bytes.
     fn usage(&self) -> (u64, u64);
 
     fn room(&self) -> Room;
+
+    /// Never waits for the disk.
+    fn disk(&self) -> DiskState {
+        DiskState { failure: None, used_bytes: self.usage().1 }
+    }
+
+    /// Write a line to the member's log.
+    fn log(&self, _severity: Severity, _message: fmt::Arguments<'_>) {}
 
     /// Counted from this call.
     fn sleep(&self, ms: u64) -> Task<'static, ()>;

@@ -37,7 +37,7 @@ mod query;
 pub use blob::{Blob, BlobId, BlockId};
 pub use command::{Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal};
 pub use error::Error;
-pub use host::{Call, Host, Room, Shared, Task};
+pub use host::{Call, DiskState, Host, Room, Severity, Shared, Task};
 pub use lifecycle::Rule;
 pub use limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_PAGE, MAX_RENAMED};
 pub use member::{Bucket, Download, Files, Options, Writer};

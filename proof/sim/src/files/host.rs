@@ -192,6 +192,10 @@ impl Host for Process {
         })
     }
 
+    fn level(&self) -> u32 {
+        quorate_protocol::Levels::OWN.max
+    }
+
     fn write_quorum(&self) -> u32 {
         0
     }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_blocks::DiskBlocks;
 use quorate_files::{
-    Answer, BlockId, Command, Error, Files, Host, Options, Outcome, Query, Request, Response, Room, Shared,
-    Task,
+    Answer, BlockId, Command, Error, Files, Host, Options, Outcome, Query, Request, Response, Room, Severity,
+    Shared, Task,
 };
 use quorate_group::Now;
 use quorate_keyspace::request::level_of;
@@ -100,6 +100,10 @@ impl Host for NodeHost {
         })
     }
 
+    fn level(&self) -> u32 {
+        self.cluster.node.level.get()
+    }
+
     fn write_quorum(&self) -> u32 {
         self.cluster.view.write_quorum()
     }
@@ -161,6 +165,14 @@ impl Host for NodeHost {
 
     fn room(&self) -> Room {
         self.disk.room()
+    }
+
+    fn log(&self, severity: Severity, message: std::fmt::Arguments<'_>) {
+        match severity {
+            Severity::Info => tracing::info!("{message}"),
+            Severity::Warning => tracing::warn!("{message}"),
+            Severity::Error => tracing::error!("{message}"),
+        }
     }
 
     fn sleep(&self, ms: u64) -> Task<'static, ()> {

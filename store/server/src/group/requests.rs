@@ -105,7 +105,8 @@ impl Group {
         encode_request_by(level, principal, self.member(), number, command).map_err(|error| match error {
             EncodeError::Depth => ApiError::TooManyOps,
             EncodeError::Level { needs: ..=4, .. } => ApiError::NeedsLevel4,
-            EncodeError::Level { .. } => ApiError::NeedsLevel5,
+            EncodeError::Level { needs: 5, .. } => ApiError::NeedsLevel5,
+            EncodeError::Level { .. } => ApiError::NeedsLevel6,
         })
     }
 
