@@ -3,6 +3,8 @@
 //! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn* and syncs for all
 //! that have appended; meanwhile others append and form the next batch. Every sync of the open pack is made in a turn, so
 //! that a failure reaches all blocks that it can concern. What is pending is bounded by the size of a pack.
+//!
+//! After a failure, only what was never acknowledged is freed. A copy in doubt is freed once the one that replaces it is durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,7 +34,8 @@ impl Appended {
 
 pub(crate) struct Tail<D: Disk> {
     open: Option<OpenPack<D>>,
-    last_pack: u32,
+    /// `None` until the disk has been listed: before that, any name may be taken.
+    last_pack: Option<u32>,
 }
 
 struct OpenPack<D: Disk> {
@@ -45,7 +48,7 @@ struct OpenPack<D: Disk> {
 }
 
 impl<D: Disk> Tail<D> {
-    pub fn after(last_pack: u32) -> Self {
+    pub fn after(last_pack: Option<u32>) -> Self {
         Tail { open: None, last_pack }
     }
 
@@ -113,7 +116,7 @@ impl Drop for Turn<'_> {
 
 impl<D: Disk> Blocks<D> {
     /// Stores a block durably. A key that is held and passes its check is not written again. After an error the block is
-    /// not held, but may be, whole, after a restart.
+    /// not held, but may be after a restart.
     pub fn write(&self, key: Key, data: &[u8]) -> Result<(), BlockError> {
         self.write_bytes(key, Bytes::copy_from_slice(data))
     }
@@ -128,10 +131,9 @@ impl<D: Disk> Blocks<D> {
         if !(1..=MAX_BLOCK_BYTES).contains(&data.len()) {
             return Err(BlockError::Length { bytes: data.len() });
         }
-        match self.read(key, 0, u32::MAX) {
-            Ok(Some(_)) => return Ok(Appended::held()),
-            Ok(None) | Err(BlockError::Damaged { .. }) => {}
-            Err(error) => return Err(error),
+        let checked = self.read(key, 0, u32::MAX);
+        if self.contains(key) {
+            return checked.map(|_| Appended::held());
         }
         if !(self.has_room)() {
             return Err(BlockError::Full);
@@ -163,6 +165,7 @@ impl<D: Disk> Blocks<D> {
     pub fn sync(&self, appended: Appended) -> Result<(), BlockError> {
         loop {
             if let Some(result) = appended.0.get() {
+                self.release_replaced();
                 return result.clone();
             }
             if let Some(turn) = self.turn.take_unless(|| appended.0.get().is_some()) {
@@ -176,10 +179,16 @@ impl<D: Disk> Blocks<D> {
         if let Some(open) = tail.open.take() {
             return Ok(tail.open.insert(open));
         }
-        tail.last_pack = tail.last_pack.checked_add(1).ok_or(BlockError::Full)?;
-        let name =
-            PackName { cluster: self.cluster, number: tail.last_pack, slots: self.options.pack_blocks + 1 };
-        let pack = Arc::new(Pack::create(&self.disk, name).map_err(|error| self.error(name, error))?);
+        let unlisted =
+            || BlockError::from_io(self.disk.path(""), io::Error::other("its packs are not loaded"));
+        let number = tail.last_pack.ok_or_else(unlisted)?.checked_add(1).ok_or(BlockError::Full)?;
+        let name = PackName { cluster: self.cluster, number, slots: self.options.pack_blocks + 1 };
+        let created = Pack::create(&self.disk, name);
+        // After any other failure, the same name is tried again.
+        if created.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::AlreadyExists) {
+            tail.last_pack = Some(number);
+        }
+        let pack = Arc::new(created.map_err(|error| self.error(name, error))?);
         self.index().add_pack(name);
         let (next_offset, pending) = (name.data_offset(), BTreeMap::new());
         Ok(tail.open.insert(OpenPack { pack, next_slot: 1, next_offset, checkpoint: next_offset, pending }))

@@ -1,6 +1,8 @@
 //! The store of blocks: opening, reading and removing. Writing is in [`crate::append`].
 //!
-//! Locks are taken in this order: the turn to sync, `tail`, `reclaiming`, `index`.
+//! A block is freed here only if the caller removes it, or if a new copy is durable. A read never frees anything.
+//!
+//! Locks are taken in this order: `unloaded`, the turn to sync, `tail`, `reclaiming`, `index`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,11 +13,11 @@ use bytes::Bytes;
 use quorate_wal::{Disk, DiskFile};
 
 use crate::append::{SyncTurn, Tail};
-use crate::error::{BlockError, is_damage};
+use crate::error::{BlockError, is_damage, is_exhaustion};
 use crate::format::{Key, Location, MAX_PACK_BYTES, MAX_SLOTS, PackName};
-use crate::index::{Index, Usage};
+use crate::index::{Doubt, Index, Usage};
+use crate::notice::Notice;
 use crate::pack::Pack;
-use crate::recovery::recover;
 
 /// The size of new packs. Existing packs are read whatever these are.
 #[derive(Clone, Copy, Debug)]
@@ -41,36 +43,62 @@ pub struct Blocks<D: Disk> {
     pub(crate) turn: SyncTurn,
     pub(crate) tail: Mutex<Tail<D>>,
     /// Held while a closed pack is synced, so that a failure is reported to the thread whose writes it concerns.
-    reclaiming: Mutex<()>,
+    pub(crate) reclaiming: Mutex<()>,
     index: Mutex<Index>,
+    /// The packs that are left out, ascending; `None` until the disk has been listed.
+    pub(crate) unloaded: Mutex<Option<Vec<PackName>>>,
+    pub(crate) notices: Mutex<Vec<Notice>>,
 }
 
 impl<D: Disk> Blocks<D> {
-    /// Creates nothing before the first write. Damage is no reason to refuse; the blocks concerned are dropped.
+    /// Creates nothing before the first write. A pack that is damaged or cannot be read is no reason to refuse: see
+    /// [`Blocks::take_notices`] and [`Blocks::load`].
     pub fn open(disk: D, cluster: u64, options: Options) -> Result<Self, BlockError> {
-        let (index, last_pack) = recover(&disk, cluster)?;
+        let blocks = Blocks::unloaded(disk, cluster, options);
+        blocks.load()?;
+        Ok(blocks)
+    }
+
+    /// Does not touch the disk. It has no blocks, and takes none, before [`Blocks::load`].
+    pub fn unloaded(disk: D, cluster: u64, options: Options) -> Self {
         let options = Options {
             pack_bytes: options.pack_bytes.min(MAX_PACK_BYTES),
             pack_blocks: options.pack_blocks.clamp(1, MAX_SLOTS - 1),
         };
-        Ok(Blocks {
+        Blocks {
             disk,
             cluster,
             options,
             has_room: Box::new(|| true),
             turn: SyncTurn::default(),
-            tail: Mutex::new(Tail::after(last_pack)),
-            reclaiming: Mutex::new(()),
-            index: Mutex::new(index),
-        })
+            tail: Mutex::new(Tail::after(None)),
+            reclaiming: Mutex::default(),
+            index: Mutex::default(),
+            unloaded: Mutex::default(),
+            notices: Mutex::default(),
+        }
     }
 
-    /// Never waits for the disk.
+    pub fn disk(&self) -> &D {
+        &self.disk
+    }
+
+    /// What loading has found and done since the last call, for the log.
+    pub fn take_notices(&self) -> Vec<Notice> {
+        std::mem::take(&mut lock(&self.notices))
+    }
+
+    /// Returns true if the block is durable and not in doubt. Never waits for the disk.
     pub fn contains(&self, key: Key) -> bool {
-        self.index().get(&key).is_some()
+        self.index().is_sound(&key)
     }
 
-    /// In ascending order, beginning with `from` itself. Never waits for the disk.
+    /// The number of blocks that are in doubt. Never waits for the disk.
+    pub fn doubts(&self) -> u64 {
+        self.index().doubts()
+    }
+
+    /// In ascending order, beginning with `from` itself, and with those in doubt. Never waits for the disk.
     pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
         self.index().keys(from, limit)
     }
@@ -87,34 +115,66 @@ impl<D: Disk> Blocks<D> {
         Some((name.file(), start..start + u64::from(location.length)))
     }
 
-    /// Reads a range, clamped to the block. After [`BlockError::Damaged`] the block is no longer held.
+    /// Reads a range, clamped to the block. A failure puts the block in doubt, unless the process lacks descriptors or memory.
+    /// Reading it whole ends the doubt.
     pub fn read(&self, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
-        let Some((name, location)) = self.index().get(&key) else { return Ok(None) };
-        match Pack::open(&self.disk, name).and_then(|pack| pack.read(&key, location, offset, length)) {
-            Ok(data) => Ok(Some(data)),
-            Err(error) if !is_damage(&error) => Err(self.error(name, error)),
-            Err(_) => {
-                if !self.index().remove_at(&key, location) {
-                    // It was removed during the read.
-                    return Ok(None);
+        loop {
+            let Some((name, location)) = self.index().get(&key) else { return Ok(None) };
+            let pack = Pack::open_read_only(&self.disk, name);
+            let error = match pack.and_then(|pack| pack.read(&key, location, offset, length)) {
+                Ok(data) => {
+                    if data.len() == location.length as usize {
+                        self.end_doubt(key, name, location, &data);
+                    }
+                    return Ok(Some(data));
                 }
-                // If this fails, the block is listed again after a restart, until it is read.
-                let _ = self.release(name, &[location]);
-                Err(BlockError::Damaged { path: self.disk.path(&name.file()) })
+                Err(error) => error,
+            };
+            // Otherwise it was removed or replaced during the read.
+            if is_exhaustion(&error) || self.index().add_doubt(key, location, Doubt::Unread) {
+                return Err(match is_damage(&error) {
+                    true => BlockError::Damaged { path: self.disk.path(&name.file()) },
+                    false => self.error(name, error),
+                });
             }
         }
     }
 
-    /// Removes those of the keys that are held, and frees their space. After an error they are not held either, but may be
-    /// back, whole, after a restart.
-    pub fn remove(&self, keys: &[Key]) -> Result<(), BlockError> {
-        let mut packs: BTreeMap<u32, (PackName, Vec<Location>)> = BTreeMap::new();
-        for key in keys {
-            let mut index = self.index();
-            if let Some((name, location)) = index.get(key) {
-                index.remove(key);
-                packs.entry(name.number).or_insert((name, Vec::new())).1.push(location);
+    /// `data` is the whole block, and has passed its check.
+    fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
+        let Some(doubt) = self.index().doubt(&key) else { return };
+        if doubt == Doubt::Unsynced {
+            // A removal takes this lock after the block has left the index, so nothing that it has freed is written again.
+            let _reclaiming = lock(&self.reclaiming);
+            let sync = |pack: Pack<D>| pack.rewrite(location, data.clone()).and_then(|()| pack.file.sync());
+            let is_listed = self.index().is_at(&key, location);
+            if !is_listed || Pack::open(&self.disk, name).and_then(sync).is_err() {
+                return;
             }
+        }
+        self.index().clear_doubt(&key, location);
+    }
+
+    /// Removes those of the keys that are listed, in doubt or not, and frees their space. After an error they are not listed
+    /// either, but may be back, whole, after a restart.
+    pub fn remove(&self, keys: &[Key]) -> Result<(), BlockError> {
+        let unlist = |key| {
+            let mut index = self.index();
+            index.get(key).inspect(|_| _ = index.remove(key))
+        };
+        self.release_all(keys.iter().filter_map(unlist))
+    }
+
+    /// Frees the copies that durable ones have replaced. What fails is left to the next start.
+    pub(crate) fn release_replaced(&self) {
+        let replaced = self.index().take_replaced();
+        let _ = self.release_all(replaced);
+    }
+
+    fn release_all(&self, copies: impl IntoIterator<Item = (PackName, Location)>) -> Result<(), BlockError> {
+        let mut packs: BTreeMap<u32, (PackName, Vec<Location>)> = BTreeMap::new();
+        for (name, location) in copies {
+            packs.entry(name.number).or_insert((name, Vec::new())).1.push(location);
         }
         let mut result = Ok(());
         for (name, locations) in packs.into_values() {

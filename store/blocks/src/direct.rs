@@ -3,18 +3,21 @@
 //! In the cache, uploads would push out the states of all groups, and an fdatasync would write many megabytes at once while the log
 //! waits for the same disk. A scrub would verify memory instead of the disk. The price is that a large object comes from the disk each
 //! time it is read. Where the file system refuses direct I/O, the cache is used.
+//!
+//! A sync also fails if the file has lost its name: what is written to it then ends with the process.
 
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use quorate_wal::{DiskFile, RealFile};
 
 use crate::buffer::{ALIGN_BYTES, Buffer, LARGE_BYTES};
+use crate::space::Space;
 
 #[cfg(target_os = "linux")]
 const DIRECT: i32 = rustix::fs::OFlags::DIRECT.bits().cast_signed();
@@ -25,13 +28,15 @@ const DIRECT: i32 = 0;
 pub struct PackFile {
     cached: RealFile,
     path: PathBuf,
+    /// Where its size is entered; `None` if it is open for reading only.
+    space: Option<Arc<Space>>,
     /// Opened when it is first needed.
     direct: OnceLock<Option<File>>,
 }
 
 impl PackFile {
-    pub(crate) fn new(cached: RealFile, path: PathBuf) -> Self {
-        PackFile { cached, path, direct: OnceLock::new() }
+    pub(crate) fn new(cached: RealFile, path: PathBuf, space: Option<Arc<Space>>) -> Self {
+        PackFile { cached, path, space, direct: OnceLock::new() }
     }
 
     /// `None` if this must go through the cache.
@@ -44,7 +49,12 @@ impl PackFile {
         if length < LARGE_BYTES || !(offset | length as u64).is_multiple_of(ALIGN_BYTES as u64) {
             return None;
         }
-        let open = || OpenOptions::new().read(true).write(true).custom_flags(DIRECT).open(&self.path).ok();
+        let open = || {
+            let mut options = OpenOptions::new();
+            let file = options.read(true).write(self.space.is_some()).custom_flags(DIRECT).open(&self.path);
+            // The path may lead to another file by now.
+            file.ok().filter(|_| self.space.is_none() || self.cached.is_at(&self.path).unwrap_or(false))
+        };
         let result = transfer(self.direct.get_or_init(open).as_ref()?);
         // The memory is not aligned, or the device wants more alignment.
         Some(result)
@@ -82,6 +92,13 @@ impl DiskFile for PackFile {
 
     /// It covers what was written directly, too: both descriptors are of one file.
     fn sync(&self) -> io::Result<()> {
-        self.cached.sync()
+        self.cached.sync()?;
+        if !self.cached.is_at(&self.path)? {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the file was removed or replaced"));
+        }
+        if let Some(space) = &self.space {
+            space.set(&self.path, self.cached.used_bytes()?);
+        }
+        Ok(())
     }
 }

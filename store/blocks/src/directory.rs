@@ -1,17 +1,29 @@
-//! Blocks on the file system, in a folder that exists only from the first write on.
+//! Blocks on the file system, in a folder that exists only from its first file on.
 //!
-//! The folder usually shares its disk with the store's log, which must never find it full. So blocks leave a reserve.
+//! Before a file is created, opened for writing or removed, the path must still lead to the folder that was locked, and the label
+//! must still be there. So a folder that is removed, emptied or unmounted is not created again, and whatever has taken its place is
+//! not touched. A pack is never created over a file that exists.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use quorate_wal::{Disk, RealDisk, WalError};
+use bytes::Bytes;
+use quorate_wal::{Disk, DiskFile, RealDisk, WalError};
 
 use crate::blocks::{Blocks, Options, lock};
 use crate::direct::PackFile;
 use crate::error::BlockError;
-use crate::format::PREFIX;
+use crate::format::{PAGE_BYTES, PREFIX};
+use crate::space::{Space, has_room};
+
+/// The file that says whose the folder is. Its content is the caller's.
+const LABEL: &str = "label";
+
+/// The file with which [`Directory::probe`] tries the disk.
+const PROBE: &str = "probe";
 
 pub type DiskBlocks = Blocks<Directory>;
 
@@ -19,28 +31,20 @@ impl DiskBlocks {
     /// Locks the folder if it exists, and otherwise at the first write. Writes fail with [`BlockError::Full`] unless
     /// [`has_room`].
     pub fn open_directory(path: &Path, cluster: u64) -> Result<Self, BlockError> {
-        let failed = |error| BlockError::from_io(path.display().to_string(), error);
-        let disk = path.try_exists().and_then(|exists| exists.then(|| open_locked(path)).transpose());
-        let directory = Directory { path: path.into(), disk: Arc::new(Mutex::new(disk.map_err(failed)?)) };
-        let mut blocks = Blocks::open(directory, cluster, Options::default())?;
-        let path = path.to_path_buf();
-        blocks.has_room = Box::new(move || has_room(&path));
+        let blocks = Self::unloaded_directory(path, cluster);
+        blocks.load()?;
         Ok(blocks)
     }
-}
 
-/// Returns false if the file system of `path`, or of its nearest ancestor that exists, has less free space than its reserve:
-/// 5 %, but at least 16 MiB and at most 2 GiB. A file system that does not tell its size has room.
-pub fn has_room(path: &Path) -> bool {
-    let mut ancestors = path.ancestors().chain([Path::new(".")]);
-    ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok()).is_none_or(|space| {
-        let bytes = |fragments: u64| fragments.saturating_mul(space.f_frsize);
-        space.f_blocks == 0 || bytes(space.f_bavail) >= reserve_bytes(bytes(space.f_blocks))
-    })
-}
-
-fn reserve_bytes(total_bytes: u64) -> u64 {
-    (total_bytes / 20).clamp(16 << 20, 2 << 30)
+    /// The same, but [unloaded](Blocks::unloaded).
+    pub fn unloaded_directory(path: &Path, cluster: u64) -> Self {
+        let (disk, has_label, space) = Default::default();
+        let directory = Directory { path: path.into(), disk, has_label, space };
+        let mut blocks = Blocks::unloaded(directory, cluster, Options::default());
+        let path = path.to_path_buf();
+        blocks.has_room = Box::new(move || has_room(&path));
+        blocks
+    }
 }
 
 /// A folder that is created and locked with its first file.
@@ -48,24 +52,104 @@ fn reserve_bytes(total_bytes: u64) -> u64 {
 pub struct Directory {
     path: PathBuf,
     disk: Arc<Mutex<Option<RealDisk>>>,
+    has_label: Arc<AtomicBool>,
+    space: Arc<Space>,
 }
 
 impl Directory {
+    /// What the packs take on the disk. Never waits for it.
+    pub fn used_bytes(&self) -> u64 {
+        self.space.used_bytes()
+    }
+
+    pub fn has_packs(&self) -> Result<bool, BlockError> {
+        Ok(self.list().map_err(|error| self.error(error))?.iter().any(|file| file.starts_with(PREFIX)))
+    }
+
+    /// `None` if there is no folder, or it has no label.
+    pub fn label(&self) -> Result<Option<Vec<u8>>, BlockError> {
+        let label = self.found().and_then(|disk| disk.map_or(Ok(None), |disk| disk.read_whole(LABEL)));
+        let label = label.map_err(|error| self.error(error))?;
+        self.has_label.store(label.is_some(), Ordering::Relaxed);
+        Ok(label)
+    }
+
+    /// Replaces the label, atomically and durably. The caller must know that the folder is its own.
+    pub fn set_label(&self, label: &[u8]) -> Result<(), BlockError> {
+        self.created()
+            .and_then(|disk| disk.replace_whole(LABEL, label))
+            .map_err(|error| self.error(error))?;
+        self.has_label.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Fails if the folder was removed, emptied or replaced since it was locked.
+    pub fn check_in_place(&self) -> Result<(), BlockError> {
+        let is_locked = lock(&self.disk).is_some();
+        if is_locked { self.in_place().map(drop).map_err(|error| self.error(error)) } else { Ok(()) }
+    }
+
+    /// Asks the system whether files may be created in the folder, without creating one.
+    pub fn check_writable(&self) -> Result<(), BlockError> {
+        match rustix::fs::access(&self.path, rustix::fs::Access::WRITE_OK) {
+            Ok(()) | Err(rustix::io::Errno::NOENT) => Ok(()),
+            Err(error) => Err(self.error(error.into())),
+        }
+    }
+
+    /// Writes, syncs and removes a small file, in a folder that it creates if there never was one. Returns true if the file system
+    /// can punch holes.
+    pub fn probe(&self) -> Result<bool, BlockError> {
+        let probe = |disk: RealDisk| {
+            let (file, mut first) = (disk.create(PROBE)?, [1]);
+            let tried = file
+                .write_at(&[Bytes::from(vec![1; 2 * PAGE_BYTES as usize])], 0)
+                .and_then(|()| file.sync())
+                .and_then(|()| file.punch(0..PAGE_BYTES.into()))
+                .and_then(|()| file.read_at(&mut first, 0));
+            tried.and(disk.remove(PROBE)).map(|()| first == [0])
+        };
+        self.created().and_then(probe).map_err(|error| self.error(error))
+    }
+
+    /// Locks the folder if it exists.
+    fn found(&self) -> io::Result<Option<RealDisk>> {
+        let mut known = lock(&self.disk);
+        if known.is_none() && self.path.try_exists()? {
+            *known = Some(open_locked(&self.path)?);
+        }
+        Ok(known.clone())
+    }
+
     fn existing(&self) -> io::Result<RealDisk> {
         lock(&self.disk).clone().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
+    fn in_place(&self) -> io::Result<RealDisk> {
+        let disk = self.existing()?;
+        let needs_label = self.has_label.load(Ordering::Relaxed);
+        match disk.is_in_place()? && (!needs_label || self.path.join(LABEL).try_exists()?) {
+            true => Ok(disk),
+            false => Err(io::Error::other("the folder was removed, emptied, unmounted or replaced")),
+        }
+    }
+
     fn created(&self) -> io::Result<RealDisk> {
         let mut known = lock(&self.disk);
-        if let Some(disk) = &*known {
-            return Ok(disk.clone());
+        if known.is_none() {
+            let disk = open_locked(&self.path)?;
+            if disk.list()?.iter().any(|file| file.starts_with(PREFIX) || file == LABEL) {
+                // Another process has written here, or a disk was mounted, since this one found no folder.
+                return Err(io::ErrorKind::ResourceBusy.into());
+            }
+            *known = Some(disk);
         }
-        let disk = open_locked(&self.path)?;
-        if disk.list()?.iter().any(|file| file.starts_with(PREFIX)) {
-            // Another process has written here since this one found no folder.
-            return Err(io::ErrorKind::ResourceBusy.into());
-        }
-        Ok(known.insert(disk).clone())
+        drop(known);
+        self.in_place()
+    }
+
+    fn error(&self, error: io::Error) -> BlockError {
+        BlockError::from_io(self.path.display().to_string(), error)
     }
 }
 
@@ -85,23 +169,36 @@ impl Disk for Directory {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.existing().map_or(Ok(Vec::new()), |disk| disk.list())
+        let Some(disk) = self.found()? else { return Ok(Vec::new()) };
+        let files = disk.list()?;
+        for pack in files.iter().filter(|file| file.starts_with(PREFIX)).map(|file| self.path.join(file)) {
+            self.space.set(&pack, pack.metadata().map_or(0, |found| found.blocks() * 512));
+        }
+        Ok(files)
     }
 
     fn create(&self, file: &str) -> io::Result<PackFile> {
-        Ok(PackFile::new(self.created()?.create(file)?, self.path.join(file)))
+        let (disk, path) = (self.created()?, self.path.join(file));
+        if path.try_exists()? {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        Ok(PackFile::new(disk.create(file)?, path, Some(Arc::clone(&self.space))))
     }
 
     fn open(&self, file: &str) -> io::Result<PackFile> {
-        Ok(PackFile::new(self.existing()?.open(file)?, self.path.join(file)))
+        Ok(PackFile::new(self.in_place()?.open(file)?, self.path.join(file), Some(Arc::clone(&self.space))))
+    }
+
+    fn open_read_only(&self, file: &str) -> io::Result<PackFile> {
+        Ok(PackFile::new(self.existing()?.open_read_only(file)?, self.path.join(file), None))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.existing()?.rename(from, to)
+        self.in_place()?.rename(from, to)
     }
 
     fn remove(&self, file: &str) -> io::Result<()> {
-        self.existing()?.remove(file)
+        self.in_place()?.remove(file).map(|()| self.space.remove(&self.path.join(file)))
     }
 
     fn sync_dir(&self) -> io::Result<()> {
@@ -112,11 +209,6 @@ impl Disk for Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_reserve_is_a_twentieth_within_bounds() {
-        assert_eq!([100 << 20, 20 << 30, 1 << 40].map(reserve_bytes), [16 << 20, 1 << 30, 2 << 30]);
-    }
 
     #[test]
     fn without_room_only_new_blocks_are_refused() {

@@ -3,13 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
-/// After any of these, the blocks that were held still are, except the one that is reported as damaged.
+/// None of these costs a block its bytes. A read that fails leaves its block [in doubt](crate#nothing-is-freed-on-a-guess).
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BlockError {
     #[error("the disk is too full for more objects: delete some, enlarge the disk or add a member")]
     Full,
-    /// The block is no longer held.
-    #[error("a block in {path} is damaged and was dropped; if this happens again, replace the disk")]
+    #[error(
+        "a block in {path} fails its checksum; it is kept until a sound copy replaces it. If this happens again, replace the disk"
+    )]
     Damaged { path: String },
     #[error(
         "{path} belongs to cluster {found:x}, not to cluster {expected:x}: use another data directory, or move this one away"
@@ -33,11 +34,22 @@ impl BlockError {
             _ => BlockError::Io { path, error: Arc::new(error) },
         }
     }
+
+    /// Returns true if the process lacks descriptors or memory, which says nothing about the disk.
+    pub fn is_exhaustion(&self) -> bool {
+        matches!(self, BlockError::Io { error, .. } if is_exhaustion(error))
+    }
 }
 
-/// Returns true if a failed read means that the bytes are lost, not that the process lacks a resource or a permission.
+/// Returns true if a read has failed its check, or has found the file too short.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
-    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
-    const EIO: i32 = 5;
-    error.raw_os_error() == Some(EIO) || matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+}
+
+pub(crate) fn is_exhaustion(error: &io::Error) -> bool {
+    use io::ErrorKind::{Interrupted, OutOfMemory, WouldBlock};
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+        || matches!(error.kind(), Interrupted | OutOfMemory | WouldBlock)
 }

@@ -4,18 +4,37 @@ use std::collections::BTreeMap;
 
 use crate::format::{Key, Location, PackName};
 
-/// What is held. `bytes` is the blocks' total length, without padding and tables.
+/// What is listed, in doubt or not. `bytes` is the blocks' total length, without padding and tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub blocks: u64,
     pub bytes: u64,
 }
 
+/// Why a listed block is not relied on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Doubt {
+    /// A read has failed, or its check has.
+    Unread,
+    /// It was among the last before a restart and could not be checked and synced, so it may be in the page cache only.
+    Unsynced,
+}
+
+struct PackEntry {
+    name: PackName,
+    blocks: u32,
+    /// It may hold blocks that are not listed, so it is never deleted.
+    is_pinned: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct Index {
     blocks: BTreeMap<Key, Location>,
-    /// Every pack on the disk, with the number of its blocks.
-    packs: BTreeMap<u32, (PackName, u32)>,
+    doubts: BTreeMap<Key, Doubt>,
+    /// Every pack that is loaded.
+    packs: BTreeMap<u32, PackEntry>,
+    /// Copies that a durable one has replaced, until a writer frees them.
+    replaced: Vec<(PackName, Location)>,
     bytes: u64,
 }
 
@@ -33,35 +52,73 @@ impl Index {
         Usage { blocks: self.blocks.len() as u64, bytes: self.bytes }
     }
 
-    /// The key must not be held.
+    pub fn is_sound(&self, key: &Key) -> bool {
+        self.blocks.contains_key(key) && !self.doubts.contains_key(key)
+    }
+
+    pub fn is_at(&self, key: &Key, location: Location) -> bool {
+        self.blocks.get(key) == Some(&location)
+    }
+
+    pub fn doubt(&self, key: &Key) -> Option<Doubt> {
+        self.doubts.get(key).copied()
+    }
+
+    pub fn doubts(&self) -> u64 {
+        self.doubts.len() as u64
+    }
+
+    /// Returns false, and changes nothing, if the key is no longer at this location.
+    pub fn add_doubt(&mut self, key: Key, location: Location, doubt: Doubt) -> bool {
+        let is_there = self.is_at(&key, location);
+        if is_there {
+            self.doubts.entry(key).and_modify(|known| *known = doubt.max(*known)).or_insert(doubt);
+        }
+        is_there
+    }
+
+    pub fn clear_doubt(&mut self, key: &Key, location: Location) {
+        if self.is_at(key, location) {
+            self.doubts.remove(key);
+        }
+    }
+
+    /// A copy that was listed is to be freed, so the new one must then be sound and durable.
     pub fn insert(&mut self, key: Key, location: Location) {
+        self.replaced.extend(self.get(&key));
+        self.remove(&key);
         self.blocks.insert(key, location);
         self.bytes += u64::from(location.length);
-        self.packs.entry(location.pack).and_modify(|(_, blocks)| *blocks += 1);
+        self.packs.entry(location.pack).and_modify(|pack| pack.blocks += 1);
+    }
+
+    pub fn take_replaced(&mut self) -> Vec<(PackName, Location)> {
+        std::mem::take(&mut self.replaced)
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Location> {
         let location = self.blocks.remove(key)?;
+        self.doubts.remove(key);
         self.bytes -= u64::from(location.length);
-        self.packs.entry(location.pack).and_modify(|(_, blocks)| *blocks -= 1);
+        self.packs.entry(location.pack).and_modify(|pack| pack.blocks -= 1);
         Some(location)
     }
 
-    /// Returns false, and removes nothing, if the key is no longer at this location.
-    pub fn remove_at(&mut self, key: &Key, location: Location) -> bool {
-        self.blocks.get(key) == Some(&location) && self.remove(key).is_some()
-    }
-
     pub fn pack(&self, number: u32) -> Option<PackName> {
-        self.packs.get(&number).map(|(name, _)| *name)
+        self.packs.get(&number).map(|pack| pack.name)
     }
 
     pub fn add_pack(&mut self, name: PackName) {
-        self.packs.insert(name.number, (name, 0));
+        self.packs.insert(name.number, PackEntry { name, blocks: 0, is_pinned: false });
     }
 
-    /// Forgets a pack if it has no blocks. Returns true to the one caller that must then delete it.
+    pub fn pin_pack(&mut self, number: u32) {
+        self.packs.entry(number).and_modify(|pack| pack.is_pinned = true);
+    }
+
+    /// Forgets a pack that is known to have no blocks. Returns true to the one caller that must then delete it.
     pub fn remove_pack_if_empty(&mut self, number: u32) -> bool {
-        matches!(self.packs.get(&number), Some((_, 0))) && self.packs.remove(&number).is_some()
+        matches!(self.packs.get(&number), Some(PackEntry { blocks: 0, is_pinned: false, .. }))
+            && self.packs.remove(&number).is_some()
     }
 }

@@ -1,7 +1,7 @@
 //! Immutable blocks of 1 byte to 1 MiB under ordered keys, in pack files on one disk.
 //!
-//! A member keeps the bytes of large objects here. Other members have copies, so damage is not repaired in place: a block
-//! that fails its check is dropped, and the caller fetches it again.
+//! A member keeps the bytes of large objects here. Other members have copies, so damage is not repaired in place: the
+//! caller fetches a block that fails its check, and writes it again.
 //!
 //! # Packs
 //!
@@ -32,10 +32,18 @@
 //!   that pack fails. For the same reason, opening writes the blocks that it has checked once more before it syncs them.
 //! - *The index is never locked during I/O.*
 //!
+//! # Nothing is freed on a guess
+//!
+//! Bytes are freed if the caller removes their block, if another copy of it is sound and durable, or if no writer was ever told
+//! that they are stored. An I/O error proves none of these, and neither does a checksum: cables, controllers and memory fail
+//! and recover. A block whose read fails is *in doubt*. It stays listed and can be read again, but [`Blocks::contains`] denies it
+//! until it has been read whole or written again. A pack with a slot that cannot be read or decoded is never deleted.
+//!
 //! # Caveats
 //!
 //! Slots share sectors, so a write that is torn must leave the bytes intact that it does not change; an unreadable sector
-//! of the table loses all its blocks. Where the file system cannot punch holes, space comes back only with a whole pack.
+//! of the table hides all its blocks. Where the file system cannot punch holes, space comes back only with a whole pack.
+//! Doubt is not written to the disk that has caused it, so after a restart it takes another read to find a damaged block.
 //!
 //! ```
 //! use quorate_blocks::{Blocks, MemoryDisk, Options};
@@ -57,16 +65,23 @@ mod directory;
 mod error;
 mod format;
 mod index;
+mod notice;
 mod pack;
 mod recovery;
+#[cfg(unix)]
+mod space;
+mod table;
 
 pub use append::Appended;
 pub use blocks::{Blocks, Options};
 #[cfg(unix)]
-pub use directory::{Directory, DiskBlocks, has_room};
+pub use directory::{Directory, DiskBlocks};
 pub use error::BlockError;
 pub use format::{Key, MAX_BLOCK_BYTES};
 pub use index::Usage;
+pub use notice::{Finding, Notice};
+#[cfg(unix)]
+pub use space::has_room;
 
 #[doc(no_inline)]
 pub use quorate_wal::{Disk, MemoryDisk};

@@ -2,6 +2,8 @@
 //!
 //! Only the pack that takes new blocks stays open. The others are opened for each use, which costs microseconds and keeps
 //! a disk of thousands of packs within the limit of file descriptors.
+//!
+//! Nothing here decides what may go: see [the rules](crate#nothing-is-freed-on-a-guess) that the callers follow.
 
 use std::io;
 use std::ops::Range;
@@ -22,9 +24,17 @@ impl<D: Disk> Pack<D> {
         Ok(Pack { name, file: disk.open(&name.file())? })
     }
 
+    pub fn open_read_only(disk: &D, name: PackName) -> io::Result<Self> {
+        Ok(Pack { name, file: disk.open_read_only(&name.file())? })
+    }
+
+    /// The header is durable before any data, so that a table of zeros is never taken for that of an empty pack.
     pub fn create(disk: &D, name: PackName) -> io::Result<Self> {
-        let pack = Pack { name, file: disk.create(&name.file())? };
-        disk.sync_dir().inspect_err(|_| drop(disk.remove(&name.file())))?;
+        let pack = Pack::<D> { name, file: disk.create(&name.file())? };
+        pack.write_slot(0, Slot::Header { durable: 1, closed: false })
+            .and_then(|()| pack.file.sync())
+            .and_then(|()| disk.sync_dir())
+            .inspect_err(|_| drop(disk.remove(&name.file())))?;
         Ok(pack)
     }
 
@@ -66,6 +76,18 @@ impl<D: Disk> Pack<D> {
             return Err(io::ErrorKind::InvalidData.into());
         }
         Ok(Bytes::from_owner(data).slice(start - from..end - from))
+    }
+
+    /// Writes a block that has passed its check over itself, with its slot: after a failed sync the page cache can hold what the
+    /// disk does not.
+    pub fn rewrite(&self, location: Location, data: Bytes) -> io::Result<()> {
+        let slot = self.read_slot(location.slot)?.ok_or(io::ErrorKind::InvalidData)?;
+        let written = self.file.write_at(&[data], location.offset.into());
+        match written.and_then(|()| self.write_slot(location.slot, slot)) {
+            // A full copy-on-write file system cannot overwrite. It must still be possible to start and to delete.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+            written => written,
+        }
     }
 
     /// Frees slots and the space of their blocks. `sync` must make the file durable.

@@ -1,27 +1,202 @@
-//! Opening: the index is rebuilt from the packs' tables, and what a crash has interrupted is finished.
+//! Loading: the index is rebuilt from the packs' tables, and what a crash has interrupted is finished.
 //!
-//! Of a closed pack only the used part of the table is read, and nothing is written. Every other pack is closed here.
+//! What must be known before anything is freed:
+//!
+//! | what | only if |
+//! |---|---|
+//! | a copy of a block | another copy has just passed its check, and is durable |
+//! | the space between a pack's blocks | every slot was read and decoded, and none refers to that space |
+//! | a pack | the same, and no slot has a block |
+//!
+//! Once an operation on a pack has failed, nothing more is written to it. A block that may be torn is kept in doubt: it cannot be
+//! told from one that was acknowledged and is damaged. Its pack stays open, so that the next start checks it again.
 
 use std::io;
 use std::ops::Range;
 
+use bytes::Bytes;
 use quorate_wal::{Disk, DiskFile};
 
+use crate::append::Tail;
+use crate::blocks::{Blocks, lock};
 use crate::error::{BlockError, is_damage};
-use crate::format::{Key, Location, PREFIX, PackName, SLOT_BYTES, Slot};
-use crate::index::Index;
-use crate::pack::{Pack, slot_offset};
+use crate::format::{Key, Location, PREFIX, PackName, Slot};
+use crate::index::Doubt;
+use crate::notice::{Finding, Notice};
+use crate::pack::Pack;
+use crate::table::Table;
 
-/// Returns the index and the greatest pack number in use.
-pub(crate) fn recover<D: Disk>(disk: &D, cluster: u64) -> Result<(Index, u32), BlockError> {
-    let names = pack_names(disk, cluster)?;
-    let mut index = Index::default();
-    // Newest first: if a removal failed and the key was written again, the new copy counts.
-    for name in names.iter().rev() {
-        recover_pack(disk, *name, &mut index)
-            .map_err(|error| BlockError::from_io(disk.path(&name.file()), error))?;
+/// Blocks that are checked before any of them is written again. It bounds the memory, and the syncs for a pack without a header.
+const REWRITE_BLOCKS: usize = 64;
+
+/// A copy of a block, and why it cannot be relied on.
+type Found = (Key, Location, Option<Doubt>);
+
+impl<D: Disk> Blocks<D> {
+    /// Loads the packs that are not loaded yet, and returns how many are still left out. Fails if the disk cannot be listed, or
+    /// has packs of another cluster or format; nothing has changed then.
+    pub fn load(&self) -> Result<usize, BlockError> {
+        let mut unloaded = lock(&self.unloaded);
+        let (names, is_retry) = match unloaded.take() {
+            Some(names) => (names, true),
+            None => (pack_names(&self.disk, self.cluster)?, false),
+        };
+        let (last_pack, left_out) = (names.last().map_or(0, |name| name.number), unloaded.insert(Vec::new()));
+        // Newest first: of two copies, the newer one has replaced the other.
+        for name in names.into_iter().rev() {
+            match self.load_pack(name) {
+                Ok(blocks) if is_retry => self.note(name, Finding::Loaded { blocks }),
+                Ok(_) => {}
+                Err(error) => {
+                    left_out.insert(0, name);
+                    if !is_retry {
+                        self.note(name, Finding::LeftOut { cause: error.to_string() });
+                    }
+                }
+            }
+        }
+        if !is_retry {
+            *lock(&self.tail) = Tail::after(Some(last_pack));
+        }
+        self.release_replaced();
+        Ok(left_out.len())
     }
-    Ok((index, names.last().map_or(0, |name| name.number)))
+
+    /// Returns the number of its blocks. After an error, nothing has changed.
+    fn load_pack(&self, name: PackName) -> io::Result<usize> {
+        let pack = Pack::open_read_only(&self.disk, name)?;
+        let mut table = Table::read(&pack)?;
+        // Blocks can be removed as soon as they are listed, but their pack must stay as it is until the end.
+        let _reclaiming = lock(&self.reclaiming);
+        let found = self.confirm(&pack, &mut table);
+        let doubts = found.iter().filter(|(_, _, doubt)| doubt.is_some()).count();
+        self.index().add_pack(name);
+        let (mut used, mut freed) = (Vec::new(), Vec::new());
+        for (key, location, doubt) in found {
+            if self.list(&pack, (key, location, doubt)) {
+                used.push(location.extent());
+            } else if table.failure.is_none() && self.has_sound_copy(&key) {
+                freed.push(location);
+            } else {
+                table.unknown += 1;
+            }
+        }
+        if table.unknown > 0 {
+            self.index().pin_pack(name.number);
+            self.note(name, Finding::Unknown { slots: table.unknown });
+        }
+        if doubts > 0 {
+            self.note(name, Finding::InDoubt { blocks: doubts });
+        }
+        let (blocks, failure) = (used.len(), table.failure.take());
+        if let Err(error) = failure.map_or_else(|| self.finish(name, &table, used, &freed, doubts == 0), Err)
+        {
+            self.note(name, Finding::Failed { cause: error.to_string() });
+        }
+        Ok(blocks)
+    }
+
+    /// Checks the blocks that are not known to be durable, and makes those durable that pass.
+    fn confirm(&self, pack: &Pack<D>, table: &mut Table) -> Vec<Found> {
+        let is_recent = |location: &Location| location.slot >= table.durable;
+        let mut sound: Vec<(Location, Bytes)> = Vec::new();
+        let (mut found, mut failure) = (Vec::new(), table.failure.take());
+        let rewrite = |sound: &mut Vec<(Location, Bytes)>| {
+            let pack = Pack::open(&self.disk, pack.name)?;
+            sound.drain(..).try_for_each(|(location, data)| pack.rewrite(location, data))?;
+            pack.file.sync()
+        };
+        for &(key, location) in &table.blocks {
+            let mut doubt = is_recent(&location).then_some(Doubt::Unsynced);
+            if doubt.is_some() && failure.is_none() {
+                match pack.read(&key, location, 0, location.length) {
+                    Ok(data) => {
+                        sound.push((location, data));
+                        doubt = None;
+                    }
+                    Err(error) if is_damage(&error) => {}
+                    Err(error) => failure = Some(error),
+                }
+            }
+            if sound.len() >= REWRITE_BLOCKS && failure.is_none() {
+                failure = rewrite(&mut sound).err();
+            }
+            found.push((key, location, doubt));
+        }
+        if !table.is_closed && failure.is_none() {
+            failure = rewrite(&mut sound).err();
+        }
+        if failure.is_some() {
+            let recent = found.iter_mut().filter(|(_, location, _)| is_recent(location));
+            recent.for_each(|(_, _, doubt)| *doubt = Some(Doubt::Unsynced));
+        }
+        table.failure = failure;
+        found
+    }
+
+    /// Lists a copy, unless another is listed that is as good. Returns true if it did.
+    fn list(&self, pack: &Pack<D>, (key, location, doubt): Found) -> bool {
+        let mut index = self.index();
+        if index.get(&key).is_none() {
+            index.insert(key, location);
+            doubt.inspect(|doubt| _ = index.add_doubt(key, location, *doubt));
+            return true;
+        }
+        drop(index);
+        let is_better =
+            doubt.is_none() && !self.has_sound_copy(&key) && pack.read(&key, location, 0, u32::MAX).is_ok();
+        if is_better {
+            let replaced = self.index().get(&key);
+            self.index().insert(key, location);
+            replaced.inspect(|(name, _)| self.note(*name, Finding::Freed { blocks: 1 }));
+        }
+        is_better
+    }
+
+    /// Returns true if the listed copy is durable and passes its check now.
+    fn has_sound_copy(&self, key: &Key) -> bool {
+        let index = self.index();
+        let Some((name, location)) = index.get(key).filter(|_| index.is_sound(key)) else { return false };
+        drop(index);
+        Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read(key, location, 0, u32::MAX)).is_ok()
+    }
+
+    /// Frees what is known to be dead, and closes the pack if all its blocks are confirmed.
+    fn finish(
+        &self,
+        name: PackName,
+        table: &Table,
+        used: Vec<Range<u64>>,
+        freed: &[Location],
+        is_confirmed: bool,
+    ) -> io::Result<()> {
+        if !freed.is_empty() {
+            self.note(name, Finding::Freed { blocks: freed.len() });
+        }
+        if self.index().remove_pack_if_empty(name.number) {
+            return Pack::delete(&self.disk, name).map(|()| self.note(name, Finding::Deleted));
+        }
+        let mut slots: Vec<u32> = freed.iter().map(|location| location.slot).collect();
+        let mut extents: Vec<Range<u64>> = freed.iter().map(Location::extent).collect();
+        if table.unknown == 0 {
+            slots.extend(&table.dead);
+            extents = gaps(used, name.data_offset().into()..table.file_bytes);
+        }
+        let is_closing = !table.is_closed && is_confirmed && table.unknown == 0;
+        if slots.is_empty() && !is_closing {
+            return Ok(());
+        }
+        let pack = Pack::open(&self.disk, name)?;
+        pack.reclaim(&slots, extents, || pack.file.sync())?;
+        match is_closing {
+            true => pack.write_slot(0, Slot::Header { durable: table.end, closed: true }),
+            false => Ok(()),
+        }
+    }
+
+    fn note(&self, name: PackName, finding: Finding) {
+        lock(&self.notices).push(Notice { path: self.disk.path(&name.file()), finding });
+    }
 }
 
 /// In ascending order. Files that are not packs are left alone.
@@ -33,81 +208,6 @@ fn pack_names<D: Disk>(disk: &D, expected: u64) -> Result<Vec<PackName>, BlockEr
         None => Err(BlockError::Format { path: disk.path(file) }),
     };
     files.iter().filter(|file| file.starts_with(PREFIX)).map(parse).collect()
-}
-
-fn recover_pack<D: Disk>(disk: &D, name: PackName, index: &mut Index) -> io::Result<()> {
-    let pack = Pack::open(disk, name)?;
-    let size = pack.file.size()?;
-    let (durable, closed) = match unless_damaged(pack.read_slot(0))?.flatten() {
-        Some(Slot::Header { durable, closed }) => (durable, closed),
-        _ => (1, false),
-    };
-    let slots = if closed { durable.min(name.slots) } else { name.slots };
-    let table = read_table(&pack, slots.min(u32::try_from(size / SLOT_BYTES as u64).unwrap_or(u32::MAX)))?;
-    index.add_pack(name);
-    let (mut used, mut dead, mut end) = (Vec::new(), Vec::new(), 1);
-    for (slot, bytes) in table.iter().enumerate().skip(1).rev() {
-        let slot = slot as u32;
-        if slot >= durable && *bytes == [0; SLOT_BYTES] {
-            continue;
-        }
-        end = end.max(slot + 1);
-        match Slot::decode(bytes, &name, slot) {
-            Some(Slot::Free) => {}
-            Some(Slot::Block { key, offset, length, .. }) if index.get(&key).is_none() => {
-                let location = Location { pack: name.number, slot, offset, length };
-                if slot < durable || rewrite(&pack, &key, location, bytes)? {
-                    index.insert(key, location);
-                    used.push(location.extent());
-                } else {
-                    dead.push(slot);
-                }
-            }
-            _ => dead.push(slot),
-        }
-    }
-    if index.remove_pack_if_empty(name.number) {
-        return Pack::delete(disk, name);
-    }
-    if !closed {
-        pack.file.sync()?;
-    }
-    if !closed || !dead.is_empty() {
-        // The blocks are usable without this, and the next start tries again.
-        let _ = pack
-            .reclaim(&dead, gaps(used, name.data_offset().into()..size), || pack.file.sync())
-            .and_then(|()| pack.write_slot(0, Slot::Header { durable: end, closed: true }));
-    }
-    Ok(())
-}
-
-/// A slot that cannot be read is returned as bytes that fail the checksum.
-fn read_table<D: Disk>(pack: &Pack<D>, slots: u32) -> io::Result<Vec<[u8; SLOT_BYTES]>> {
-    let mut table = vec![[0; SLOT_BYTES]; slots as usize];
-    if unless_damaged(pack.file.read_at(table.as_flattened_mut(), 0))?.is_none() {
-        for (bytes, slot) in table.iter_mut().zip(0..) {
-            if unless_damaged(pack.file.read_at(bytes, slot_offset(slot)))?.is_none() {
-                bytes.fill(0xff);
-            }
-        }
-    }
-    Ok(table)
-}
-
-/// Returns true if a block that may be torn is whole. It is then written again, since after a failed sync the page cache
-/// can hold what the disk does not.
-fn rewrite<D: Disk>(pack: &Pack<D>, key: &Key, location: Location, slot: &[u8]) -> io::Result<bool> {
-    let Some(data) = unless_damaged(pack.read(key, location, 0, location.length))? else { return Ok(false) };
-    let written = pack.file.write_at(&[data], location.offset.into());
-    match written.and_then(|()| pack.file.write_at(&[slot.to_vec().into()], slot_offset(location.slot))) {
-        // A full copy-on-write file system cannot overwrite. It must still be possible to start and to delete.
-        Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error),
-        _ => Ok(true),
-    }
-}
-
-fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
-    read.map(Some).or_else(|error| if is_damage(&error) { Ok(None) } else { Err(error) })
 }
 
 /// The parts of `all` that are not used.

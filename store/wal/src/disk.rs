@@ -27,6 +27,11 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// Open an existing file for reading and writing.
     fn open(&self, file: &str) -> io::Result<Self::File>;
 
+    /// Open an existing file for reading, which also works on a read-only file system.
+    fn open_read_only(&self, file: &str) -> io::Result<Self::File> {
+        self.open(file)
+    }
+
     /// Rename a file, replacing one of the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 

@@ -7,11 +7,14 @@
 //! Extending a file allocates its blocks and then writes zeros over them. Allocation alone would leave "unwritten"
 //! extents, whose conversion is metadata that each fdatasync would have to journal. The zeros are synced piece by
 //! piece, because one sync of a whole segment would delay commits on the same disk.
+//!
+//! Files and directories are created for their owner alone, whatever the umask. Nothing is removed, replaced or punched but what the
+//! caller names: it must know that nobody needs it.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -52,8 +55,8 @@ impl RealDisk {
         let path = directory.as_ref();
         let dir = path.display().to_string();
         let refuse = |error: io::Error| WalError::Directory { dir: dir.clone(), error: Arc::new(error) };
-        if !path.exists() {
-            std::fs::create_dir_all(path).map_err(refuse)?;
+        if !path.try_exists().map_err(refuse)? {
+            DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(refuse)?;
             // The directory's own name must be durable too.
             let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
             let parent = File::open(parent.unwrap_or(Path::new("."))).map_err(refuse)?;
@@ -72,13 +75,65 @@ impl RealDisk {
         }
     }
 
+    /// Use a directory that exists, without a lock: for a caller that holds another one.
+    pub fn unlocked(directory: &Path) -> io::Result<Self> {
+        Ok(RealDisk {
+            path: Arc::new(directory.into()),
+            directory: Arc::new(File::open(directory)?),
+            synced: true,
+        })
+    }
+
     /// Never sync: acknowledged data may be lost at a power failure. For tests only.
     pub fn without_sync(self) -> Self {
         RealDisk { synced: false, ..self }
     }
 
+    /// Returns false if the path no longer leads to the directory that was locked: it was removed, moved or unmounted.
+    pub fn is_in_place(&self) -> io::Result<bool> {
+        leads_to(&self.path, &self.directory.metadata()?)
+    }
+
+    /// The content of a small file; `None` if there is none.
+    pub fn read_whole(&self, file: &str) -> io::Result<Option<Vec<u8>>> {
+        match std::fs::read(self.join(file)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Create or replace a small file, atomically and durably.
+    pub fn replace_whole(&self, file: &str, content: &[u8]) -> io::Result<()> {
+        let temporary = format!("{file}.new");
+        let new = self.create(&temporary)?;
+        new.write_at(&[Bytes::copy_from_slice(content)], 0)?;
+        new.sync()?;
+        self.rename(&temporary, file)?;
+        self.sync_dir()
+    }
+
     fn join(&self, file: &str) -> PathBuf {
         self.path.join(file)
+    }
+}
+
+impl RealFile {
+    /// The space that it takes on the disk, without its holes.
+    pub fn used_bytes(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.blocks() * 512)
+    }
+
+    /// Returns false if `path` leads to another file, or to none.
+    pub fn is_at(&self, path: &Path) -> io::Result<bool> {
+        leads_to(path, &self.file.metadata()?)
+    }
+}
+
+fn leads_to(path: &Path, open: &Metadata) -> io::Result<bool> {
+    match path.metadata() {
+        Ok(found) => Ok((found.dev(), found.ino()) == (open.dev(), open.ino())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
     }
 }
 
@@ -101,13 +156,17 @@ impl Disk for RealDisk {
 
     fn create(&self, file: &str) -> io::Result<RealFile> {
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true);
+        options.read(true).write(true).create(true).truncate(true).mode(0o600);
         Ok(RealFile { file: options.open(self.join(file))?, synced: self.synced })
     }
 
     fn open(&self, file: &str) -> io::Result<RealFile> {
         let file = OpenOptions::new().read(true).write(true).open(self.join(file))?;
         Ok(RealFile { file, synced: self.synced })
+    }
+
+    fn open_read_only(&self, file: &str) -> io::Result<RealFile> {
+        Ok(RealFile { file: File::open(self.join(file))?, synced: self.synced })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -19,10 +19,11 @@ fn count_lost(blocks: &Blocks<MemoryDisk>) -> usize {
             false
         }
         Ok(None) | Err(BlockError::Damaged { .. }) => true,
+        Err(BlockError::Io { .. }) if !blocks.contains(key(*number)) => true,
         Err(error) => panic!("{error}"),
     };
     let lost: Vec<u8> = (0..8).filter(is_lost).collect();
-    assert_eq!(blocks.usage().blocks as usize, 8 - lost.len());
+    assert_eq!((blocks.usage().blocks - blocks.doubts()) as usize, 8 - lost.len());
     lost.iter().for_each(|number| blocks.write(key(*number), &data(*number, 40)).unwrap());
     lost.len()
 }
@@ -70,7 +71,8 @@ fn only_the_pieces_of_a_range_are_read_and_checked() {
     assert!(read(u32::MAX, 5).unwrap().unwrap().is_empty());
     let before = disk.used_bytes();
     assert!(matches!(read(0, 1), Err(BlockError::Damaged { .. })));
-    assert!(!blocks.contains(key(1)) && disk.used_bytes() < before - 199_000);
+    assert!(read(65_536, 9).is_ok() && !blocks.contains(key(1)));
+    assert_eq!(disk.used_bytes(), before);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The store of blocks under crashes, failing operations, damage and a full disk, and on the file system.
 
 mod damage;
+mod doubt;
 mod model;
 mod real;
 

@@ -60,15 +60,17 @@ impl Model {
         Ok(())
     }
 
-    /// What is listed counts as acknowledged from then on.
+    /// What is held counts as acknowledged from then on. A torn block is listed, but in doubt.
     fn check(&mut self, blocks: &Blocks<MemoryDisk>, case: &str) {
-        let held: BTreeSet<u8> = blocks.keys(key(0), 100).iter().map(|key| key[0]).collect();
+        let listed: BTreeSet<u8> = blocks.keys(key(0), 100).iter().map(|key| key[0]).collect();
+        let held: BTreeSet<u8> =
+            listed.iter().copied().filter(|number| blocks.contains(key(*number))).collect();
         assert!(
             held.is_superset(&self.acknowledged),
             "{case}: {held:?} lacks some of {:?}",
             self.acknowledged
         );
-        assert!(held.is_subset(&self.possible), "{case}: {held:?} exceeds {:?}", self.possible);
+        assert!(listed.is_subset(&self.possible), "{case}: {listed:?} exceeds {:?}", self.possible);
         for number in &held {
             let read =
                 blocks.read(key(*number), 0, u32::MAX).unwrap_or_else(|error| panic!("{case}: {error}"));
@@ -76,7 +78,7 @@ impl Model {
         }
         assert_eq!(
             blocks.usage().bytes,
-            held.iter().map(|number| content(*number).len() as u64).sum::<u64>()
+            listed.iter().map(|number| content(*number).len() as u64).sum::<u64>()
         );
         self.acknowledged = held;
     }

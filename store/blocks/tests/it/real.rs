@@ -31,9 +31,45 @@ fn removed_blocks_give_their_space_back() {
     let pack = folder.path().join(blocks.locate(key(0)).unwrap().0);
     blocks.remove(&[0, 1, 3].map(key)).unwrap();
     assert!(pack.metadata().unwrap().blocks() * 512 < 3 << 19);
+    assert_eq!(blocks.disk().used_bytes(), pack.metadata().unwrap().blocks() * 512);
     assert_eq!(blocks.read(key(2), 0, u32::MAX).unwrap().unwrap(), data(2, 1 << 20));
     blocks.remove(&[key(2)]).unwrap();
-    assert!(!pack.exists());
+    assert!(!pack.exists() && blocks.disk().used_bytes() == 0);
+    assert!(blocks.disk().probe().unwrap());
+}
+
+#[test]
+fn the_folder_and_its_files_are_private() {
+    use std::os::unix::fs::MetadataExt;
+    let parent = tempfile::tempdir().unwrap();
+    let path = parent.path().join("files");
+    let blocks = DiskBlocks::open_directory(&path, CLUSTER).unwrap();
+    blocks.write(key(1), b"one").unwrap();
+    let pack = path.join(blocks.locate(key(1)).unwrap().0);
+    assert_eq!([path, pack].map(|path| path.metadata().unwrap().mode() & 0o777), [0o700, 0o600]);
+}
+
+#[test]
+fn a_folder_that_is_moved_away_takes_nothing_and_what_replaces_it_is_not_touched() {
+    let parent = tempfile::tempdir().unwrap();
+    let (path, away) = (parent.path().join("files"), parent.path().join("away"));
+    let blocks = DiskBlocks::open_directory(&path, CLUSTER).unwrap();
+    blocks.write(key(1), b"one").unwrap();
+    let pack = path.join(blocks.locate(key(1)).unwrap().0);
+    std::fs::rename(&path, &away).unwrap();
+    (2..5).for_each(|number| drop(blocks.write(key(number), b"lost").unwrap_err()));
+    assert!(blocks.disk().check_in_place().is_err() && !path.exists());
+
+    std::fs::create_dir(&path).unwrap();
+    std::fs::write(&pack, b"another's").unwrap();
+    blocks.write(key(2), b"lost").unwrap_err();
+    blocks.remove(&[key(1)]).unwrap_err();
+    assert_eq!((path.read_dir().unwrap().count(), std::fs::read(&pack).unwrap()), (1, b"another's".to_vec()));
+
+    std::fs::remove_dir_all(&path).unwrap();
+    std::fs::rename(&away, &path).unwrap();
+    blocks.disk().check_in_place().unwrap();
+    blocks.write(key(2), b"two").unwrap();
 }
 
 /// Whole pages of a large block bypass the page cache, and all else does not; buffers are used again.

@@ -1,0 +1,67 @@
+//! What loading a pack has found and done, for the caller's log.
+
+use std::fmt;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// Of the pack.
+    pub path: String,
+    pub finding: Finding,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// Nothing of it can be read.
+    LeftOut { cause: String },
+    /// It had been left out.
+    Loaded { blocks: usize },
+    /// Slots that cannot be read or decoded, and copies of which it is not known whether they are needed.
+    Unknown { slots: usize },
+    /// Blocks that cannot be read, fail their check, or cannot be synced.
+    InDoubt { blocks: usize },
+    /// An operation has failed, so loading has freed nothing in it.
+    Failed { cause: String },
+    /// Copies of blocks of which another one is sound and durable.
+    Freed { blocks: usize },
+    /// It had no blocks.
+    Deleted,
+}
+
+impl Notice {
+    /// Returns false for what every crash can leave behind.
+    pub fn is_warning(&self) -> bool {
+        !matches!(self.finding, Finding::Loaded { .. } | Finding::Freed { .. } | Finding::Deleted)
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = &self.path;
+        match &self.finding {
+            Finding::LeftOut { cause } => {
+                write!(f, "{path} is left out, untouched, until it can be read: {cause}; check the disk")
+            }
+            Finding::Loaded { blocks } => write!(f, "{path} can be read again, and has {blocks} blocks"),
+            Finding::Unknown { slots } => write!(
+                f,
+                "{slots} entries of {path} cannot be used, so their blocks are left out; their bytes are kept, and the next start \
+                 tries again. If this happens in more packs, replace the disk"
+            ),
+            Finding::InDoubt { blocks } => write!(
+                f,
+                "{blocks} of the last blocks in {path} cannot be confirmed; they are kept until they are read whole, replaced or \
+                 swept. A power failure leaves such blocks of uploads that were not acknowledged"
+            ),
+            Finding::Failed { cause } => {
+                write!(
+                    f,
+                    "cannot finish the recovery of {path}: {cause}; what can be read is served. Check the disk"
+                )
+            }
+            Finding::Freed { blocks } => {
+                write!(f, "dropped {blocks} blocks from {path}, of which there are sound copies on this disk")
+            }
+            Finding::Deleted => write!(f, "deleted {path}, which had no blocks"),
+        }
+    }
+}

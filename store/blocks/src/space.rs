@@ -1,0 +1,51 @@
+//! The space that packs take on a file system, and the reserve that they leave.
+//!
+//! The folder usually shares its disk with the store's log, which must never find it full.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use crate::blocks::lock;
+
+/// What each pack took when it was listed or last synced.
+#[derive(Debug, Default)]
+pub(crate) struct Space(Mutex<BTreeMap<PathBuf, u64>>);
+
+impl Space {
+    pub fn set(&self, pack: &Path, bytes: u64) {
+        lock(&self.0).insert(pack.into(), bytes);
+    }
+
+    pub fn remove(&self, pack: &Path) {
+        lock(&self.0).remove(pack);
+    }
+
+    pub fn used_bytes(&self) -> u64 {
+        lock(&self.0).values().sum()
+    }
+}
+
+/// Returns false if the file system of `path`, or of its nearest ancestor that exists, has less free space than its reserve:
+/// 5 %, but at least 16 MiB and at most 2 GiB. A file system that does not tell its size has room.
+pub fn has_room(path: &Path) -> bool {
+    let mut ancestors = path.ancestors().chain([Path::new(".")]);
+    ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok()).is_none_or(|space| {
+        let bytes = |fragments: u64| fragments.saturating_mul(space.f_frsize);
+        space.f_blocks == 0 || bytes(space.f_bavail) >= reserve_bytes(bytes(space.f_blocks))
+    })
+}
+
+fn reserve_bytes(total_bytes: u64) -> u64 {
+    (total_bytes / 20).clamp(16 << 20, 2 << 30)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserve_is_a_twentieth_within_bounds() {
+        assert_eq!([100 << 20, 20 << 30, 1 << 40].map(reserve_bytes), [16 << 20, 1 << 30, 2 << 30]);
+    }
+}

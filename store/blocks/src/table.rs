@@ -1,0 +1,100 @@
+//! What the table of a pack says. Nothing is written here.
+//!
+//! Of a closed pack only the used part is read.
+
+use std::io;
+
+use quorate_wal::{Disk, DiskFile};
+
+use crate::format::{Key, Location, SLOT_BYTES, Slot};
+use crate::pack::{Pack, slot_offset};
+
+/// The unit in which a disk fails.
+const SECTOR_SLOTS: usize = 512 / SLOT_BYTES;
+
+/// After this many sectors in a row have failed, the rest is not tried: each can take seconds.
+const MAX_FAILED_SECTORS: usize = 32;
+
+type SlotBytes = [u8; SLOT_BYTES];
+
+#[derive(Default)]
+pub(crate) struct Table {
+    pub file_bytes: u64,
+    /// The first slot that is not known to be durable.
+    pub durable: u32,
+    pub is_closed: bool,
+    /// The slot after the last that was used.
+    pub end: u32,
+    /// The newest first.
+    pub blocks: Vec<(Key, Location)>,
+    /// Slots that have no block, and whose space may not be free yet.
+    pub dead: Vec<u32>,
+    /// The number of slots that may have a block, but cannot be read or decoded.
+    pub unknown: usize,
+    /// Of the first read that has failed.
+    pub failure: Option<io::Error>,
+}
+
+impl Table {
+    /// Fails if nothing of it can be read.
+    pub fn read<D: Disk>(pack: &Pack<D>) -> io::Result<Table> {
+        let (name, file_bytes) = (pack.name, pack.file.size()?);
+        let present = u32::try_from(file_bytes / SLOT_BYTES as u64).unwrap_or(u32::MAX).min(name.slots);
+        let mut table = Table { file_bytes, durable: 1, end: 1, ..Table::default() };
+        let header = if present > 0 { pack.read_slot(0) } else { Ok(None) };
+        if let Ok(Some(Slot::Header { durable, closed })) = header {
+            (table.durable, table.is_closed) = (durable.min(name.slots), closed);
+        }
+        let has_header = matches!(header, Ok(Some(Slot::Header { .. })));
+        table.failure = header.err();
+        let count = if table.is_closed { table.durable.min(present) } else { present };
+        table.unknown = table.durable.saturating_sub(count.max(1)) as usize;
+        let slots = table.read_slots(pack, count);
+        for (slot, bytes) in slots.iter().enumerate().skip(1).rev() {
+            table.add(pack, slot as u32, bytes);
+        }
+        if !has_header && table.end == 1 && file_bytes > name.data_offset().into() {
+            // There are data, and nothing says whose.
+            table.unknown += 1;
+        }
+        match table.failure.take_if(|_| table.blocks.is_empty()) {
+            Some(error) => Err(error),
+            None => Ok(table),
+        }
+    }
+
+    fn add<D: Disk>(&mut self, pack: &Pack<D>, slot: u32, bytes: &SlotBytes) {
+        if slot >= self.durable && *bytes == [0; SLOT_BYTES] {
+            // It was never written, or a crash has kept a later one only.
+            self.dead.extend((slot < self.end).then_some(slot));
+            return;
+        }
+        self.end = self.end.max(slot + 1);
+        match Slot::decode(bytes, &pack.name, slot) {
+            Some(Slot::Block { key, offset, length, .. }) => {
+                self.blocks.push((key, Location { pack: pack.name.number, slot, offset, length }));
+            }
+            Some(Slot::Removed) => self.dead.push(slot),
+            Some(Slot::Free) => {}
+            Some(Slot::Header { .. }) | None => self.unknown += 1,
+        }
+    }
+
+    /// A slot that cannot be read is returned as bytes that cannot be decoded.
+    fn read_slots<D: Disk>(&mut self, pack: &Pack<D>, count: u32) -> Vec<SlotBytes> {
+        let mut slots = vec![[0; SLOT_BYTES]; count as usize];
+        let Err(error) = pack.file.read_at(slots.as_flattened_mut(), 0) else { return slots };
+        self.failure.get_or_insert(error);
+        let mut failed = 0;
+        for (sector, first) in slots.chunks_mut(SECTOR_SLOTS).zip((0..).step_by(SECTOR_SLOTS)) {
+            let bytes = sector.as_flattened_mut();
+            if failed < MAX_FAILED_SECTORS && pack.file.read_at(bytes, slot_offset(first)).is_ok() {
+                failed = 0;
+            } else {
+                failed += 1;
+                bytes.fill(0xff);
+            }
+        }
+        slots
+    }
+}
