@@ -4,6 +4,7 @@
 //! at a revision shows each command whole or not at all.
 
 mod change;
+mod expiry;
 mod keys;
 mod listing;
 mod multipart;
@@ -122,6 +123,8 @@ impl Change<'_> {
                 self.put(keys::reservation(blob), &self.settings.epoch.clone());
             }
             Command::Sweep => self.sweep()?,
+            Command::ExpireVersions { candidates, now_ms } => self.expire_versions(candidates, now_ms)?,
+            Command::ExpireUpload { key, upload, now_ms } => self.expire_upload(&key, upload, now_ms)?,
         }
         Ok(Outcome::Done)
     }

@@ -83,6 +83,16 @@ pub struct Completion {
     pub condition: Condition,
 }
 
+/// A version that was due for expiry when it was listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub key: String,
+    /// Its [`sequence`](crate::Summary::sequence).
+    pub sequence: u64,
+    /// That of the newer version from whose time it counts as noncurrent; `None` if it is the latest.
+    pub successor: Option<u64>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// All of them, in order and in one revision, or none.
@@ -125,9 +135,35 @@ pub enum Command {
     Reserve(BlobId),
     /// Begins the next epoch, and compacts history.
     Sweep,
+    /// Deletes those that are due at `now_ms` by the bucket's rules, as it is now. A majority of the members' clocks must have reached
+    /// that time. Level 6.
+    ExpireVersions {
+        candidates: Vec<Candidate>,
+        now_ms: u64,
+    },
+    /// The same for a multipart upload. Level 6.
+    ExpireUpload {
+        key: String,
+        upload: u64,
+        now_ms: u64,
+    },
 }
 
 impl Command {
+    /// Returns true if a record may get the time of its proposal.
+    pub(crate) fn is_dated(&self) -> bool {
+        matches!(
+            self,
+            Command::Change(_)
+                | Command::DeleteEach(_)
+                | Command::BeginUpload { .. }
+                | Command::PutPart { .. }
+                | Command::Complete(_)
+                | Command::Open
+                | Command::ExpireVersions { .. }
+        )
+    }
+
     /// Returns true if it is refused when disks are full.
     pub fn is_growth(&self) -> bool {
         match self {
@@ -195,6 +231,7 @@ layout!(enum Operation "operation: unknown kind" {
     5 => Check { key, condition },
 });
 layout!(struct Completion { key, upload, parts, etag, checksum, condition });
+layout!(struct Candidate { key, sequence, successor });
 layout!(enum Command "command of a bucket: unknown kind" {
     1 => Change(operations),
     2 => DeleteEach(deletes),
@@ -210,6 +247,8 @@ layout!(enum Command "command of a bucket: unknown kind" {
     12 => Close,
     13 => Reserve(blob),
     14 => Sweep,
+    15 => ExpireVersions { candidates, now_ms },
+    16 => ExpireUpload { key, upload, now_ms },
 });
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Changed { version, is_delete_marker, modified_ms, moved });

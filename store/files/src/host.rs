@@ -13,6 +13,7 @@ use bytes::Bytes;
 use quorate_kv::{Directory, KeyspaceChange, Members};
 
 use crate::blob::BlockId;
+use crate::clocks::Clocks;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::message::{Report, Request, Response};
@@ -81,6 +82,12 @@ pub trait Host: Send + Sync {
     /// Propose a command to this member's replica, once, and wait until it is applied; [`Error::NotHere`] without one.
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;
 
+    /// The same, with the [time of the proposal](crate::Proposal::time_ms). A host that ignores it dates records by a clock that
+    /// nobody has checked.
+    fn execute_at(&self, bucket: u32, command: Command, _time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
+        self.execute(bucket, command)
+    }
+
     fn is_connected(&self, member: u64) -> bool;
 
     /// Have a member, which may be this one, [`serve`](crate::Files::serve) a request. That begins at once, and goes on whether or
@@ -139,6 +146,7 @@ pub struct Shared {
     pub(crate) handing_over: Option<u32>,
     /// Members with a full disk, and when they said so.
     pub(crate) full: BTreeMap<u64, (Room, u64)>,
+    pub(crate) clocks: Clocks,
     pub(crate) repair: Signal,
     pub(crate) scrub: Signal,
     pub(crate) directory: Signal,

@@ -24,6 +24,7 @@ extern crate alloc;
 
 mod blob;
 pub mod bucket;
+mod clocks;
 mod command;
 mod error;
 mod host;
@@ -35,7 +36,9 @@ mod object;
 mod query;
 
 pub use blob::{Blob, BlobId, BlockId};
-pub use command::{Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal};
+pub use command::{
+    Candidate, Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal,
+};
 pub use error::Error;
 pub use host::{Call, DiskState, Host, Room, Severity, Shared, Task};
 pub use lifecycle::Rule;

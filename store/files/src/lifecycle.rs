@@ -1,4 +1,6 @@
 //! When versions and uploads expire: S3's lifecycle rules, without transitions. A day is 24 hours.
+//!
+//! Replicas decide this when they apply a command, so what is due may change only with a new level.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -65,6 +67,10 @@ impl Rule {
                         && is_older(self.noncurrent_days, since_ms, now_ms)
                 }
             }
+    }
+
+    pub(crate) fn is_for_tags(&self, tags: &[(String, String)]) -> bool {
+        self.tags.iter().all(|tag| tags.contains(tag))
     }
 
     pub(crate) fn is_for_versions(&self) -> bool {

@@ -10,6 +10,7 @@
 //! | `moves` | hands over the blocks of volumes that have left, and ends moves |
 //! | `scrub` | reads all blocks to find damage |
 //! | `expiry` | applies lifecycle rules |
+//! | `time` | reads the members' clocks, by which writes are dated and things expire |
 //! | `upkeep` | runs all that, sweeps the buckets that this member leads, and watches its disks |
 //! | `admin` | what an operator asks of all members |
 
@@ -24,6 +25,7 @@ mod repair;
 mod scrub;
 mod serve;
 mod tasks;
+mod time;
 mod upkeep;
 mod writer;
 

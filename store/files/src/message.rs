@@ -49,6 +49,8 @@ pub enum Request {
     Repair,
     /// Read and verify all blocks.
     Scrub,
+    /// What does the member's own clock show? Level 6.
+    Clock,
 }
 
 impl Request {
@@ -67,6 +69,10 @@ pub enum Response {
     Blocks(Vec<BlockId>),
     Volumes(Vec<u32>),
     Report(Report),
+    /// Since 1970.
+    Clock {
+        wall_ms: u64,
+    },
 }
 
 /// How a member is. Counts of events begin when it starts.
@@ -104,6 +110,7 @@ layout!(enum Request "request: unknown kind" {
     8 => Report,
     9 => Repair,
     10 => Scrub,
+    11 => Clock,
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,
@@ -113,6 +120,7 @@ layout!(enum Response "response: unknown kind" {
     5 => Blocks(blocks),
     6 => Volumes(volumes),
     7 => Report(report),
+    8 => Clock { wall_ms },
 });
 layout!(struct Report {
     blocks, bytes, missing, fetched, handed_over, swept, damaged, repairs_begun, repairs_ended, scrubbed;

@@ -22,7 +22,7 @@ pub struct Summary {
     /// Greater than that of every earlier version of the key.
     pub sequence: u64,
     pub size: u64,
-    /// Since 1970, by the clock of the member that was asked.
+    /// Since 1970, by the cluster's time when it was proposed.
     pub modified_ms: u64,
     /// Without quotes.
     pub etag: String,

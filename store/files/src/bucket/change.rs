@@ -18,6 +18,8 @@ trait Store {
     fn value(&self, key: &[u8], revision: i64) -> Option<Bytes>;
 
     fn scan(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool);
+
+    fn count_present(&self, range: &KeyRange) -> u64;
 }
 
 impl<S: Storage> Store for State<S> {
@@ -27,6 +29,10 @@ impl<S: Storage> Store for State<S> {
 
     fn scan(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
         self.scan_keys(from, prefix, revision, visit);
+    }
+
+    fn count_present(&self, range: &KeyRange) -> u64 {
+        self.count(range)
     }
 }
 
@@ -71,6 +77,11 @@ impl<'a> View<'a> {
         self.keys(from, prefix, 1).pop()
     }
 
+    /// The number of keys from one up to another, without visiting them. Always at the newest revision.
+    pub fn count_present(&self, from: &[u8], end: &[u8]) -> u64 {
+        self.store.count_present(&KeyRange { key: from.to_vec().into(), end: end.to_vec().into() })
+    }
+
     /// # Errors
     /// [`Error::NoSuchBucket`] if it is closed.
     pub fn settings(&self) -> Result<Settings, Error> {
@@ -86,7 +97,7 @@ impl<'a> View<'a> {
 
 /// A command in progress. It reads its own writes, and nobody else does before it has succeeded.
 pub struct Change<'a> {
-    before: View<'a>,
+    pub before: View<'a>,
     /// `None` removes a key.
     writes: BTreeMap<Vec<u8>, Option<Bytes>>,
     /// By how many the records that name a blob change.
@@ -152,6 +163,11 @@ impl<'a> Change<'a> {
 
     pub fn has_any(&self, prefix: &[u8]) -> bool {
         !self.keys(prefix, 1).is_empty()
+    }
+
+    /// Returns true if the command has put or removed the key.
+    pub fn is_written(&self, key: &[u8]) -> bool {
+        self.writes.contains_key(key)
     }
 
     pub fn put(&mut self, key: Vec<u8>, value: &impl Encode) {

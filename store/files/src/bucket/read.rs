@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use quorate_kv::{KeyRange, State, Storage};
+use quorate_kv::{State, Storage};
 
 use super::change::View;
 use super::keys;
@@ -25,17 +25,14 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
             created_ms: settings.created_ms,
             versioning: settings.versioning,
             epoch: settings.epoch,
-            objects: state.count(&KeyRange {
-                key: [keys::LATEST].to_vec().into(),
-                end: [keys::LATEST + 1].to_vec().into(),
-            }),
+            objects: view.count_present(&[keys::LATEST], &[keys::LATEST + 1]),
         }),
         Query::Object { key, version } => Answer::Object(view.object(key.as_bytes(), *version)?),
         Query::Objects(list) => Answer::Objects(View::new(state, list.revision).objects(list)?),
         Query::Versions(list) => Answer::Versions(View::new(state, list.revision).versions(list)?),
         Query::Uploads(list) => Answer::Uploads(View::new(state, list.revision).uploads(list)?),
         Query::Parts { key, upload, after, limit } => view.parts(key.as_bytes(), *upload, *after, *limit)?,
-        Query::Lifecycle => Answer::Lifecycle(view.get(keys::LIFECYCLE)?.unwrap_or_default()),
+        Query::Lifecycle => Answer::Lifecycle(view.rules()?),
         Query::Document(name) => Answer::Document(view.get(&keys::document(name))?),
         Query::Blobs { volumes, after } => Answer::Blobs(view.blobs(volumes, *after)),
         Query::Unlisted(blobs) => Answer::Unlisted {

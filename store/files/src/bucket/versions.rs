@@ -72,7 +72,7 @@ impl Change<'_> {
         })
     }
 
-    fn each<T, R>(
+    pub fn each<T, R>(
         &mut self,
         operations: Vec<T>,
         operate: impl Fn(&mut Self, T) -> Result<R, Error>,
@@ -158,7 +158,7 @@ impl Change<'_> {
         Ok(None)
     }
 
-    fn erase(&mut self, (key, object): Stored) {
+    pub fn erase(&mut self, (key, object): Stored) {
         self.remove(key);
         self.refer(object.content.blobs(), -1);
     }

@@ -28,7 +28,7 @@ const RETRY_MS: u64 = 20;
 pub struct Bucket {
     pub(super) files: Files,
     /// In the directory.
-    name: String,
+    pub(super) name: String,
     pub(super) id: u32,
     has_answered: bool,
 }

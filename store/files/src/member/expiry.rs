@@ -1,101 +1,130 @@
-//! Applies a bucket's lifecycle rules. Each deletion names the version that was examined, so none hits what was written since.
+//! Looks for what a bucket's lifecycle rules have expired, and proposes it for deletion.
+//!
+//! Before anything is deleted it must be known that a majority of the members' clocks has reached the time, which is asked here, and that
+//! the version or upload is still due, which the bucket decides when it applies the command. Neither can be known below level 6, so
+//! nothing expires there.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::buckets::Bucket;
-use crate::command::{Command, Condition, Delete};
+use crate::command::{Candidate, Command};
 use crate::error::Error;
+use crate::host::Severity;
 use crate::lifecycle::{Rank, Rule, is_upload_due};
-use crate::limits::{MAX_OPERATIONS, MAX_PAGE};
-use crate::object::Summary;
-use crate::query::{List, Page};
+use crate::limits::MAX_PAGE;
+use crate::object::{Summary, VersionId};
+use crate::query::{Entry, List};
 
-impl List {
-    fn all() -> List {
-        List { limit: MAX_PAGE, ..List::default() }
-    }
+/// The level of the commands that expire.
+const LEVEL: u32 = 6;
 
-    fn after<T>(page: &Page<T>) -> Option<List> {
-        let (after, after_version) = page.next.clone()?;
-        Some(List { after, after_version, revision: page.revision, ..List::all() })
-    }
+/// The page that begins at this place. It shows the present, since the commands check what has changed between pages.
+fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
+    List { after, after_version, limit: MAX_PAGE, ..List::default() }
+}
+
+/// The last version in the listing that stays.
+struct Successor {
+    key: String,
+    sequence: u64,
+    modified_ms: u64,
+    /// The noncurrent versions of its key that stay, up to and with it.
+    noncurrent: u32,
 }
 
 impl Bucket {
     pub(super) async fn expire(&mut self) -> Result<(), Error> {
-        let (rules, now_ms) = (self.lifecycle().await?, self.files.wall_ms());
-        let mut next = Some(List::all());
-        while let Some(list) = next {
-            let page = self.uploads(list).await?;
-            next = List::after(&page);
-            for (key, upload) in page.entries {
-                if is_upload_due(&rules, &key, upload.began_ms, now_ms) {
-                    match self.execute(Command::Abort { key, upload: upload.id }).await {
-                        Ok(_) | Err(Error::NoSuchUpload) => {}
-                        Err(error) => return Err(error),
-                    }
-                }
-            }
+        let rules = self.lifecycle().await?;
+        let has_uploads = !self.uploads(List { limit: 1, ..List::default() }).await?.entries.is_empty();
+        let has_rules_for_versions = rules.iter().any(Rule::is_for_versions);
+        if !has_uploads && !has_rules_for_versions {
+            return Ok(());
         }
-        if rules.iter().any(Rule::is_for_versions) {
-            self.expire_versions(&rules, now_ms).await
-        } else {
-            Ok(())
+        if self.files.host.level() < LEVEL {
+            let message = format_args!(
+                "nothing expires in {} before the cluster is at level {LEVEL}: see `quorate upgrade`",
+                self.name
+            );
+            self.files.host.log(Severity::Warning, message);
+            return Ok(());
         }
+        let now_ms = self.files.reached_ms().await?;
+        if has_uploads {
+            self.expire_uploads(&rules, now_ms).await?;
+        }
+        if has_rules_for_versions {
+            self.expire_versions(&rules, now_ms).await?;
+        }
+        Ok(())
     }
 
-    async fn expire_versions(&mut self, rules: &[Rule], now_ms: u64) -> Result<(), Error> {
-        // The version before in the listing: when it was written, and how many of its key were noncurrent up to it.
-        let mut newer: Option<(String, u64, u32)> = None;
-        let mut next = Some(List::all());
-        while let Some(list) = next {
-            let page = self.versions(list).await?;
-            next = List::after(&page);
-            let mut due = Vec::with_capacity(MAX_OPERATIONS);
-            for (at, (key, entry)) in page.entries.iter().enumerate() {
-                let (rank, noncurrent) = match newer.take().filter(|(newer, ..)| newer == key) {
-                    Some((_, since_ms, count)) => {
-                        (Rank::Noncurrent { since_ms, newer_noncurrent: count }, count + 1)
-                    }
-                    None => {
-                        let following = page.entries.get(at + 1);
-                        let is_only = following.map_or(next.is_none(), |(following, _)| following != key);
-                        (Rank::Latest { is_only }, 0)
-                    }
-                };
-                newer = Some((key.clone(), entry.summary.modified_ms, noncurrent));
-                due.extend(self.deletion(rules, key, &entry.summary, rank, now_ms).await?);
-            }
-            if !due.is_empty() {
-                self.execute(Command::DeleteEach(due)).await?;
+    async fn expire_uploads(&mut self, rules: &[Rule], now_ms: u64) -> Result<(), Error> {
+        let mut next = Some(Default::default());
+        while let Some(place) = next {
+            let page = self.uploads(page_after(place)).await?;
+            next = page.next;
+            for (key, upload) in page.entries {
+                if is_upload_due(rules, &key, upload.began_ms, now_ms) {
+                    self.execute(Command::ExpireUpload { key, upload: upload.id, now_ms }).await?;
+                }
             }
         }
         Ok(())
     }
 
-    async fn deletion(
+    async fn expire_versions(&mut self, rules: &[Rule], now_ms: u64) -> Result<(), Error> {
+        let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
+        while let Some(place) = next {
+            let page = self.versions(page_after(place)).await?;
+            // By its sequence, which marks the place also when a null version has been deleted.
+            let last = page.entries.last().filter(|_| page.next.is_some());
+            next = last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
+            let mut candidates = Vec::new();
+            for (at, (key, Entry { summary, .. })) in page.entries.iter().enumerate() {
+                let newer = successor.as_ref().filter(|newer| newer.key == *key);
+                let rank = match newer {
+                    Some(newer) => {
+                        Rank::Noncurrent { since_ms: newer.modified_ms, newer_noncurrent: newer.noncurrent }
+                    }
+                    // At the end of a page it may be the only one. The bucket will know.
+                    None => Rank::Latest { is_only: page.entries.get(at + 1).is_none_or(|it| it.0 != *key) },
+                };
+                let is_due = self.is_due(rules, key, summary, rank, now_ms).await?;
+                let (sequence, modified_ms) = (summary.sequence, summary.modified_ms);
+                if is_due {
+                    let successor = newer.map(|newer| newer.sequence);
+                    candidates.push(Candidate { key: key.clone(), sequence, successor });
+                }
+                if !is_due || newer.is_none() {
+                    let noncurrent = newer.map_or(0, |newer| newer.noncurrent.saturating_add(1));
+                    successor = Some(Successor { key: key.clone(), sequence, modified_ms, noncurrent });
+                }
+            }
+            if !candidates.is_empty() {
+                self.execute(Command::ExpireVersions { candidates, now_ms }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The version's tags are read only if they decide.
+    async fn is_due(
         &mut self,
         rules: &[Rule],
         key: &str,
         version: &Summary,
         rank: Rank,
         now_ms: u64,
-    ) -> Result<Option<Delete>, Error> {
+    ) -> Result<bool, Error> {
         let due: Vec<&Rule> = rules.iter().filter(|rule| rule.is_due(key, version, rank, now_ms)).collect();
-        let tags = match !due.is_empty() && due.iter().all(|rule| !rule.tags.is_empty()) {
-            true => match self.object(key, Some(version.version())).await {
-                Ok(object) => object.attributes.tags,
-                Err(Error::NoSuchVersion) => return Ok(None),
-                Err(error) => return Err(error),
-            },
-            false => Vec::new(),
-        };
-        let is_object = matches!(rank, Rank::Latest { .. }) && !version.is_delete_marker;
-        Ok(due.iter().any(|rule| rule.tags.iter().all(|tag| tags.contains(tag))).then(|| Delete {
-            key: key.into(),
-            version: (!is_object).then(|| version.version()),
-            condition: Condition::Sequence(version.sequence),
-        }))
+        if due.is_empty() || due.iter().any(|rule| rule.tags.is_empty()) {
+            return Ok(!due.is_empty());
+        }
+        match self.object(key, Some(version.version())).await {
+            Ok(object) => Ok(due.iter().any(|rule| rule.is_for_tags(&object.attributes.tags))),
+            Err(Error::NoSuchVersion) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 }

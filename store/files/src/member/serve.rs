@@ -17,8 +17,10 @@ impl Files {
         Ok(match request {
             Request::Query { bucket, query } => Response::Answer(self.host.query(bucket, query).await?),
             Request::Execute { bucket, command } => {
-                Response::Outcome(self.host.execute(bucket, command).await?)
+                let time_ms = if command.is_dated() { self.stamp_ms().await? } else { self.wall_ms() };
+                Response::Outcome(self.host.execute_at(bucket, command, time_ms).await?)
             }
+            Request::Clock => Response::Clock { wall_ms: self.wall_ms() },
             Request::Store { block, data } => self.store(block, data).await.map(|()| Response::Done)?,
             Request::Read { block, offset, length } => {
                 Response::Data(self.read(block, offset, length).await?)

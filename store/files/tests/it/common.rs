@@ -6,6 +6,9 @@ use quorate_files::{
 };
 use quorate_kv::{MemoryStorage, State};
 
+/// The time of commands that are given none.
+pub const START_MS: u64 = 1_700_000_000_000;
+
 pub struct Bucket(pub State<MemoryStorage>);
 
 impl Bucket {
@@ -13,10 +16,14 @@ impl Bucket {
         Bucket(State::restore(MemoryStorage::default()))
     }
 
-    /// Also checks that a command is at most one revision, and none if it fails.
     pub fn apply(&mut self, command: Command) -> Result<Outcome, Error> {
+        self.apply_at(command, START_MS)
+    }
+
+    /// Also checks that a command is at most one revision, and none if it fails.
+    pub fn apply_at(&mut self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
         let before = self.0.revision();
-        let outcome = bucket::apply(&mut self.0, 1, 1_700_000_000_000, command);
+        let outcome = bucket::apply(&mut self.0, 1, time_ms, command);
         assert!(self.0.revision() - before <= i64::from(outcome.is_ok()), "{outcome:?}");
         while self.0.compact_step(100) {}
         outcome

@@ -17,7 +17,7 @@ use crate::node::groups::GroupId;
 use crate::replica::apply::{Host, SharedMachine};
 use crate::replica::conditions::{Waited, wait_for};
 use crate::replica::waiters::Waiters;
-use crate::replica::{MAX_REQUESTS, Replica, ticks};
+use crate::replica::{MAX_REQUESTS, Replica};
 
 /// Those that run on a node.
 pub type BucketReplicas = RwLock<HashMap<GroupId, Arc<BucketReplica>>>;
@@ -50,7 +50,7 @@ impl BucketReplica {
         bucket::query(&self.state.read(), query)
     }
 
-    pub async fn execute(&self, command: Command) -> Result<Outcome, Error> {
+    pub async fn execute(&self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
         let (replica, deadline) = (&self.replica, self.replica.deadline(None));
         if replica.is_stopping() {
             return Err(Error::NotHere);
@@ -63,7 +63,7 @@ impl BucketReplica {
         }
         let waiter =
             self.proposals.register(replica.leadership.leader().unwrap_or(0)).ok_or(Error::Overloaded)?;
-        let (origin, time_ms) = (replica.member(), ticks::wall_us() / 1000);
+        let origin = replica.member();
         let entry = Writer::whole(&Proposal { origin, request: waiter.number(), time_ms, command });
         if entry.len() > MAX_COMMAND_BYTES {
             return Err(Error::TooLarge);
@@ -111,7 +111,7 @@ impl Host for BucketReplica {
 
     fn on_new_leader(self: &Arc<Self>, leader: NodeId) {
         let barrier =
-            |bucket: Arc<Self>| async move { _ = bucket.execute(Command::Change(Vec::new())).await };
+            |bucket: Arc<Self>| async move { _ = bucket.execute(Command::Change(Vec::new()), 0).await };
         self.replica.fail_lost_proposals(
             self,
             |bucket| &bucket.proposals,

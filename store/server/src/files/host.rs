@@ -120,7 +120,11 @@ impl Host for NodeHost {
     }
 
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
-        Box::pin(async move { self.bucket(bucket)?.execute(command).await })
+        self.execute_at(bucket, command, ticks::wall_us() / 1000)
+    }
+
+    fn execute_at(&self, bucket: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
+        Box::pin(async move { self.bucket(bucket)?.execute(command, time_ms).await })
     }
 
     fn is_connected(&self, member: u64) -> bool {

@@ -1,0 +1,151 @@
+//! The cluster's time, as one member works it out from the clocks of the voters.
+//!
+//! An age is the difference of two times, so a wrong clock can destroy data at either end. Each end errs to its safe side:
+//!
+//! | time | is | so a minority of wrong clocks |
+//! |---|---|---|
+//! | by which things expire | the latest that a majority has reached | cannot make it too late |
+//! | with which a write is stamped | the earliest that a majority has not passed | cannot make it too early |
+//!
+//! Both are the median if the voters are odd in number and all answer. If two clocks differ and no third decides, writes get the later
+//! time and expiry the earlier, so things expire late. A lone member has only its own clock.
+//!
+//! A clock is kept as its *base*: what it showed when this member's monotonic clock showed 0. So a stamp needs no message, and a jump
+//! of this member's wall clock moves only its own vote.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use quorate_group::Now;
+
+/// Clocks that differ by no more than this agree. It is above the time that an answer may take.
+const TOLERANCE_MS: u64 = 5_000;
+
+/// After this time without a round, a write waits for one.
+const MAX_AGE_MS: u64 = 60_000;
+
+/// The bases of clocks, by member.
+pub type Bases = BTreeMap<u64, i64>;
+
+pub fn base(wall_ms: u64, monotonic_ms: u64) -> i64 {
+    wall_ms.cast_signed().saturating_sub(monotonic_ms.cast_signed())
+}
+
+pub fn own_base(now: Now) -> i64 {
+    base(now.wall_us / 1000, now.monotonic_ms)
+}
+
+/// Returns true if this member was paused, or its clock jumped, during a round that waits for `timeout_ms`. Its readings are then of
+/// an unknown age.
+pub fn is_interrupted(began: Now, ended: Now, timeout_ms: u64) -> bool {
+    ended.monotonic_ms.abs_diff(began.monotonic_ms) > timeout_ms + TOLERANCE_MS
+        || own_base(ended).abs_diff(own_base(began)) > TOLERANCE_MS
+}
+
+fn majority(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
+fn ascending(bases: &Bases) -> Vec<i64> {
+    let mut sorted: Vec<i64> = bases.values().copied().collect();
+    sorted.sort_unstable();
+    sorted
+}
+
+/// Returns true if a majority of so many voters agrees, so that the clocks of the others cannot change the result.
+pub fn is_decided(bases: &Bases, voters: usize) -> bool {
+    let agree = |some: &[i64]| some[0].abs_diff(some[some.len() - 1]) <= TOLERANCE_MS;
+    ascending(bases).windows(majority(voters)).any(agree)
+}
+
+/// The greatest base that a majority of so many voters has reached.
+pub fn reached(bases: &Bases, voters: usize) -> Option<i64> {
+    ascending(bases).into_iter().nth_back(majority(voters) - 1)
+}
+
+/// One attempt to read the clocks of all voters.
+#[derive(Clone, Copy, Debug)]
+struct Round {
+    ended: Now,
+    has_majority: bool,
+}
+
+/// What a member knows of the clocks.
+#[derive(Debug, Default)]
+pub struct Clocks {
+    /// The last reading of each voter. That of one that is down still decides between two that differ.
+    bases: Bases,
+    voters: usize,
+    last: Option<Round>,
+    /// Those that were far off after the last round.
+    far_off: BTreeSet<u64>,
+}
+
+/// What a round has found that the one before had not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// This member's wall clock has moved by so much more than its monotonic clock.
+    Jumped {
+        by_ms: i64,
+    },
+    FarOff {
+        member: u64,
+        ahead_ms: i64,
+    },
+    Agrees {
+        member: u64,
+    },
+}
+
+impl Clocks {
+    /// Take the readings of a round that ends now.
+    pub fn record(&mut self, voters: &[u64], read: &Bases, now: Now) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(self.jump_ms(now).map(|by_ms| Finding::Jumped { by_ms }));
+        self.bases.extend(read);
+        self.bases.retain(|member, _| voters.contains(member));
+        self.far_off.retain(|member| voters.contains(member));
+        self.voters = voters.len();
+        let has_majority = read.len() >= majority(voters.len());
+        self.last = Some(Round { ended: now, has_majority });
+        let Some(agreed) = self.not_passed().filter(|_| has_majority) else { return findings };
+        for (&member, base) in read {
+            if base.abs_diff(agreed) <= TOLERANCE_MS {
+                findings.extend(self.far_off.remove(&member).then_some(Finding::Agrees { member }));
+            } else if self.far_off.insert(member) {
+                findings.push(Finding::FarOff { member, ahead_ms: base.saturating_sub(agreed) });
+            }
+        }
+        findings
+    }
+
+    /// Returns true if a majority has answered in the last round, and no clock is far off.
+    pub fn is_calm(&self) -> bool {
+        self.last.is_some_and(|last| last.has_majority) && self.far_off.is_empty()
+    }
+
+    /// By how much this member's clock is ahead of the cluster's time. `None` until a majority has been read.
+    pub fn offset_ms(&self, now: Now) -> Option<i64> {
+        Some(own_base(now).saturating_sub(self.not_passed()?))
+    }
+
+    /// The time for a write. `None` if a round is needed first: after a jump of this member's clock, the others may have jumped too,
+    /// or its machine may have been suspended.
+    pub fn stamp_ms(&self, now: Now) -> Option<u64> {
+        let is_recent = |last: &Round| now.monotonic_ms.abs_diff(last.ended.monotonic_ms) <= MAX_AGE_MS;
+        let last = self.last.filter(|last| is_recent(last) && self.jump_ms(now).is_none())?;
+        let (wall_ms, ahead_ms) = (now.wall_us / 1000, self.offset_ms(now)?);
+        // Old readings alone may move a stamp only to the safe side.
+        let is_own_used = ahead_ms.unsigned_abs() <= TOLERANCE_MS || (ahead_ms > 0 && !last.has_majority);
+        Some(if is_own_used { wall_ms } else { wall_ms.saturating_sub_signed(ahead_ms) })
+    }
+
+    /// The least base that a majority has not passed.
+    fn not_passed(&self) -> Option<i64> {
+        ascending(&self.bases).get(majority(self.voters) - 1).copied()
+    }
+
+    fn jump_ms(&self, now: Now) -> Option<i64> {
+        let by_ms = own_base(now).saturating_sub(own_base(self.last?.ended));
+        (by_ms.unsigned_abs() > TOLERANCE_MS).then_some(by_ms)
+    }
+}
