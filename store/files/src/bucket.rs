@@ -2,12 +2,16 @@
 //!
 //! A command is one revision of the store, or none if it fails. So a condition and its write are one step, and a listing that is read
 //! at a revision shows each command whole or not at all.
+//!
+//! A record is removed or replaced only by a command whose conditions hold when it is applied. History is compacted only up to the
+//! revision of the sweep before the last but one.
 
 mod change;
 mod expiry;
 mod keys;
 mod listing;
 mod multipart;
+mod nulls;
 mod read;
 mod versions;
 
@@ -101,6 +105,7 @@ impl Change<'_> {
             Command::SetTags { key, version, tags } => {
                 return self.set_tags(&key, version, tags).map(|changed| Outcome::Changed([changed].into()));
             }
+            Command::IndexNullVersions => return self.index_null_versions(),
             Command::PutPart { key, upload, part } => self.put_part(&key, upload, part)?,
             Command::Abort { key, upload } => _ = self.end_upload(&key, upload)?,
             Command::SetVersioning(versioning) => {

@@ -147,6 +147,8 @@ pub enum Command {
         upload: u64,
         now_ms: u64,
     },
+    /// Builds the index of null versions, a section at a time: [`Outcome::Unfinished`] until it is complete. Level 6.
+    IndexNullVersions,
 }
 
 impl Command {
@@ -212,6 +214,8 @@ pub enum Outcome {
     Deleted(Vec<(Changed, Option<Error>)>),
     /// Its id.
     Upload(u64),
+    /// The command has done a part of its work, and should be repeated.
+    Unfinished,
 }
 
 layout!(enum Condition "condition: unknown kind" {
@@ -249,6 +253,7 @@ layout!(enum Command "command of a bucket: unknown kind" {
     14 => Sweep,
     15 => ExpireVersions { candidates, now_ms },
     16 => ExpireUpload { key, upload, now_ms },
+    17 => IndexNullVersions,
 });
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Changed { version, is_delete_marker, modified_ms, moved });
@@ -257,4 +262,5 @@ layout!(enum Outcome "outcome: unknown kind" {
     2 => Changed(changes),
     3 => Deleted(changes),
     4 => Upload(id),
+    5 => Unfinished,
 });

@@ -17,6 +17,7 @@ use crate::clocks::Clocks;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::message::{Report, Request, Response};
+use crate::object::Info;
 use crate::query::{Answer, Query};
 
 pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -78,6 +79,12 @@ pub trait Host: Send + Sync {
 
     /// A linearizable [`query`](crate::bucket::query) of this member's replica; [`Error::NotHere`] without one.
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
+
+    /// What this member's replica says of its bucket, which can be old. The group is not asked, and not woken. `None` without a
+    /// replica, or if the bucket is closed.
+    fn local_info(&self, _bucket: u32) -> Option<Info> {
+        None
+    }
 
     /// Propose a command to this member's replica, once, and wait until it is applied; [`Error::NotHere`] without one.
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;

@@ -3,6 +3,7 @@
 //! | module | does |
 //! |---|---|
 //! | `buckets` | creates, finds and deletes buckets, and takes requests to one of their replicas |
+//! | `catalog` | lists buckets |
 //! | `writer`, `download` | blobs to the replicas of a volume, and from them |
 //! | `serve` | answers other members |
 //! | `repair` | fetches the blocks that this member lacks; runs the next two |
@@ -10,16 +11,19 @@
 //! | `moves` | hands over the blocks of volumes that have left, and ends moves |
 //! | `scrub` | reads all blocks to find damage |
 //! | `expiry` | applies lifecycle rules |
+//! | `indexing` | has buckets build their index of null versions |
 //! | `time` | reads the members' clocks, by which writes are dated and things expire |
 //! | `upkeep` | runs all that, sweeps the buckets that this member leads, and watches its disks |
 //! | `admin` | what an operator asks of all members |
 
 mod admin;
 mod buckets;
+mod catalog;
 mod download;
 mod expiry;
 mod files;
 mod garbage;
+mod indexing;
 mod moves;
 mod repair;
 mod scrub;

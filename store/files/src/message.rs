@@ -51,6 +51,8 @@ pub enum Request {
     Scrub,
     /// What does the member's own clock show? Level 6.
     Clock,
+    /// When were these buckets created, as far as the member's replicas know? Level 6.
+    Dates(Vec<u32>),
 }
 
 impl Request {
@@ -73,6 +75,8 @@ pub enum Response {
     Clock {
         wall_ms: u64,
     },
+    /// Buckets, each with its time since 1970.
+    Dates(Vec<(u32, u64)>),
 }
 
 /// How a member is. Counts of events begin when it starts.
@@ -111,6 +115,7 @@ layout!(enum Request "request: unknown kind" {
     9 => Repair,
     10 => Scrub,
     11 => Clock,
+    12 => Dates(buckets),
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,
@@ -121,6 +126,7 @@ layout!(enum Response "response: unknown kind" {
     6 => Volumes(volumes),
     7 => Report(report),
     8 => Clock { wall_ms },
+    9 => Dates(dates),
 });
 layout!(struct Report {
     blocks, bytes, missing, fetched, handed_over, swept, damaged, repairs_begun, repairs_ended, scrubbed;

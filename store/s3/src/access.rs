@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use quorate_files::{Bucket, Command, Error, Files, Info};
+use quorate_files::{Bucket, Command, Error, Files};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::dto::CORSConfiguration;
 use s3s::{S3Result, s3_error};
@@ -89,12 +89,15 @@ impl Gate {
     }
 
     /// Those for which the caller has a grant.
-    pub async fn buckets(&self, caller: Caller<'_>) -> S3Result<Vec<(String, Option<Info>)>> {
+    pub async fn buckets(
+        &self,
+        caller: Caller<'_>,
+        is_wanted: impl Fn(&str) -> bool,
+        limit: usize,
+    ) -> S3Result<(Vec<(String, u64)>, bool)> {
         let caller = caller.ok_or_else(|| s3_error!(AccessDenied, "only a signed request lists buckets"))?;
         let key = self.key(&caller.access_key).await?;
-        let mut buckets = self.files.buckets().await.or_s3()?;
-        buckets.retain(|(name, _)| key.access(name).is_some());
-        Ok(buckets)
+        self.files.list_buckets(|name| is_wanted(name) && key.access(name).is_some(), limit).await.or_s3()
     }
 
     async fn policy(&self, bucket: &str) -> S3Result<Option<Arc<Policy>>> {

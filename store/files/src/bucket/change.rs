@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::limits::MAX_OPERATIONS;
 
 /// The store, whatever its storage.
-trait Store {
+pub trait Store {
     fn value(&self, key: &[u8], revision: i64) -> Option<Bytes>;
 
     fn scan(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool);
@@ -39,7 +39,7 @@ impl<S: Storage> Store for State<S> {
 /// The store at one revision.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
-    store: &'a dyn Store,
+    pub store: &'a dyn Store,
     pub revision: i64,
 }
 
@@ -102,6 +102,8 @@ pub struct Change<'a> {
     writes: BTreeMap<Vec<u8>, Option<Bytes>>,
     /// By how many the records that name a blob change.
     references: BTreeMap<Blob, i64>,
+    /// By name, what the command has found or written of noncurrent null versions.
+    pub nulls: BTreeMap<Vec<u8>, Option<u64>>,
     stored_settings: Settings,
     pub settings: Settings,
     pub time_ms: u64,
@@ -120,6 +122,7 @@ impl<'a> Change<'a> {
             before,
             writes: BTreeMap::new(),
             references: BTreeMap::new(),
+            nulls: BTreeMap::new(),
             stored_settings: settings.clone(),
             settings,
             time_ms,

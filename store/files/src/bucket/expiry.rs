@@ -35,7 +35,7 @@ impl Change<'_> {
                     _ = change.write(name, None, &Condition::Always)?
                 }
                 // It is neither the latest object nor a marker above one, so no other version becomes the latest.
-                Some(stored) => change.erase(stored),
+                Some(stored) => change.erase(name, stored)?,
                 None => {}
             }
             Ok(())

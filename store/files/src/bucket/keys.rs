@@ -5,6 +5,8 @@
 //! | `s` | [`Settings`] |
 //! | `o`, name | the latest version of an object, unless that is a delete marker |
 //! | `v`, name with end, inverted sequence | any other version, newest first |
+//! | `n`, name | the sequence of the null version, if that is under `v` |
+//! | `i` | how far `n` is complete. Without it there is no `n` |
 //! | `u`, name with end, id | a multipart upload |
 //! | `p`, upload's id, number | a part |
 //! | `b`, blob's id, number of blocks | how many records name the blob |
@@ -19,15 +21,17 @@ use alloc::vec::Vec;
 use quorate_protocol::layout;
 
 use crate::blob::{Blob, BlobId};
-use crate::object::{VersionId, Versioning};
+use crate::object::Versioning;
 
 pub const SETTINGS: &[u8] = b"s";
 pub const LIFECYCLE: &[u8] = b"l";
+pub const INDEXED: &[u8] = b"i";
 pub const LATEST: u8 = b'o';
 pub const NONCURRENT: u8 = b'v';
 pub const UPLOAD: u8 = b'u';
 pub const BLOB: u8 = b'b';
 pub const RESERVATION: u8 = b'r';
+const NULL: u8 = b'n';
 const PART: u8 = b'p';
 const DOCUMENT: u8 = b'd';
 
@@ -67,17 +71,8 @@ pub fn name_in(key: &[u8]) -> Vec<u8> {
     key.iter().skip(1).map_while(|byte| byte.checked_sub(1)).collect()
 }
 
-/// The keys that may have a version of an object, the likeliest first. `with_prefix` lists keys.
-pub fn of_version(
-    name: &[u8],
-    version: VersionId,
-    with_prefix: impl FnOnce(&[u8]) -> Vec<Vec<u8>>,
-) -> impl Iterator<Item = Vec<u8>> {
-    let others = match version {
-        VersionId::Number(sequence) => [noncurrent(name, sequence)].into(),
-        VersionId::Null => with_prefix(&of_name(NONCURRENT, name)),
-    };
-    [latest(name)].into_iter().chain(others)
+pub fn null(name: &[u8]) -> Vec<u8> {
+    [&[NULL], name].concat()
 }
 
 pub fn noncurrent(name: &[u8], sequence: u64) -> Vec<u8> {

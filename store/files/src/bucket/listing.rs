@@ -26,10 +26,18 @@ impl View<'_> {
     }
 
     pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
+        // The next name of each table is kept until the page reaches it. At an earlier revision a seek passes every deleted version on
+        // its way, which must not be repeated for each name of the other table.
+        let (mut latest, mut other) = (Some(Vec::new()), Some(Vec::new()));
         let next = |from: &[u8]| {
-            let names =
-                [self.next_latest(from, &list.prefix), self.next_in(keys::NONCURRENT, from, &list.prefix)];
-            names.into_iter().flatten().min()
+            let is_reached = |name: &Option<Vec<u8>>| name.as_deref().is_some_and(|name| name <= from);
+            if is_reached(&latest) {
+                latest = self.next_latest(from, &list.prefix);
+            }
+            if is_reached(&other) {
+                other = self.next_in(keys::NONCURRENT, from, &list.prefix);
+            }
+            latest.iter().chain(&other).min().cloned()
         };
         self.page(list, next, |name, after, limit| self.versions_of(name, after, limit))
     }
@@ -66,12 +74,16 @@ impl View<'_> {
 
     /// The key of a version in the store.
     pub fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Vec<u8>>, Error> {
-        for key in keys::of_version(name, version, |prefix| self.keys(prefix, prefix, usize::MAX)) {
-            if self.get::<Summary>(&key)?.is_some_and(|summary| summary.version() == version) {
-                return Ok(Some(key));
-            }
+        let has_it = |key: &[u8]| Ok(self.get::<Summary>(key)?.is_some_and(|it| it.version() == version));
+        if has_it(&keys::latest(name))? {
+            return Ok(Some(keys::latest(name)));
         }
-        Ok(None)
+        let sequence = match version {
+            VersionId::Number(sequence) => Some(sequence),
+            VersionId::Null => self.noncurrent_null(name)?,
+        };
+        let Some(key) = sequence.map(|sequence| keys::noncurrent(name, sequence)) else { return Ok(None) };
+        Ok(has_it(&key)?.then_some(key))
     }
 
     fn versions_of(&self, name: &[u8], after: Option<VersionId>, limit: usize) -> Entries<Entry> {
@@ -104,7 +116,7 @@ impl View<'_> {
     fn page<T>(
         &self,
         list: &List,
-        next: impl Fn(&[u8]) -> Option<Vec<u8>>,
+        mut next: impl FnMut(&[u8]) -> Option<Vec<u8>>,
         entries: impl Fn(&[u8], Option<VersionId>, usize) -> Entries<T>,
     ) -> Result<Page<T>, Error> {
         let mut page = Page { entries: Vec::new(), folders: Vec::new(), next: None, revision: self.revision };
@@ -148,4 +160,49 @@ impl<T> Page<T> {
 fn folder_of<'a>(name: &'a str, list: &List) -> Option<&'a str> {
     let rest = name.strip_prefix(&list.prefix).filter(|_| !list.delimiter.is_empty())?;
     name.get(..list.prefix.len() + rest.find(&list.delimiter)? + list.delimiter.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use core::cell::Cell;
+
+    use bytes::Bytes;
+    use quorate_kv::{KeyRange, MemoryStorage, State};
+
+    use super::*;
+    use crate::bucket::apply;
+    use crate::bucket::change::Store;
+    use crate::command::{Command, Condition, NewObject, Operation};
+    use crate::object::{Attributes, Content};
+
+    /// Counts the seeks that can pass the noncurrent versions of any name.
+    struct Counting(State<MemoryStorage>, Cell<usize>);
+
+    impl Store for Counting {
+        fn value(&self, key: &[u8], revision: i64) -> Option<Bytes> {
+            self.0.value(key, revision)
+        }
+
+        fn scan(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
+            self.1.set(self.1.get() + usize::from(prefix == [keys::NONCURRENT]));
+            self.0.scan(from, prefix, revision, visit);
+        }
+
+        fn count_present(&self, range: &KeyRange) -> u64 {
+            self.0.count_present(range)
+        }
+    }
+
+    #[test]
+    fn a_page_passes_the_deleted_versions_of_a_later_name_once() {
+        let mut store = Counting(State::restore(MemoryStorage::default()), Cell::new(0));
+        let content = Content::Inline(Bytes::new());
+        let object = NewObject { etag: String::new(), attributes: Attributes::default(), content };
+        let put = |key| Operation::Put { key, object: object.clone(), condition: Condition::Always };
+        let puts = (0..100).map(|number| put(alloc::format!("{number}"))).collect();
+        apply(&mut store.0, 1, 1, Command::Change(puts)).expect("they are written");
+        let view = View { store: &store, revision: store.0.revision() };
+        let page = view.versions(&List { limit: MAX_PAGE, ..List::default() }).expect("a page");
+        assert_eq!((page.entries.len(), store.1.get()), (100, 1));
+    }
 }

@@ -111,20 +111,20 @@ impl Change<'_> {
             self.remove(key.clone());
             match old.summary.is_null && versioning != Versioning::Enabled {
                 true => self.refer(old.content.blobs(), -1),
-                false => self.put(keys::noncurrent(name, old.summary.sequence), &old),
+                false => self.put_noncurrent(name, &old)?,
             }
         }
         if versioning == Versioning::Suspended
             && let Some(null) = self.find(name, VersionId::Null)?
         {
-            self.erase(null);
+            self.erase(name, null)?;
         }
         let object = self.version_of(new);
         self.refer(object.content.blobs(), 1);
         match object.summary.is_delete_marker {
             false => self.put(key, &object),
             true if versioning == Versioning::Off => return Ok(Changed::default()),
-            true => self.put(keys::noncurrent(name, object.summary.sequence), &object),
+            true => self.put_noncurrent(name, &object)?,
         }
         Ok(self.changed(&object.summary))
     }
@@ -147,20 +147,28 @@ impl Change<'_> {
         Object { summary, attributes, content }
     }
 
-    fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Stored>, Error> {
-        for key in keys::of_version(name, version, |prefix| self.keys(prefix, usize::MAX)) {
-            if let Some(object) =
-                self.get::<Object>(&key)?.filter(|object| object.summary.version() == version)
-            {
-                return Ok(Some((key, object)));
-            }
+    fn find(&mut self, name: &[u8], version: VersionId) -> Result<Option<Stored>, Error> {
+        let at = |change: &Self, key: Vec<u8>| {
+            let object = change.get::<Object>(&key)?.filter(|object| object.summary.version() == version);
+            Ok(object.map(|object| (key, object)))
+        };
+        if let Some(latest) = at(self, keys::latest(name))? {
+            return Ok(Some(latest));
         }
-        Ok(None)
+        let sequence = match version {
+            VersionId::Number(sequence) => Some(sequence),
+            VersionId::Null => self.noncurrent_null(name)?,
+        };
+        sequence.map_or(Ok(None), |sequence| at(self, keys::noncurrent(name, sequence)))
     }
 
-    pub fn erase(&mut self, (key, object): Stored) {
-        self.remove(key);
+    pub fn erase(&mut self, name: &[u8], (key, object): Stored) -> Result<(), Error> {
         self.refer(object.content.blobs(), -1);
+        if key != keys::latest(name) {
+            return self.remove_noncurrent(name, &object.summary);
+        }
+        self.remove(key);
+        Ok(())
     }
 
     fn delete(&mut self, Delete { key, version, condition }: &Delete) -> Result<Changed, Error> {
@@ -170,13 +178,13 @@ impl Change<'_> {
         condition.check(found.as_ref().map(|(_, object)| &object.summary))?;
         let Some(found) = found else { return Ok(Changed { version: Some(version), ..Changed::default() }) };
         let changed = self.changed(&found.1.summary);
-        self.erase(found);
+        self.erase(name, found)?;
         // The version before may be the latest now.
         if self.get::<Summary>(&keys::latest(name))?.is_none()
             && let Some(key) = self.keys(&keys::of_name(keys::NONCURRENT, name), 1).pop()
             && let Some(object) = self.get::<Object>(&key)?.filter(|object| !object.summary.is_delete_marker)
         {
-            self.remove(key);
+            self.remove_noncurrent(name, &object.summary)?;
             self.put(keys::latest(name), &object);
         }
         Ok(changed)

@@ -61,23 +61,6 @@ impl Files {
         self.host.directory().of_kind(GroupKind::Bucket).map(handle).collect()
     }
 
-    /// By name. One that does not answer has no [`Info`].
-    ///
-    /// # Errors
-    /// The directory cannot be read.
-    pub async fn buckets(&self) -> Result<Vec<(String, Option<Info>)>, Error> {
-        self.host.confirm_directory().await?;
-        let mut listed = Vec::new();
-        for (name, mut bucket) in self.known_buckets().into_iter().filter(|(name, _)| !name.starts_with('.'))
-        {
-            match bucket.info().await {
-                Err(Error::NoSuchBucket) => {}
-                info => listed.push((name, info.ok())),
-            }
-        }
-        Ok(listed)
-    }
-
     /// The first bucket brings the volumes.
     ///
     /// # Errors
@@ -114,9 +97,9 @@ impl Files {
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
         bucket.execute(Command::Close).await?;
-        // If this fails, the next request for the bucket repeats it.
-        _ = self.host.change_directory(KeyspaceChange::Remove { id: bucket.id }).await;
-        Ok(())
+        // Listings go by the directory, so the deletion is not complete before. If this fails, the next request for the bucket repeats it.
+        let removed = self.host.change_directory(KeyspaceChange::Remove { id: bucket.id }).await;
+        removed.map_err(|_| Error::OutcomeUnknown)
     }
 }
 
@@ -198,7 +181,7 @@ impl Bucket {
         }
     }
 
-    fn entry(&self) -> Option<Keyspace> {
+    pub(super) fn entry(&self) -> Option<Keyspace> {
         self.files.host.directory().get(&self.name).filter(|group| group.id == self.id).cloned()
     }
 

@@ -20,6 +20,7 @@ impl Files {
                 let time_ms = if command.is_dated() { self.stamp_ms().await? } else { self.wall_ms() };
                 Response::Outcome(self.host.execute_at(bucket, command, time_ms).await?)
             }
+            Request::Dates(buckets) => Response::Dates(self.own_dates(buckets)),
             Request::Clock => Response::Clock { wall_ms: self.wall_ms() },
             Request::Store { block, data } => self.store(block, data).await.map(|()| Response::Done)?,
             Request::Read { block, offset, length } => {

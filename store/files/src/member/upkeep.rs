@@ -30,6 +30,7 @@ impl Files {
             Box::pin(self.clone().run_scrub()),
             Box::pin(self.clone().watch()),
             Box::pin(self.clone().watch_clocks()),
+            Box::pin(self.clone().run_indexing()),
             Box::pin(self.clone().run_as_leader(self.options.sweep_ms, sweep)),
             Box::pin(self.clone().run_as_leader(self.options.expiry_ms, expire)),
         ]

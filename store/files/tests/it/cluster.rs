@@ -7,8 +7,8 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use quorate_files::{
-    Answer, BlockId, Call, Command, Error, Files, Host, Options, Outcome, Query, Request, Room, Severity,
-    Shared, Task,
+    Answer, BlockId, Call, Command, Error, Files, Host, Info, Options, Outcome, Query, Request, Room,
+    Severity, Shared, Task,
 };
 use quorate_group::Now;
 use quorate_kv::{Directory, GroupKind, Keyspace, KeyspaceChange, Member, Members};
@@ -29,9 +29,19 @@ pub struct World {
     pub overtaking: Vec<Command>,
     /// Requests between members.
     pub calls: usize,
+    /// Linearizable ones, which wake a group.
+    pub queries: usize,
+    /// Changes of the directory fail.
+    pub is_directory_stuck: bool,
     pub log: Vec<String>,
     directory: BTreeMap<String, Keyspace>,
     shared: BTreeMap<u64, Arc<Mutex<Shared>>>,
+}
+
+impl World {
+    fn replicas(&self, bucket: u32) -> Vec<u64> {
+        self.directory.values().filter(|group| group.id == bucket).flat_map(|group| group.serving()).collect()
+    }
 }
 
 /// Members have the ids from 1 on.
@@ -79,6 +89,15 @@ impl Cluster {
         panic!("it does not end");
     }
 
+    /// Runs a member's background tasks for a time.
+    pub fn run_tasks(&self, member: u64, ms: u64) {
+        let (mut tasks, until) = (self.member(member).tasks(), self.world().elapsed_ms + ms);
+        self.run(poll_fn(|context| {
+            assert!(tasks.iter_mut().all(|task| task.as_mut().poll(context).is_pending()));
+            if self.world().elapsed_ms < until { Poll::Pending } else { Poll::Ready(()) }
+        }));
+    }
+
     /// A command for the bucket `b`, through a member.
     pub fn execute(&self, member: u64, command: Command) -> Result<Outcome, Error> {
         self.run(async { self.member(member).bucket("b").await?.execute(command).await })
@@ -118,6 +137,9 @@ impl Host for Process {
     }
     fn change_directory(&self, change: KeyspaceChange) -> Task<'_, Result<(), Error>> {
         let KeyspaceChange::Remove { id } = change else { panic!("{change:?}") };
+        if self.cluster.world().is_directory_stuck {
+            return at_once(Err(Error::Unavailable));
+        }
         self.cluster.world().directory.retain(|_, group| group.id != id);
         at_once(Ok(()))
     }
@@ -127,11 +149,24 @@ impl Host for Process {
     fn write_quorum(&self) -> u32 {
         0
     }
-    fn leads(&self, _: u32) -> bool {
-        false
+    fn leads(&self, group: u32) -> bool {
+        self.directory().iter().any(|(_, bucket)| bucket.id == group && bucket.replicas[0] == self.id)
     }
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>> {
-        at_once(self.cluster.world().buckets[&bucket].query(query))
+        let mut world = self.cluster.world();
+        world.queries += 1;
+        let replicas = world.replicas(bucket);
+        // A bucket at all members always answers, so that tests can take away the majority of the voters alone.
+        let is_stuck = replicas.len() < world.ahead_ms.len()
+            && 2 * replicas.iter().filter(|member| world.down.contains(member)).count() > replicas.len();
+        if is_stuck { Box::pin(pending()) } else { at_once(world.buckets[&bucket].query(query)) }
+    }
+    fn local_info(&self, bucket: u32) -> Option<Info> {
+        let world = self.cluster.world();
+        match world.buckets[&bucket].query(Query::Info) {
+            Ok(Answer::Info(info)) if world.replicas(bucket).contains(&self.id) => Some(info),
+            _ => None,
+        }
     }
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
         self.execute_at(bucket, command, self.now().wall_us / 1000)

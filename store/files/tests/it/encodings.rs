@@ -128,6 +128,35 @@ fn commands_records_and_messages() {
 }
 
 #[test]
+fn expiry_the_index_of_null_versions_clocks_and_dates() {
+    fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
+        let form = Form::of(|sample| format!("{sample:?}"));
+        encodings::check(&format!("tests/encodings/{name}-level-6.txt"), &form, samples);
+    }
+    let candidate = |successor| Candidate { key: "k".into(), sequence: 1, successor };
+    let commands = [
+        Command::ExpireVersions { candidates: vec![candidate(None), candidate(Some(2))], now_ms: 3 },
+        Command::ExpireUpload { key: "k".into(), upload: 1, now_ms: 2 },
+        Command::IndexNullVersions,
+    ];
+    check("commands", commands);
+    check("requests", [Request::Clock, Request::Dates(vec![1, 2])]);
+    let unfinished = Response::Outcome(Outcome::Unfinished);
+    check("responses", [Response::Clock { wall_ms: 1 }, Response::Dates(vec![(1, 2)]), unfinished]);
+
+    let (mut bucket, write) = (Bucket::new(), put("k", blob(1, 0), Condition::Always));
+    bucket.change(write.clone()).expect("a null version");
+    bucket.apply(Command::SetVersioning(Versioning::Enabled)).expect("versioning");
+    bucket.apply(Command::Change(vec![write; MAX_OPERATIONS])).expect("a section of versions");
+    for expected in [Outcome::Unfinished, Outcome::Done] {
+        assert_eq!(bucket.apply(Command::IndexNullVersions), Ok(expected));
+        let range = KeyRange { key: "i".into(), end: "o".into() };
+        let records = bucket.0.range(&Range { range, ..Range::default() }).expect("the present").kvs;
+        check("records", records.into_iter().map(|record| (record.key, record.value)));
+    }
+}
+
+#[test]
 fn the_key_of_a_block_has_the_order_of_its_id() {
     let block = BlockId { volume: 1, bucket: 2, epoch: 3, nonce: 4 << 32 | 5, index: 6 };
     assert_eq!(block.to_key(), [0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4, 0, 0, 0, 5, 0, 0, 0, 6]);

@@ -265,3 +265,13 @@ fn a_clock_that_no_majority_has_checked_neither_dates_nor_expires() {
     assert_eq!(cluster.execute(1, write()), Err(Error::Unavailable));
     assert_eq!((cluster.sweep(1), cluster.versions().len()), (Err(Error::Unavailable), 1));
 }
+
+#[test]
+fn a_member_that_writes_nothing_warns_of_another_clock_and_says_when_it_is_right() {
+    let cluster = Cluster::new(&[0, 0, YEAR_MS]);
+    cluster.run_tasks(2, 100);
+    cluster.world().ahead_ms.insert(3, 0);
+    cluster.run_tasks(2, 100);
+    let log: Vec<_> = cluster.world().log.iter().filter(|line| line.contains("member 3")).cloned().collect();
+    assert!(matches!(&log[..], [off, right] if off.contains("ahead") && right.contains("agrees")), "{log:?}");
+}

@@ -1,7 +1,9 @@
 //! Tests of the bucket's state machine. What a member does around it is mostly tested by the simulator's world of files.
 
+mod catalog;
 mod cluster;
 mod common;
+mod costs;
 mod encodings;
 mod expiry;
 mod member;

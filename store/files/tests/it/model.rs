@@ -194,6 +194,10 @@ fn write(random: &mut Random, bucket: &mut Bucket, model: &mut Model) {
         model.versioning = if random.percent(50) { Versioning::Enabled } else { Versioning::Suspended };
         assert_eq!(bucket.apply(Command::SetVersioning(model.versioning)), Ok(Outcome::Done));
     }
+    // So some seeds have the index from the start, some get it late, and some never.
+    if random.percent(3) {
+        assert_eq!(bucket.apply(Command::IndexNullVersions), Ok(Outcome::Done));
+    }
     let operations: Vec<_> = (0..random.between(1, 3)).map(|_| operation(random, model)).collect();
     let (mut changed, first) = (model.clone(), bucket.0.revision() as u64 * 1000);
     let expected =
@@ -235,6 +239,9 @@ fn a_bucket_is_like_its_model_and_a_listing_shows_one_moment() {
                 let is_latest =
                     matches!(&read, Ok(Answer::Object(object)) if object.summary.version() == versions[0].id);
                 assert!(is_latest, "seed {seed}: {read:?}");
+                let null = bucket.query(Query::Object { key: key.clone(), version: Some(VersionId::Null) });
+                let has_null = versions.iter().any(|version| version.id == VersionId::Null);
+                assert_eq!(null.is_ok(), has_null, "seed {seed}: {null:?}");
             }
         }
     }

@@ -10,6 +10,7 @@ mod lifecycle;
 mod listings;
 mod moves;
 mod packs;
+mod released;
 mod repair;
 mod settings;
 mod space;

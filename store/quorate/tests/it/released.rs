@@ -28,7 +28,7 @@ fn releases() -> Vec<PathBuf> {
     found
 }
 
-fn program_of(release: &Path, directory: &Path) -> PathBuf {
+pub fn program_of(release: &Path, directory: &Path) -> PathBuf {
     let program = directory.join("quorate");
     // A file that this process writes is open in the forks of other tests, too, and cannot be run meanwhile.
     let mut unpack = Command::new("sh");
@@ -54,7 +54,7 @@ fn members_are_upgraded_one_by_one_and_back(protocol: &str) {
 }
 
 /// Unpacks the data directories of three members.
-fn unpack(release: &Path, protocol: &str, into: &Path) {
+pub fn unpack(release: &Path, protocol: &str, into: &Path) {
     let archive = release.join(format!("{protocol}.tar.zst"));
     let unpacked = Command::new("tar")
         .args(["--zstd", "-xf"])

@@ -48,17 +48,17 @@ impl Call<'_> {
             Some(limit @ 1..) => limit as usize,
             Some(_) => return Err(s3_error!(InvalidArgument, "max-buckets must be at least 1")),
         };
-        let mut buckets = self.gate.buckets(self.caller()).await?;
-        let prefix = input.prefix.as_deref().unwrap_or_default();
-        buckets
-            .retain(|(name, _)| name.starts_with(prefix) && Some(name) > input.continuation_token.as_ref());
-        let continuation_token = (buckets.len() > limit).then(|| buckets[limit - 1].0.clone());
-        let listed = |(name, info): (String, Option<Info>)| dto::Bucket {
+        let (prefix, after) =
+            (input.prefix.as_deref().unwrap_or_default(), input.continuation_token.as_deref());
+        let is_wanted = |name: &str| name.starts_with(prefix) && Some(name) > after;
+        let (buckets, has_more) = self.gate.buckets(self.caller(), is_wanted, limit).await?;
+        let continuation_token = buckets.last().filter(|_| has_more).map(|(name, _)| name.clone());
+        let listed = |(name, created_ms)| dto::Bucket {
             name: Some(name),
-            creation_date: Some(timestamp(info.map_or(0, |info| info.created_ms))),
+            creation_date: Some(timestamp(created_ms)),
             bucket_region: None,
         };
-        let buckets = Some(buckets.into_iter().take(limit).map(listed).collect());
+        let buckets = Some(buckets.into_iter().map(listed).collect());
         Ok(ListBucketsOutput { buckets, continuation_token, owner: Some(owner()), prefix: input.prefix })
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate_api::ApiError;
 use quorate_files::bucket::{self, Applied, Buckets};
-use quorate_files::{Answer, Command, Error, MAX_COMMAND_BYTES, Outcome, Proposal, Query};
+use quorate_files::{Answer, Command, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query};
 use quorate_kv::State;
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{DropReason, NodeId};
@@ -48,6 +48,14 @@ impl BucketReplica {
     pub async fn query(&self, query: &Query) -> Result<Answer, Error> {
         self.replica.confirm_read().await.map_err(unavailable)?;
         bucket::query(&self.state.read(), query)
+    }
+
+    /// See [`Host::local_info`](quorate_files::Host::local_info).
+    pub fn local_info(&self) -> Option<Info> {
+        match bucket::query(&self.state.read(), &Query::Info) {
+            Ok(Answer::Info(info)) => Some(info),
+            _ => None,
+        }
     }
 
     pub async fn execute(&self, command: Command, time_ms: u64) -> Result<Outcome, Error> {

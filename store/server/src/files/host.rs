@@ -8,8 +8,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_blocks::DiskBlocks;
 use quorate_files::{
-    Answer, BlockId, Command, Error, Files, Host, Options, Outcome, Query, Request, Response, Room, Severity,
-    Shared, Task,
+    Answer, BlockId, Command, Error, Files, Host, Info, Options, Outcome, Query, Request, Response, Room,
+    Severity, Shared, Task,
 };
 use quorate_group::Now;
 use quorate_keyspace::request::level_of;
@@ -117,6 +117,10 @@ impl Host for NodeHost {
 
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>> {
         Box::pin(async move { self.bucket(bucket)?.query(&query).await })
+    }
+
+    fn local_info(&self, bucket: u32) -> Option<Info> {
+        self.bucket(bucket).ok()?.local_info()
     }
 
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {

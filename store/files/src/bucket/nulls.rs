@@ -1,0 +1,106 @@
+//! Finds a key's null version among its noncurrent ones. Its id does not tell its place, so it has an index.
+//!
+//! Release 0.3 keeps no such index, and all replicas must have the same state. So the log says when a bucket begins one: with its first
+//! [`Command::IndexNullVersions`](crate::Command::IndexNullVersions). From then on every command keeps it, and each of these commands
+//! adds a section of the older versions. Only those that no section has reached yet are searched.
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+
+use super::change::{Change, View};
+use super::keys;
+use crate::command::Outcome;
+use crate::error::Error;
+use crate::object::{Object, Summary};
+
+/// Versions that one command reads for the index.
+const SECTION: usize = 1000;
+
+/// The noncurrent versions that the index is complete for.
+enum Indexed {
+    /// Those before this key of the store.
+    Before(Bytes),
+    All,
+}
+
+layout!(enum Indexed "index of null versions: unknown state" { 1 => Before(key), 2 => All });
+
+impl View<'_> {
+    /// The sequence of the null version, if that is not the latest object.
+    pub fn noncurrent_null(&self, name: &[u8]) -> Result<Option<u64>, Error> {
+        if let Some(sequence) = self.get(&keys::null(name))? {
+            return Ok(Some(sequence));
+        }
+        let Some(from) = self.first_unindexed()? else { return Ok(None) };
+        let mut found = Ok(None);
+        self.scan(&from, &keys::of_name(keys::NONCURRENT, name), |key| {
+            found = self.sequence_if_null(key);
+            found == Ok(None)
+        });
+        found
+    }
+
+    /// `None` if the index is complete.
+    fn first_unindexed(&self) -> Result<Option<Bytes>, Error> {
+        Ok(match self.get(keys::INDEXED)? {
+            None => Some(Bytes::new()),
+            Some(Indexed::Before(key)) => Some(key),
+            Some(Indexed::All) => None,
+        })
+    }
+
+    fn sequence_if_null(&self, key: &[u8]) -> Result<Option<u64>, Error> {
+        Ok(self.get::<Summary>(key)?.filter(|version| version.is_null).map(|version| version.sequence))
+    }
+}
+
+impl Change<'_> {
+    /// [`View::noncurrent_null`], with what the command has written. A key is searched at most once.
+    pub fn noncurrent_null(&mut self, name: &[u8]) -> Result<Option<u64>, Error> {
+        if let Some(known) = self.nulls.get(name) {
+            return Ok(*known);
+        }
+        let found = self.before.noncurrent_null(name)?;
+        self.nulls.insert(name.into(), found);
+        Ok(found)
+    }
+
+    /// Store any version but the latest object.
+    pub fn put_noncurrent(&mut self, name: &[u8], version: &Object) -> Result<(), Error> {
+        let Summary { sequence, is_null, .. } = version.summary;
+        self.put(keys::noncurrent(name, sequence), version);
+        if is_null { self.set_null(name, Some(sequence)) } else { Ok(()) }
+    }
+
+    pub fn remove_noncurrent(&mut self, name: &[u8], version: &Summary) -> Result<(), Error> {
+        self.remove(keys::noncurrent(name, version.sequence));
+        if version.is_null { self.set_null(name, None) } else { Ok(()) }
+    }
+
+    fn set_null(&mut self, name: &[u8], sequence: Option<u64>) -> Result<(), Error> {
+        self.nulls.insert(name.into(), sequence);
+        if self.get::<Indexed>(keys::INDEXED)?.is_some() {
+            match sequence {
+                Some(sequence) => self.put(keys::null(name), &sequence),
+                None => self.remove(keys::null(name)),
+            }
+        }
+        Ok(())
+    }
+
+    pub fn index_null_versions(&mut self) -> Result<Outcome, Error> {
+        let Some(from) = self.before.first_unindexed()? else { return Ok(Outcome::Done) };
+        let section = self.before.keys(&from, &[keys::NONCURRENT], SECTION);
+        for key in &section {
+            if let Some(sequence) = self.before.sequence_if_null(key)? {
+                self.put(keys::null(&keys::name_in(key)), &sequence);
+            }
+        }
+        let (indexed, outcome) = match section.get(SECTION - 1) {
+            Some(last) => (Indexed::Before(keys::after(last).into()), Outcome::Unfinished),
+            None => (Indexed::All, Outcome::Done),
+        };
+        self.put(keys::INDEXED.into(), &indexed);
+        Ok(outcome)
+    }
+}
