@@ -41,7 +41,7 @@ def isolate(folder: str) -> None:
 def main(folder: str) -> int:
     arguments = parse_arguments()
     isolate(folder)
-    from s3_acceptance import buckets, clients, extensions, objects, rights, wire
+    from s3_acceptance import buckets, clients, denials, documents, extensions, objects, rights, sources, wire
     from s3_acceptance.setting import Check, Setting
 
     def run(number: int, check: Check) -> bool:
@@ -63,7 +63,7 @@ def main(folder: str) -> int:
         )
         return not failure
 
-    modules = [wire, clients, objects, buckets, rights, extensions]
+    modules = [wire, clients, objects, buckets, rights, denials, documents, sources, extensions]
     named = [(check, {check.__name__, it.__name__.split(".")[-1]}) for it in modules for check in it.CHECKS]
     if unknown := set(arguments.checks).difference(*(names for _, names in named)):
         sys.exit(f"there is no check {', '.join(unknown)}")

@@ -99,6 +99,15 @@ class Signer:
         credential = f"Credential={self.id}/{self.scope}, SignedHeaders={names}, Signature={signature}"
         return headers | {"authorization": f"AWS4-HMAC-SHA256 {credential}"}
 
+    def presign(self, method: str, host: str, path: str, query: Headers, seconds: int = 60) -> str:
+        """With everything in the query, as JavaScript's SDK does it."""
+        own = {"Algorithm": "AWS4-HMAC-SHA256", "Credential": f"{self.id}/{self.scope}", "Date": self.date}
+        own |= {"Expires": str(seconds), "SignedHeaders": "host"}
+        pairs = sorted((query | {f"X-Amz-{name}": value for name, value in own.items()}).items())
+        text = "&".join(f"{name}={quote(value, safe='')}" for name, value in pairs)
+        canonical = "\n".join([method, path, text, f"host:{host}\n", "host", "UNSIGNED-PAYLOAD"])
+        return f"{path}?{text}&X-Amz-Signature={self.sign('', sha256(canonical.encode()))}"
+
     def chunk(self, data: bytes) -> bytes:
         signature = self.sign("-PAYLOAD", self.previous, sha256(b""), sha256(data))
         return f"{len(data):x};chunk-signature={signature}\r\n".encode() + data + b"\r\n"
@@ -161,6 +170,17 @@ class Setting:
             if versions := [{"Key": entry["Key"], "VersionId": entry["VersionId"]} for entry in entries]:
                 self.s3.delete_objects(Bucket=name, Delete={"Objects": versions, "Quiet": True})
         self.s3.delete_bucket(Bucket=name)
+
+    def set_policy(self, *statements: tuple[str, str, str]) -> None:
+        """Each has an effect, an action, and what follows the bucket in its resource. They are for everybody."""
+        written = [
+            {"Effect": effect, "Principal": "*", "Action": f"s3:{action}", "Resource": f"arn:aws:s3:::{self.bucket}{rest}"}
+            for effect, action, rest in statements
+        ]
+        self.s3.put_bucket_policy(Bucket=self.bucket, Policy=json.dumps({"Statement": written}))
+
+    def enable_versioning(self) -> None:
+        self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
 
     def create_key(self, *grants: str, is_deleted: bool = True) -> Key:
         made = json.loads(run(*self.quorate, "files", "key", "create", self.bucket, *grants, "-w", "json"))

@@ -144,6 +144,12 @@ def presigned_urls(it: Setting) -> None:
     same(it.s3.head_object(**it.at("b"))["Metadata"], {"by": "url"})
 
 
+def lifetime_of_a_url(it: Setting) -> None:
+    it.put("a")
+    for seconds, code in [(604_800, "200"), (604_801, "AuthorizationQueryParametersError")]:
+        same(it.unsigned("GET", Signer(it.key).presign("GET", it.host, f"/{it.bucket}/a", {}, seconds)).code, code)
+
+
 def forms(it: Setting) -> None:
     for version in ["s3", "s3v4"]:
         sign = it.client(signature_version=version).generate_presigned_post
@@ -199,6 +205,7 @@ CHECKS: list[Check] = [
     signed_chunks,
     signatures,
     presigned_urls,
+    lifetime_of_a_url,
     forms,
     virtual_hosts,
     unsupported_features,

@@ -2,16 +2,25 @@
 //!
 //! The first that applies decides:
 //! 1. The root key may do everything.
-//! 2. A key with `admin` may read, write and delete the policy, so that nobody locks themselves out.
+//! 2. Keys with `admin`, and no others, read, write and delete the policy, so that nobody is locked out.
 //! 3. What the bucket's policy denies is denied.
 //! 4. What a grant or the policy allows is allowed.
+//!
+//! A grant allows an action under all its names, so a denial must hold for all of them, too:
+//!
+//! | a denial of | also refuses |
+//! |---|---|
+//! | an action on an object | that action on its null version and on its current version, named by their ids |
+//! | `DeleteObjectVersion` | a delete or a rename that leaves no version behind: one while versioning is not enabled |
+//! | `ListBucket` | the listing of versions |
+//! | `GetObjectTagging`, `PutObjectTagging` | a copy or a rename that takes tags along |
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use quorate_files::{Bucket, Command, Error, Files};
+use quorate_files::{Bucket, Command, Condition, Error, Files, VersionId, Versioning};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::dto::CORSConfiguration;
-use s3s::{S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 
 use crate::action::{Action, Resource};
 use crate::cache::Cache;
@@ -43,6 +52,8 @@ pub struct Rights<'a> {
     key: Option<Arc<AccessKey>>,
     /// `None` for the root key.
     policy: Option<Arc<Policy>>,
+    /// Read at most once, and only if a denial depends on it.
+    versioning: OnceLock<Versioning>,
 }
 
 impl Gate {
@@ -74,7 +85,7 @@ impl Gate {
         };
         let is_root = key.as_ref().is_some_and(|key| self.keys.is_root(&key.id));
         let policy = if is_root { None } else { self.policy(bucket).await? };
-        Ok(Rights { gate: self, bucket, key, policy })
+        Ok(Rights { gate: self, bucket, key, policy, versioning: OnceLock::new() })
     }
 
     /// For an operation that needs one check.
@@ -132,34 +143,88 @@ impl Rights<'_> {
         self.key.as_ref()?.access(self.bucket)
     }
 
+    fn effect(&self, action: Action, on: Resource) -> Option<Effect> {
+        self.policy.as_ref()?.decide(self.key.as_ref().map(|key| key.id.as_str()), action, self.bucket, on)
+    }
+
     pub fn can(&self, action: Action, on: Resource) -> bool {
-        let is_granted = self.access() >= Some(action.access());
         let is_for_policy =
             matches!(action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
-        let id = self.key.as_ref().map(|key| key.id.as_str());
-        match self.policy.as_ref().and_then(|policy| policy.decide(id, action, self.bucket, on)) {
-            Some(Effect::Deny) => is_granted && is_for_policy,
-            Some(Effect::Allow) => true,
-            None => is_granted,
+        match self.effect(action, on).filter(|_| !is_for_policy) {
+            Some(effect) => effect == Effect::Allow,
+            None => self.access() >= Some(action.access()),
         }
     }
 
     pub fn check(&self, action: Action, on: Resource) -> S3Result<()> {
-        if self.can(action, on) {
-            return Ok(());
+        if self.can(action, on) { Ok(()) } else { Err(self.refusal(action, on)) }
+    }
+
+    /// For another name of what a request does: it need not be allowed.
+    pub fn check_not_denied(&self, action: Action, on: Resource) -> S3Result<()> {
+        match self.effect(action, on) {
+            Some(Effect::Deny) => Err(self.refusal(action, on)),
+            _ => Ok(()),
         }
+    }
+
+    /// Checks an action on an object or on one of its versions. Returns what must be true of the key for the permission to hold: if it is
+    /// only for a noncurrent version, that this has not become the object again.
+    pub async fn check_version(
+        &self,
+        action: Action,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> S3Result<Condition> {
+        let on = Resource::Object(key);
+        self.check(action.of_version(version.is_some()), on)?;
+        let Some(version) = version else { return Ok(Condition::Always) };
+        match (self.check_not_denied(action, on), version) {
+            (Ok(()), _) => Ok(Condition::Always),
+            (Err(denial), VersionId::Null) => Err(denial),
+            // Boxed, so that the future of a read stays small.
+            (Err(denial), VersionId::Number(number)) => {
+                Box::pin(self.while_noncurrent(key, number)).await?.ok_or(denial)
+            }
+        }
+    }
+
+    /// `None` if the version is the object, or has not been written yet.
+    async fn while_noncurrent(&self, key: &str, number: u64) -> S3Result<Option<Condition>> {
+        let latest = match self.gate.files.bucket(self.bucket).await.or_s3()?.object(key, None).await {
+            Err(Error::NoSuchKey) => return Ok(None),
+            latest => latest.or_s3()?.summary,
+        };
+        Ok(match latest.is_delete_marker {
+            true => (number <= latest.sequence).then_some(Condition::Absent),
+            false => (number < latest.sequence).then_some(Condition::Sequence(latest.sequence)),
+        })
+    }
+
+    /// Checks a delete that names no version. Unless versioning is enabled, it removes the null version for good.
+    pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<()> {
+        self.check(Action::DeleteObject, on)?;
+        let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(()) };
+        if self.versioning.get().is_none() {
+            let info = self.gate.files.bucket(self.bucket).await.or_s3()?.info().await.or_s3()?;
+            self.versioning.get_or_init(|| info.versioning);
+        }
+        if self.versioning.get() == Some(&Versioning::Enabled) { Ok(()) } else { Err(denial) }
+    }
+
+    fn refusal(&self, action: Action, on: Resource) -> S3Error {
         let who = self
             .key
             .as_ref()
             .map_or("a request without a signature".into(), |key| format!("the key {}", key.id));
         let (action, bucket) = (action.name(), self.bucket);
-        Err(match on {
+        match on {
             Resource::Bucket => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}"),
             Resource::Object(key) => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{key}"),
             Resource::Folder(prefix) => {
                 s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{prefix}*")
             }
-        })
+        }
     }
 
     pub async fn open(&self, action: Action, on: Resource<'_>) -> S3Result<Bucket> {

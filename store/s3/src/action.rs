@@ -39,6 +39,12 @@ actions! {
 }
 
 impl Action {
+    /// Returns true if its resource is an object, and not the bucket.
+    pub fn is_on_object(self) -> bool {
+        self.name().contains("Object")
+            || matches!(self, Action::AbortMultipartUpload | Action::ListMultipartUploadParts)
+    }
+
     /// The action that S3 asks for if the request names a version.
     pub fn of_version(self, is_named: bool) -> Action {
         match self {
@@ -55,7 +61,7 @@ impl Action {
 }
 
 /// Within a bucket.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     Bucket,
     Object(&'a str),

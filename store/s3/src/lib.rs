@@ -7,6 +7,7 @@
 //! | `service` | the entry; answers for `cors` |
 //! | `request` | before any signature is verified: refuses what is not supported, and bounds the body |
 //! | `access` | decides with `keys` and `policy` what the caller may do |
+//! | `xml` | reads a document whole, or refuses it |
 //! | `operations` | one command or query of a bucket for each request, wherever that is possible |
 //!
 //! Invariants:
@@ -23,12 +24,14 @@ mod checksum;
 mod conditions;
 mod cors;
 mod error;
+mod json;
 mod keys;
 mod operations;
 mod policy;
 mod request;
 mod service;
 mod text;
+mod xml;
 
 pub use keys::{Access, AccessKey, Grant, KeyError};
 pub use s3s::Body;

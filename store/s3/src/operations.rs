@@ -9,18 +9,24 @@
 //! | `listing` | objects, versions and uploads |
 //! | `multipart` | uploads in parts |
 //! | `rename`, `transaction` | what S3's ordinary buckets cannot do |
+//! | `documents`, `answer` | XML in requests, and in answers |
+//! | `source`, `keep_alive` | the source of a copy or a rename; the answer to a long copy |
 //!
 //! `s3s` answers every other operation with `NotImplemented`.
 
 mod acl;
+mod answer;
 mod buckets;
 mod copy;
 mod delete;
+mod documents;
+mod keep_alive;
 mod lifecycle;
 mod listing;
 mod multipart;
 mod read;
 mod rename;
+mod source;
 mod tags;
 mod transaction;
 mod write;
@@ -35,6 +41,7 @@ use s3s::{Body, S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::access::{Caller, Gate};
 use crate::request::{Kind, Target};
+use crate::text::header;
 
 pub struct Operations {
     gate: Arc<Gate>,
@@ -65,6 +72,11 @@ impl<'a> Call<'a> {
     fn caller(&self) -> Caller<'_> {
         self.credentials.as_ref()
     }
+
+    /// A header that means nothing if it is empty.
+    fn optional(&self, name: &str) -> Option<&str> {
+        header(&self.headers, name).filter(|value| !value.is_empty())
+    }
 }
 
 #[async_trait::async_trait]
@@ -86,6 +98,12 @@ impl S3Route for Operations {
             Some((Kind::Put, target)) => call.put_object(&target, body).await,
             // Boxed, so that the future of the two above stays small.
             Some((Kind::PutPart, target)) => Box::pin(call.upload_part(&target, body)).await,
+            Some((Kind::Copy, target)) => Box::pin(call.copy_object(&target)).await,
+            Some((Kind::CopyPart, target)) => Box::pin(call.upload_part_copy(&target)).await,
+            Some((Kind::ListVersions, target)) => Box::pin(call.list_object_versions(&target)).await,
+            Some((Kind::Xml(operation), target)) => {
+                Box::pin(call.with_document(operation, &target, body)).await
+            }
             Some((Kind::Rename, target)) => Box::pin(call.rename(&target)).await,
             Some((Kind::Transaction, target)) => Box::pin(call.transaction(&target, body)).await,
             Some((Kind::Form | Kind::Other, _)) | None => {
@@ -110,49 +128,36 @@ macro_rules! route {
 
 route! {
     list_buckets(ListBucketsInput) -> ListBucketsOutput;
-    create_bucket(CreateBucketInput) -> CreateBucketOutput;
     head_bucket(HeadBucketInput) -> HeadBucketOutput;
     delete_bucket(DeleteBucketInput) -> DeleteBucketOutput;
     get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput;
     get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput;
-    put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput;
     get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput;
     put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput;
     delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput;
     get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput;
-    put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput;
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput;
 
     get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput) -> GetBucketLifecycleConfigurationOutput;
-    put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput) -> PutBucketLifecycleConfigurationOutput;
     delete_bucket_lifecycle(DeleteBucketLifecycleInput) -> DeleteBucketLifecycleOutput;
 
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
     post_object(PostObjectInput) -> PostObjectOutput;
-    copy_object(CopyObjectInput) -> CopyObjectOutput;
     delete_object(DeleteObjectInput) -> DeleteObjectOutput;
-    delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput;
 
     get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput;
-    put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput;
     delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput;
     get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput;
-    put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;
     delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput;
 
     get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput;
-    put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput;
     get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
-    put_object_acl(PutObjectAclInput) -> PutObjectAclOutput;
 
     list_objects(ListObjectsInput) -> ListObjectsOutput;
     list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output;
-    list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput;
     list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput;
 
     create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput;
-    upload_part_copy(UploadPartCopyInput) -> UploadPartCopyOutput;
     list_parts(ListPartsInput) -> ListPartsOutput;
-    complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput;
     abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput;
 }

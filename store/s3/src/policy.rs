@@ -4,6 +4,7 @@
 use serde_json::{Map, Value};
 
 use crate::action::{Action, Resource};
+use crate::json::check_unique_names;
 use crate::keys::is_valid_id;
 use crate::text::{can_match, is_match};
 
@@ -38,12 +39,24 @@ struct Statement {
     effect: Effect,
     /// Ids of keys, or `*`.
     principals: Vec<String>,
-    actions: Vec<Action>,
+    /// Each pattern, with what it names.
+    actions: Vec<(String, Vec<Action>)>,
     /// Patterns for `bucket` and `bucket/key`.
     resources: Vec<String>,
 }
 
 impl Policy {
+    /// The checks of a new policy. One that is stored is only [parsed](Self::parse): an earlier release may have accepted it, and its
+    /// bucket must stay in service.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn validate(bucket: &str, text: &[u8]) -> Result<(), String> {
+        let Policy(statements) = Policy::parse(bucket, text)?;
+        check_unique_names(text).map_err(|error| format!("in the policy, {error}"))?;
+        statements.iter().try_for_each(|statement| statement.check_applicable(bucket))
+    }
+
     /// # Errors
     /// What is wrong with it.
     pub fn parse(bucket: &str, text: &[u8]) -> Result<Policy, String> {
@@ -79,7 +92,7 @@ impl Policy {
                 (Resource::Folder(_), Effect::Deny) => can_match(pattern, &name),
                 _ => is_match(pattern, &name),
             };
-            statement.actions.contains(&action)
+            statement.actions.iter().any(|(_, named)| named.contains(&action))
                 && statement.principals.iter().any(|id| id == "*" || Some(id.as_str()) == principal)
                 && statement.resources.iter().any(covers)
         };
@@ -105,15 +118,32 @@ impl Statement {
         if let Some(other) = principals.iter().find(|id| **id != "*" && !is_valid_id(id)) {
             return Err(format!("the Principal {other:?} is neither \"*\" nor the id of an access key"));
         }
-        let actions =
-            strings(statement, "Action")?.into_iter().map(actions).collect::<Result<Vec<_>, _>>()?;
+        let actions = strings(statement, "Action")?.into_iter().map(|name| Ok((name.into(), actions(name)?)));
+        let actions = actions.collect::<Result<_, String>>()?;
         let resources = strings(statement, "Resource")?.into_iter().map(|name| resource(bucket, name));
         Ok(Statement {
             effect,
             principals: principals.into_iter().map(String::from).collect(),
-            actions: actions.concat(),
+            actions,
             resources: resources.collect::<Result<_, _>>()?,
         })
+    }
+
+    /// A denial of an action that none of the resources has would protect nothing.
+    fn check_applicable(&self, bucket: &str) -> Result<(), String> {
+        let folder = format!("{bucket}/");
+        let has_bucket = self.resources.iter().any(|pattern| is_match(pattern, bucket));
+        let has_objects = self.resources.iter().any(|pattern| {
+            can_match(pattern, &folder) && (pattern.contains('*') || pattern.chars().count() > folder.len())
+        });
+        let applies = |action: &Action| if action.is_on_object() { has_objects } else { has_bucket };
+        match self.actions.iter().find(|(_, named)| !named.is_empty() && !named.iter().any(applies)) {
+            Some((pattern, _)) => Err(format!(
+                "the Action {pattern:?} applies to no Resource of its statement: add arn:aws:s3:::{bucket}{}",
+                if has_objects { "" } else { "/*" }
+            )),
+            None => Ok(()),
+        }
     }
 }
 
@@ -208,6 +238,46 @@ mod tests {
             );
         }
         assert_eq!(decide("Deny", "web/b/*"), None);
+    }
+
+    #[test]
+    fn a_new_policy_has_no_action_without_a_resource() {
+        let outcome = |action, resource| {
+            let text = json!({"Statement": statement("Deny", json!("*"), action, resource)}).to_string();
+            assert!(Policy::parse("web", text.as_bytes()).is_ok(), "a stored one stays in force");
+            Policy::validate("web", text.as_bytes())
+        };
+        for (action, resource) in [
+            ("s3:GetObject", "web"),
+            ("s3:GetObject", "web/"),
+            ("s3:*Object", "w?b"),
+            ("s3:AbortMultipartUpload", "web"),
+            ("s3:ListBucket", "web/*"),
+            ("s3:PutBucket*", "web/a"),
+        ] {
+            assert!(outcome(action, resource).unwrap_err().contains(action), "{action} {resource}");
+        }
+        for (action, resource) in [
+            ("s3:*", "web"),
+            ("s3:*", "web/*"),
+            ("s3:GetObject", "web*"),
+            ("s3:GetObject", "web/a"),
+            ("s3:ListBucket", "web*"),
+            ("s3:ListMultipartUploadParts", "web/*"),
+            ("s3:ListAllMyBuckets", "web/*"),
+        ] {
+            assert_eq!(outcome(action, resource), Ok(()), "{action} {resource}");
+        }
+    }
+
+    #[test]
+    fn a_new_policy_has_no_name_twice() {
+        let [deny, allow] = ["Deny", "Allow"].map(|effect| statement(effect, json!("*"), "s3:*", "web/*"));
+        let text = format!(r#"{{"Statement": {deny}, "Statement": {allow}}}"#);
+        assert!(
+            Policy::validate("web", text.as_bytes()).unwrap_err().contains("\"Statement\" is there twice")
+        );
+        assert!(Policy::parse("web", text.as_bytes()).is_ok(), "a stored one stays in force");
     }
 
     #[test]

@@ -17,4 +17,4 @@ mod target;
 pub use body::{Intake, MAX_DOCUMENT_BYTES, sha256_mismatch};
 pub use form::{FileName, MAX_FORM_BYTES, screen_form};
 pub use screen::{MAX_SKEW_SECONDS, OWNER, REGION, correct_region, screen};
-pub use target::{Domains, Kind, Target};
+pub use target::{Domains, Kind, Target, XmlOperation};

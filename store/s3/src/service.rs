@@ -168,7 +168,7 @@ impl Inner {
         }
         let response = self.s3.call(http::Request::from_parts(request, body)).await;
         let mut response = response.map_err(|_| s3_error!(InternalError, "the answer cannot be written"))?;
-        if (kind == Kind::Other || !response.status().is_success())
+        if (kind != Kind::Read || !response.status().is_success())
             && response.headers().get(http::header::CONTENT_TYPE).is_some_and(|it| it == "application/xml")
             && let Some(escaped) = response.body().bytes().and_then(|xml| escape_controls(&xml))
         {

@@ -5,7 +5,7 @@ use s3s::{S3Result, s3_error};
 
 use super::Call;
 use crate::action::Action;
-use crate::request::OWNER;
+use crate::request::{OWNER, Target};
 
 pub fn owner() -> Owner {
     Owner { id: Some(OWNER.into()), display_name: Some(OWNER.into()) }
@@ -23,8 +23,11 @@ fn grants() -> Vec<Grant> {
 
 /// A list in the headers has been screened already.
 fn check_private(list: Option<AccessControlPolicy>) -> S3Result {
-    let is_owner = |grant: &Grant| grant.grantee.as_ref().is_some_and(|it| it.id.as_deref() == Some(OWNER));
-    match list.and_then(|list| list.grants).iter().flatten().all(is_owner) {
+    let AccessControlPolicy { owner, grants } = list.unwrap_or_default();
+    let is_owner =
+        |it: &Grantee| it.id.as_deref() == Some(OWNER) && it.uri.is_none() && it.email_address.is_none();
+    let keeps_owner = owner.and_then(|owner| owner.id).is_none_or(|id| id.is_empty() || id == OWNER);
+    match keeps_owner && grants.iter().flatten().all(|grant| grant.grantee.as_ref().is_some_and(is_owner)) {
         true => Ok(()),
         false => Err(s3_error!(NotImplemented, "an ACL can only name the owner: use a bucket policy")),
     }
@@ -36,18 +39,18 @@ impl Call<'_> {
         Ok(GetBucketAclOutput { owner: Some(owner()), grants: Some(grants()) })
     }
 
-    pub async fn put_bucket_acl(&self, input: PutBucketAclInput) -> S3Result<PutBucketAclOutput> {
-        self.info(Action::PutBucketAcl, &input.bucket).await?;
-        check_private(input.access_control_policy).map(|()| Default::default())
-    }
-
     pub async fn get_object_acl(&self, input: GetObjectAclInput) -> S3Result<GetObjectAclOutput> {
         self.object(Action::GetObjectAcl, &input.bucket, &input.key, input.version_id.as_deref()).await?;
         Ok(GetObjectAclOutput { owner: Some(owner()), grants: Some(grants()), ..Default::default() })
     }
 
-    pub async fn put_object_acl(&self, input: PutObjectAclInput) -> S3Result<PutObjectAclOutput> {
-        self.object(Action::PutObjectAcl, &input.bucket, &input.key, input.version_id.as_deref()).await?;
-        check_private(input.access_control_policy).map(|()| Default::default())
+    pub async fn put_acl(&self, target: &Target, list: Option<AccessControlPolicy>) -> S3Result {
+        if target.key.is_empty() {
+            self.info(Action::PutBucketAcl, &target.bucket).await?;
+        } else {
+            self.object(Action::PutObjectAcl, &target.bucket, &target.key, target.parameter("versionId"))
+                .await?;
+        }
+        check_private(list)
     }
 }

@@ -7,13 +7,15 @@ use s3s::{S3Result, s3_error};
 
 use super::Call;
 use super::acl::owner;
-use crate::access::{CORS, POLICY};
+use super::tags::bucket_tags;
+use crate::access::{CORS, POLICY, TAGS};
 use crate::action::{Action, Resource};
 use crate::cors;
 use crate::error::OrS3;
 use crate::policy::Policy;
 use crate::request::REGION;
 use crate::text::{from_xml, timestamp, to_xml};
+use crate::xml::schema::NewBucket;
 
 /// Of CORS rules, as at S3.
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;
@@ -62,12 +64,16 @@ impl Call<'_> {
         Ok(ListBucketsOutput { buckets, continuation_token, owner: Some(owner()), prefix: input.prefix })
     }
 
-    pub async fn create_bucket(&self, input: CreateBucketInput) -> S3Result<CreateBucketOutput> {
-        if input.create_bucket_configuration.is_some_and(|it| it.bucket.is_some() || it.location.is_some()) {
+    pub async fn create_bucket(&self, name: &str, new: NewBucket) -> S3Result {
+        if new.is_directory_bucket {
             return Err(s3_error!(NotImplemented, "there are no directory buckets: every bucket can rename"));
         }
-        self.gate.rights(self.caller(), &input.bucket).await?.create_bucket().await?;
-        Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
+        let (rights, tags) = (self.gate.rights(self.caller(), name).await?, bucket_tags(new.tags)?);
+        rights.create_bucket().await?;
+        match tags {
+            Some(_) => self.set_document(Action::PutBucketTagging, name, TAGS, tags).await,
+            None => Ok(()),
+        }
     }
 
     pub async fn head_bucket(&self, input: HeadBucketInput) -> S3Result<HeadBucketOutput> {
@@ -104,12 +110,9 @@ impl Call<'_> {
         })
     }
 
-    pub async fn put_bucket_versioning(
-        &self,
-        input: PutBucketVersioningInput,
-    ) -> S3Result<PutBucketVersioningOutput> {
-        let mut bucket = self.bucket(Action::PutBucketVersioning, &input.bucket).await?;
-        let VersioningConfiguration { status, mfa_delete } = input.versioning_configuration;
+    pub async fn put_bucket_versioning(&self, name: &str, given: VersioningConfiguration) -> S3Result {
+        let mut bucket = self.bucket(Action::PutBucketVersioning, name).await?;
+        let VersioningConfiguration { status, mfa_delete } = given;
         if mfa_delete.is_some_and(|it| it.as_str() != MFADelete::DISABLED) {
             return Err(s3_error!(NotImplemented, "MfaDelete is not supported"));
         }
@@ -118,8 +121,7 @@ impl Call<'_> {
             Some(BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
             _ => return Err(s3_error!(MalformedXML, "the Status of versioning is Enabled or Suspended")),
         };
-        bucket.execute(Command::SetVersioning(versioning)).await.or_s3()?;
-        Ok(Default::default())
+        bucket.execute(Command::SetVersioning(versioning)).await.map(drop).or_s3()
     }
 
     pub async fn get_bucket_policy(&self, input: GetBucketPolicyInput) -> S3Result<GetBucketPolicyOutput> {
@@ -129,7 +131,7 @@ impl Call<'_> {
     }
 
     pub async fn put_bucket_policy(&self, input: PutBucketPolicyInput) -> S3Result<PutBucketPolicyOutput> {
-        Policy::parse(&input.bucket, input.policy.as_bytes())
+        Policy::validate(&input.bucket, input.policy.as_bytes())
             .map_err(|why| s3_error!(MalformedPolicy, "{why}"))?;
         self.set_document(Action::PutBucketPolicy, &input.bucket, POLICY, Some(input.policy.into())).await?;
         Ok(Default::default())
@@ -149,17 +151,16 @@ impl Call<'_> {
         Ok(GetBucketCorsOutput { cors_rules: Some(from_xml::<CORSConfiguration>(&text)?.cors_rules) })
     }
 
-    pub async fn put_bucket_cors(&self, input: PutBucketCorsInput) -> S3Result<PutBucketCorsOutput> {
-        cors::validate(&input.cors_configuration)?;
-        let text = to_xml(&input.cors_configuration)?;
+    pub async fn put_bucket_cors(&self, name: &str, rules: CORSConfiguration) -> S3Result {
+        cors::validate(&rules)?;
+        let text = to_xml(&rules)?;
         if text.len() > MAX_DOCUMENT_BYTES {
             return Err(s3_error!(
                 MaxMessageLengthExceeded,
                 "CORS rules have {MAX_DOCUMENT_BYTES} bytes at most"
             ));
         }
-        self.set_document(Action::PutBucketCORS, &input.bucket, CORS, Some(text)).await?;
-        Ok(Default::default())
+        self.set_document(Action::PutBucketCORS, name, CORS, Some(text)).await
     }
 
     pub async fn delete_bucket_cors(&self, input: DeleteBucketCorsInput) -> S3Result<DeleteBucketCorsOutput> {

@@ -2,30 +2,96 @@
 //!
 //! A copy within a bucket shares the blobs of its source, and is one command whatever its size. Blobs belong to their bucket, so any other
 //! copy reads and writes the bytes. So does one that needs a hash of them: a part, or an object with another kind of checksum.
+//!
+//! A copy replaces its destination only after all bytes of the source have been stored. A copy of an object to itself must also know that
+//! the object is still the one that was read: the command checks that.
 
 use std::ops::Range;
+use std::time::Duration;
 
-use quorate_files::{Attributes, Bucket, Condition, Error, NewObject, Operation};
-use s3s::dto::{self, CopyObjectInput, CopyObjectOutput, CopySource, ETag};
-use s3s::dto::{UploadPartCopyInput, UploadPartCopyOutput};
-use s3s::{S3Result, s3_error};
+use quorate_files::{Attributes, Bucket, Condition, Error, NewObject, Operation, VersionId, Versioning};
+use s3s::dto::{self, CopySource, ETag};
+use s3s::{Body, S3Response, S3Result, s3_error};
 
 use super::Call;
-use super::multipart::{PartOf, part_number};
-use super::read::Found;
+use super::answer::{answer, with_header};
+use super::keep_alive::keep_alive;
+use super::multipart::PartOf;
+use super::read::{Found, find};
+use super::source::{is_literal, with_spaces};
 use super::write::{MAX_PUT_BYTES, Sink, check_early};
-use crate::action::Action;
+use crate::access::Rights;
+use crate::action::{Action, Resource};
 use crate::attributes::attributes;
 use crate::checksum::{Algorithm, Verifier, checksum_fields, fill, kind_of};
 use crate::conditions::{OF_COPY, is_modified, of_write_headers};
 use crate::error::{OrS3, from_files};
-use crate::text::{header, timestamp, version_text};
+use crate::request::Target;
+use crate::text::{header, parse_version, timestamp, version_text};
 
-/// Bucket, key and version.
-fn locate(source: &CopySource) -> S3Result<(&str, &str, Option<&str>)> {
-    match source {
-        CopySource::Bucket { bucket, key, version_id } => Ok((bucket, key, version_id.as_deref())),
-        _ => Err(s3_error!(NotImplemented, "the source of a copy is bucket/key: there are no access points")),
+/// For how long a copy is silent. With versioning it is longer, since only an answer that has not begun can name the new version. Most
+/// SDKs wait for 30 s or more.
+const SILENCE: Duration = Duration::from_secs(2);
+const SILENCE_WITH_VERSIONING: Duration = Duration::from_secs(20);
+
+const SOURCE_VERSION: &str = "x-amz-copy-source-version-id";
+
+/// What `x-amz-copy-source` names.
+struct Location {
+    bucket: Box<str>,
+    key: Box<str>,
+    version_id: Option<Box<str>>,
+}
+
+impl Location {
+    fn parse(header: &str) -> S3Result<Location> {
+        match CopySource::parse(header) {
+            Ok(CopySource::Bucket { bucket, key, version_id }) => Ok(Location { bucket, key, version_id }),
+            Ok(_) => Err(s3_error!(
+                NotImplemented,
+                "the source of a copy is bucket/key: there are no access points"
+            )),
+            Err(_) => {
+                Err(s3_error!(InvalidArgument, "x-amz-copy-source must be bucket/key, percent-encoded"))
+            }
+        }
+    }
+}
+
+/// A copy of an object that has passed its checks.
+struct Plan {
+    source: Found,
+    bucket: Bucket,
+    key: String,
+    attributes: Attributes,
+    condition: Condition,
+    /// If the bytes are read and written.
+    verifier: Option<Verifier>,
+}
+
+impl Plan {
+    async fn execute(self) -> S3Result<S3Response<Body>> {
+        let Plan { source, mut bucket, key, mut attributes, condition, verifier } = self;
+        let (etag, content);
+        if let Some(verifier) = verifier {
+            let writer;
+            (writer, etag, attributes.checksum) =
+                transfer(&source, 0..source.object.summary.size, bucket, verifier).await?.verify(None)?;
+            (bucket, content) = writer.finish().await.or_s3()?;
+        } else {
+            (bucket, etag, content) = (source.bucket, source.object.summary.etag, source.object.content);
+        }
+        let (mut result, is_guarded) =
+            (describe_copy(&etag, &attributes), matches!(condition, Condition::Sequence(_)));
+        let object = NewObject { etag, attributes, content };
+        let changed = match bucket.change(Operation::Put { key, object, condition }).await {
+            Err(Error::PreconditionFailed) if is_guarded => {
+                Err(s3_error!(SlowDown, "the object has changed: try again"))
+            }
+            changed => changed.or_s3(),
+        }?;
+        result.last_modified = Some(timestamp(changed.modified_ms));
+        Ok(with_header(answer(&result)?, "x-amz-version-id", changed.version.map(version_text)))
     }
 }
 
@@ -42,12 +108,43 @@ async fn transfer(source: &Found, range: Range<u64>, to: Bucket, verifier: Verif
     Ok(sink)
 }
 
+async fn silence(mut bucket: Bucket) {
+    tokio::time::sleep(SILENCE).await;
+    if !bucket.info().await.is_ok_and(|info| info.versioning != Versioning::Enabled) {
+        tokio::time::sleep(SILENCE_WITH_VERSIONING - SILENCE).await;
+    }
+}
+
+/// Returns true if a copy to the same key changes the object itself, and does not restore one of its versions. The null version is the
+/// only one that a write replaces.
+async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
+    match parse_version(at.version_id.as_deref())? {
+        None => Ok(true),
+        Some(VersionId::Number(_)) => Ok(false),
+        Some(VersionId::Null) => Ok(source.bucket.object(&at.key, None).await.or_s3()?.summary.is_null),
+    }
+}
+
+/// Copied tags are read at the source and written at the destination.
+pub fn check_copied_tags(source: &mut Found, destination: &Rights, key: &str) -> S3Result {
+    if source.object.attributes.tags.is_empty() {
+        return Ok(());
+    }
+    source.tags_refusal.take().map_or(Ok(()), Err)?;
+    destination.check(Action::PutObjectTagging, Resource::Object(key))
+}
+
 impl Call<'_> {
-    async fn source(&self, source: &CopySource) -> S3Result<Found> {
-        let (bucket, key, version) = locate(source)?;
-        let found = self.object(Action::GetObject, bucket, key, version).await?;
+    async fn source(&self) -> S3Result<(Found, Location)> {
+        let named = header(&self.headers, "x-amz-copy-source").unwrap_or_default();
+        let (spaced, literal) = (Location::parse(&with_spaces(named))?, Location::parse(named)?);
+        let rights = self.gate.rights(self.caller(), &spaced.bucket).await?;
+        let names = (Resource::Object(&spaced.key), Resource::Object(&literal.key));
+        let is_literal = is_literal(&rights, names, parse_version(spaced.version_id.as_deref())?).await?;
+        let key = if is_literal { &literal.key } else { &spaced.key };
+        let found = find(&rights, Action::GetObject, key, spaced.version_id.as_deref()).await?;
         match is_modified(&self.headers, OF_COPY, &found.object.summary)? {
-            true => Ok(found),
+            true => Ok((found, if is_literal { literal } else { spaced })),
             false => Err(from_files(Error::PreconditionFailed)),
         }
     }
@@ -60,95 +157,89 @@ impl Call<'_> {
         }
     }
 
-    pub async fn copy_object(&self, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
+    async fn plan_copy(&self, target: &Target) -> S3Result<Plan> {
         let (given, mut condition) = (attributes(&self.headers)?, of_write_headers(&self.headers)?);
-        let mut bucket = self.destination(&input.bucket, &input.key, &given).await?;
-        let source = self.source(&input.copy_source).await?;
+        let mut bucket = self.destination(&target.bucket, &target.key, &given).await?;
+        let (mut source, at) = self.source().await?;
         let (has_headers, has_tags) =
             (self.is_replaced("x-amz-metadata-directive")?, self.is_replaced("x-amz-tagging-directive")?);
-        let wanted =
-            input.checksum_algorithm.as_ref().map(|name| Algorithm::parse(name.as_str())).transpose()?;
-        let (source_bucket, source_key, source_version) = locate(&input.copy_source)?;
-        let is_in_place = (source_bucket, source_key, source_version) == (&input.bucket, &input.key, None);
-        if is_in_place && !has_headers && !has_tags && wanted.is_none() && input.storage_class.is_none() {
+        let wanted = self.optional("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()?;
+        let is_same_bucket = *at.bucket == target.bucket;
+        let is_same_key = is_same_bucket && *at.key == target.key;
+        let has_change =
+            has_headers || has_tags || wanted.is_some() || self.optional("x-amz-storage-class").is_some();
+        if is_same_key && at.version_id.is_none() && !has_change {
             return Err(s3_error!(InvalidRequest, "a copy of an object to itself must replace something"));
         }
+        let old = source.object.attributes.clone();
+        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
+        if !has_tags {
+            check_copied_tags(&mut source, &rights, &target.key)?;
+        } else if is_same_key && !old.tags.is_empty() && given.tags.is_empty() {
+            rights.check_not_denied(Action::PutObjectTagging, Resource::Object(&target.key))?;
+            rights.check_not_denied(Action::DeleteObjectTagging, Resource::Object(&target.key))?;
+        }
         // New metadata must not bring back bytes that have been overwritten meanwhile.
-        let is_guarded = is_in_place && condition == Condition::Always;
-        if is_guarded {
+        if is_same_key && is_in_place(&mut source, &at).await? {
+            condition.check(Some(&source.object.summary)).or_s3()?;
             condition = Condition::Sequence(source.object.summary.sequence);
         }
-        let old = source.object.attributes.clone();
         let own = old.checksum.as_ref().map(|checksum| Algorithm::parse(&checksum.algorithm)).transpose()?;
-        let (etag, checksum, content);
-        if source_bucket == input.bucket && wanted.is_none_or(|wanted| Some(wanted) == own) {
-            (etag, checksum) = (source.object.summary.etag, old.checksum);
-            (bucket, content) = (source.bucket, source.object.content);
-        } else {
-            check_early(&mut bucket, &input.key, &condition).await?;
-            let mut verifier = Verifier::default();
+        let mut verifier = None;
+        if !is_same_bucket || wanted.is_some_and(|wanted| Some(wanted) != own) {
+            if !is_same_key {
+                check_early(&mut bucket, &target.key, &condition).await?;
+            }
+            let verifier = verifier.insert(Verifier::default());
             wanted.or(own).map(|algorithm| verifier.compute(algorithm)).transpose()?;
-            let writer;
-            (writer, etag, checksum) =
-                transfer(&source, 0..source.object.summary.size, bucket, verifier).await?.verify(None)?;
-            (bucket, content) = writer.finish().await.or_s3()?;
         }
         let attributes = Attributes {
             headers: if has_headers { given.headers } else { old.headers },
             tags: if has_tags { given.tags } else { old.tags },
-            checksum,
+            checksum: old.checksum,
         };
-        let mut result = describe_copy(&etag, &attributes);
-        let object = NewObject { etag, attributes, content };
-        let changed = match bucket.change(Operation::Put { key: input.key, object, condition }).await {
-            Err(Error::PreconditionFailed) if is_guarded => {
-                Err(s3_error!(SlowDown, "the object has changed: try again"))
-            }
-            changed => changed.or_s3(),
-        }?;
-        result.last_modified = Some(timestamp(changed.modified_ms));
-        Ok(CopyObjectOutput {
-            copy_object_result: Some(result),
-            copy_source_version_id: source.version_id,
-            version_id: changed.version.map(version_text),
-            ..Default::default()
-        })
+        Ok(Plan { source, bucket, key: target.key.clone(), attributes, condition, verifier })
     }
 
-    pub async fn upload_part_copy(&self, input: UploadPartCopyInput) -> S3Result<UploadPartCopyOutput> {
-        let of = PartOf {
-            key: &input.key,
-            upload_id: &input.upload_id,
-            number: part_number(Some(input.part_number))?,
+    pub async fn copy_object(&self, target: &Target) -> S3Result<S3Response<Body>> {
+        let plan = self.plan_copy(target).await?;
+        let (bucket, source_version) = (plan.bucket.clone(), plan.source.version_id.clone());
+        let response = match plan.verifier {
+            Some(_) => keep_alive(plan.execute(), silence(bucket)).await,
+            None => plan.execute().await,
         };
-        let mut verifier = Verifier::default();
-        let bucket = self.begin_part(&input.bucket, &of, &mut verifier).await?;
-        let source = self.source(&input.copy_source).await?;
-        let size = source.object.summary.size;
-        let range = match input.copy_source_range.as_deref().map(dto::Range::parse) {
-            None => 0..size,
-            Some(Ok(dto::Range::Int { first, last: Some(last) })) if last < size => first..last + 1,
-            Some(Ok(dto::Range::Int { last: Some(_), .. })) => {
-                return Err(s3_error!(
-                    InvalidArgument,
-                    "the range ends after the source, which has {size} bytes"
-                ));
-            }
-            Some(_) => return Err(s3_error!(InvalidArgument, "x-amz-copy-source-range is bytes=FIRST-LAST")),
+        Ok(with_header(response?, SOURCE_VERSION, source_version))
+    }
+
+    pub async fn upload_part_copy(&self, target: &Target) -> S3Result<S3Response<Body>> {
+        let (of, mut verifier) = (PartOf::parse(target)?, Verifier::default());
+        let bucket = self.begin_part(&target.bucket, &of, &mut verifier).await?;
+        let (source, _) = self.source().await?;
+        let range = source_range(self.optional("x-amz-copy-source-range"), source.object.summary.size)?;
+        let source_version = source.version_id.clone();
+        let work = async move {
+            let (writer, etag, checksum) = transfer(&source, range, bucket, verifier).await?.verify(None)?;
+            of.commit(writer, &etag, &checksum).await?;
+            let mut result = dto::CopyPartResult {
+                e_tag: Some(ETag::Strong(etag)),
+                last_modified: Some(std::time::SystemTime::now().into()),
+                ..Default::default()
+            };
+            fill(checksum_fields!(result), checksum.as_ref());
+            answer(&result)
         };
-        let (writer, etag, checksum) = transfer(&source, range, bucket, verifier).await?.verify(None)?;
-        of.commit(writer, &etag, &checksum).await?;
-        let mut result = dto::CopyPartResult {
-            e_tag: Some(ETag::Strong(etag)),
-            last_modified: Some(std::time::SystemTime::now().into()),
-            ..Default::default()
-        };
-        fill(checksum_fields!(result), checksum.as_ref());
-        Ok(UploadPartCopyOutput {
-            copy_part_result: Some(result),
-            copy_source_version_id: source.version_id,
-            ..Default::default()
-        })
+        Ok(with_header(keep_alive(work, tokio::time::sleep(SILENCE)).await?, SOURCE_VERSION, source_version))
+    }
+}
+
+fn source_range(header: Option<&str>, size: u64) -> S3Result<Range<u64>> {
+    match header.map(dto::Range::parse) {
+        None => Ok(0..size),
+        Some(Ok(dto::Range::Int { first, last: Some(last) })) if last < size => Ok(first..last + 1),
+        Some(Ok(dto::Range::Int { last: Some(_), .. })) => {
+            Err(s3_error!(InvalidArgument, "the range ends after the source, which has {size} bytes"))
+        }
+        Some(_) => Err(s3_error!(InvalidArgument, "x-amz-copy-source-range is bytes=FIRST-LAST")),
     }
 }
 

@@ -1,7 +1,10 @@
 //! DeleteObject and DeleteObjects: one command each.
+//!
+//! They delete the keys that the client has named, and the command decides their conditions. If the caller may delete a version only
+//! because it is noncurrent, the command checks that, too; such a version takes a command of its own.
 
-use quorate_files::{Changed, Command, Condition, Delete, Error, MAX_OPERATIONS, Operation, Outcome};
-use s3s::dto::{self, DeleteObjectInput, DeleteObjectOutput, DeleteObjectsInput, DeleteObjectsOutput};
+use quorate_files::{Changed, Command, Condition, Delete, Error, Operation, Outcome};
+use s3s::dto::{self, DeleteObjectInput, DeleteObjectOutput, DeleteObjectsOutput, ETag};
 use s3s::dto::{DeletedObject, ObjectIdentifier};
 use s3s::{S3Error, S3Result, s3_error};
 
@@ -12,18 +15,52 @@ use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
 
-fn action(version: Option<&String>) -> Action {
-    Action::DeleteObject.of_version(version.is_some())
+fn action(delete: &Delete) -> Action {
+    Action::DeleteObject.of_version(delete.version.is_some())
+}
+
+/// Returns what must be true of the key for the permission to hold.
+async fn permit(rights: &Rights<'_>, delete: &Delete) -> S3Result<Condition> {
+    match delete.version {
+        Some(_) => rights.check_version(Action::DeleteObject, &delete.key, delete.version).await,
+        None => rights.check_delete(Resource::Object(&delete.key)).await.map(|()| Condition::Always),
+    }
+}
+
+async fn delete_one(rights: &Rights<'_>, delete: Delete, guard: Condition) -> S3Result<Changed> {
+    let mut bucket = rights.open(action(&delete), Resource::Object(&delete.key)).await?;
+    if guard == Condition::Always {
+        return bucket.change(Operation::Delete(delete)).await.or_s3();
+    }
+    let has_condition = delete.condition != Condition::Always;
+    let check = Operation::Check { key: delete.key.clone(), condition: guard };
+    match bucket.execute(Command::Change(vec![check, Operation::Delete(delete)])).await {
+        Ok(Outcome::Changed(mut changes)) => changes.pop().ok_or(Error::Damaged).or_s3(),
+        Ok(_) => Err(from_files(Error::Damaged)),
+        Err(Error::PreconditionFailed | Error::NoSuchKey) if !has_condition => {
+            Err(s3_error!(SlowDown, "the object has changed: try again"))
+        }
+        Err(error) => Err(from_files(error)),
+    }
+}
+
+async fn delete_each(rights: &Rights<'_>, deletes: Vec<Delete>) -> S3Result<Vec<S3Result<Changed>>> {
+    let Some(first) = deletes.first() else { return Ok(Vec::new()) };
+    let mut bucket = rights.open(action(first), Resource::Object(&first.key)).await?;
+    let Outcome::Deleted(results) = bucket.execute(Command::DeleteEach(deletes)).await.or_s3()? else {
+        return Err(from_files(Error::Damaged));
+    };
+    Ok(results.into_iter().map(|(changed, error)| error.map_or(Ok(changed), Err).or_s3()).collect())
 }
 
 impl Call<'_> {
     pub async fn delete_object(&self, input: DeleteObjectInput) -> S3Result<DeleteObjectOutput> {
-        let (action, on) = (action(input.version_id.as_ref()), Resource::Object(&input.key));
-        let mut bucket = self.gate.open(self.caller(), action, &input.bucket, on).await?;
+        let rights = self.gate.rights(self.caller(), &input.bucket).await?;
         let (version, condition) =
             (parse_version(input.version_id.as_deref())?, of_write_headers(&self.headers)?);
-        let changed =
-            bucket.change(Operation::Delete(Delete { key: input.key, version, condition })).await.or_s3()?;
+        let delete = Delete { key: input.key, version, condition };
+        let guard = permit(&rights, &delete).await?;
+        let changed = delete_one(&rights, delete, guard).await?;
         Ok(DeleteObjectOutput {
             delete_marker: changed.is_delete_marker.then_some(true),
             version_id: changed.version.map(version_text),
@@ -31,49 +68,47 @@ impl Call<'_> {
         })
     }
 
-    pub async fn delete_objects(&self, input: DeleteObjectsInput) -> S3Result<DeleteObjectsOutput> {
-        let dto::Delete { objects, quiet } = input.delete;
-        if !(1..=MAX_OPERATIONS).contains(&objects.len()) {
-            return Err(s3_error!(MalformedXML, "one request deletes 1 to {MAX_OPERATIONS} objects"));
-        }
-        let rights = self.gate.rights(self.caller(), &input.bucket).await?;
-        let (mut deletes, mut permitted, mut deleted, mut errors) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for object in objects {
-            match prepare(&rights, &object) {
-                Ok(delete) => {
+    /// `named` has as many objects as its schema allows, which fit into a command.
+    pub async fn delete_objects(&self, bucket: &str, named: dto::Delete) -> S3Result<DeleteObjectsOutput> {
+        let rights = self.gate.rights(self.caller(), bucket).await?;
+        let (mut deletes, mut permitted, mut results) = (Vec::new(), Vec::new(), Vec::new());
+        for object in named.objects {
+            match prepare(&rights, &object).await {
+                Ok((delete, Condition::Always)) => {
                     deletes.push(delete);
                     permitted.push(object);
                 }
-                Err(error) => errors.push(describe_error(object, &error)),
+                Ok((delete, guard)) => results.push((object, delete_one(&rights, delete, guard).await)),
+                Err(error) => results.push((object, Err(error))),
             }
         }
-        if let Some(first) = permitted.first() {
-            let mut bucket =
-                rights.open(action(first.version_id.as_ref()), Resource::Object(&first.key)).await?;
-            let Outcome::Deleted(results) = bucket.execute(Command::DeleteEach(deletes)).await.or_s3()?
-            else {
-                return Err(from_files(Error::Damaged));
-            };
-            for (object, (changed, error)) in permitted.into_iter().zip(results) {
-                match error {
-                    Some(error) => errors.push(describe_error(object, &from_files(error))),
-                    None if quiet == Some(true) => {}
-                    None => deleted.push(describe(object, changed)),
-                }
+        results.extend(permitted.into_iter().zip(delete_each(&rights, deletes).await?));
+        let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+        for (object, result) in results {
+            match result {
+                Err(error) => errors.push(describe_error(object, &error)),
+                Ok(_) if named.quiet == Some(true) => {}
+                Ok(changed) => deleted.push(describe(object, changed)),
             }
         }
         Ok(DeleteObjectsOutput { deleted: Some(deleted), errors: Some(errors), ..Default::default() })
     }
 }
 
-fn prepare(rights: &Rights, object: &ObjectIdentifier) -> S3Result<Delete> {
-    rights.check(action(object.version_id.as_ref()), Resource::Object(&object.key))?;
+async fn prepare(rights: &Rights<'_>, object: &ObjectIdentifier) -> S3Result<(Delete, Condition)> {
     if object.size.is_some() || object.last_modified_time.is_some() {
         return Err(s3_error!(NotImplemented, "the only condition of a delete is its ETag"));
     }
-    let condition = object.e_tag.as_ref().map_or(Condition::Always, |etag| if_match(etag.value()));
-    Ok(Delete { key: object.key.clone(), version: parse_version(object.version_id.as_deref())?, condition })
+    let condition = match &object.e_tag {
+        None => Condition::Always,
+        Some(ETag::Strong(etag)) => if_match(etag),
+        // It matches nothing, as in a header.
+        Some(ETag::Weak(_)) => Condition::Matches(Vec::new()),
+    };
+    let delete =
+        Delete { key: object.key.clone(), version: parse_version(object.version_id.as_deref())?, condition };
+    let guard = permit(rights, &delete).await?;
+    Ok((delete, guard))
 }
 
 fn describe(object: ObjectIdentifier, changed: Changed) -> DeletedObject {

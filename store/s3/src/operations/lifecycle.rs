@@ -28,14 +28,9 @@ impl Call<'_> {
         Ok(GetBucketLifecycleConfigurationOutput { rules, ..Default::default() })
     }
 
-    pub async fn put_bucket_lifecycle_configuration(
-        &self,
-        input: PutBucketLifecycleConfigurationInput,
-    ) -> S3Result<PutBucketLifecycleConfigurationOutput> {
-        let mut bucket = self.bucket(Action::PutLifecycleConfiguration, &input.bucket).await?;
-        let rules = parse_all(input.lifecycle_configuration.unwrap_or_default().rules)?;
-        bucket.execute(Command::SetLifecycle(rules)).await.or_s3()?;
-        Ok(Default::default())
+    pub async fn put_bucket_lifecycle(&self, name: &str, given: BucketLifecycleConfiguration) -> S3Result {
+        let mut bucket = self.bucket(Action::PutLifecycleConfiguration, name).await?;
+        bucket.execute(Command::SetLifecycle(parse_all(given.rules)?)).await.map(drop).or_s3()
     }
 
     pub async fn delete_bucket_lifecycle(
@@ -133,6 +128,9 @@ fn parse_filter(prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> 
     if count + usize::from(and.is_some()) + usize::from(tag.is_some()) > 1 {
         return Err(s3_error!(MalformedXML, "a rule has one filter: join several with And"));
     }
+    if and.as_ref().is_some_and(|and| *and == LifecycleRuleAndOperator::default()) {
+        return Err(s3_error!(MalformedXML, "And is empty: a rule for all objects has an empty Filter"));
+    }
     let all = and.unwrap_or(LifecycleRuleAndOperator {
         prefix: prefixes.into_iter().flatten().next(),
         tags: tag.map(|tag| vec![tag]),
@@ -203,13 +201,13 @@ fn describe_filter(rule: &Rule) -> LifecycleRuleFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::text::from_xml;
+    use crate::xml::read;
 
     fn parsed(rule: &str) -> Result<Rule, String> {
         let xml = format!(
             "<LifecycleConfiguration><Rule><Status>Enabled</Status>{rule}</Rule></LifecycleConfiguration>"
         );
-        let rules = parse_all(from_xml::<BucketLifecycleConfiguration>(xml.as_bytes()).unwrap().rules);
+        let rules = read::<BucketLifecycleConfiguration>(xml.as_bytes()).and_then(|it| parse_all(it.rules));
         rules.map(|mut rules| rules.remove(0)).map_err(|error| error.code().as_str().into())
     }
 
@@ -219,6 +217,7 @@ mod tests {
         for (filter, prefix, tags) in [
             ("<Prefix>a/</Prefix>".into(), "a/", 0),
             ("<Filter/>".into(), "", 0),
+            ("<Filter><Prefix><![CDATA[a/]]></Prefix></Filter>".into(), "a/", 0),
             (format!("<Filter>{tag}</Filter>"), "", 1),
             (
                 format!(
@@ -239,6 +238,8 @@ mod tests {
         for (rule, code) in [
             ("<Transition><Days>1</Days></Transition>", "NotImplemented"),
             ("<Prefix>a</Prefix>", "InvalidRequest"),
+            ("<Filter>a/</Filter><Expiration><Days>1</Days></Expiration>", "MalformedXML"),
+            ("<Filter><And/></Filter><Expiration><Days>1</Days></Expiration>", "MalformedXML"),
             ("<Expiration><Days>0</Days></Expiration>", "InvalidArgument"),
             ("<Expiration><Date>2030-01-01T12:00:00Z</Date></Expiration>", "InvalidArgument"),
             (

@@ -3,17 +3,22 @@
 //! Only the token of ListObjectsV2 has room for a revision. The other listings continue at a key, and each of their pages shows a moment
 //! of its own.
 
+use std::io::Write;
+
 use quorate_files::{Entry, List, MAX_PAGE, Summary, VersionId};
 use s3s::dto::{self, CommonPrefix, ETag, EncodingType};
 use s3s::dto::{ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectsInput, ListObjectsOutput};
-use s3s::dto::{ListObjectVersionsInput, ListObjectVersionsOutput, ListObjectsV2Input, ListObjectsV2Output};
-use s3s::{S3Result, s3_error};
+use s3s::dto::{ListObjectVersionsOutput, ListObjectsV2Input, ListObjectsV2Output};
+use s3s::xml::{SerResult, Serialize, SerializeContent, Serializer};
+use s3s::{Body, S3Response, S3Result, s3_error};
 
 use super::Call;
 use super::acl::owner;
+use super::answer::answer;
 use super::multipart::{STANDARD, checksum_of_upload, initiator};
-use crate::action::Action;
+use crate::action::{Action, Resource};
 use crate::error::OrS3;
+use crate::request::Target;
 use crate::text::{
     id_text, parse_id, parse_token, parse_version, percent_encode, timestamp, token, version_text,
 };
@@ -78,6 +83,50 @@ impl Encoding {
     }
 }
 
+/// Versions and delete markers are one sequence, by key and then from the newest. Clients take it for the history of each key, and
+/// delete by it. The type of `s3s` has a list for each, so it only writes the other fields.
+struct VersionsPage {
+    head: ListObjectVersionsOutput,
+    entries: Vec<(String, Entry)>,
+    folders: Option<Vec<CommonPrefix>>,
+    encoding: Encoding,
+}
+
+impl VersionsPage {
+    fn write_entry<W: Write>(&self, xml: &mut Serializer<W>, key: &str, entry: &Entry) -> SerResult {
+        let Entry { summary, is_latest } = entry;
+        let (key, version_id) = (self.encoding.key(key.into()), Some(version_text(summary.version())));
+        let (is_latest, last_modified) = (Some(*is_latest), Some(timestamp(summary.modified_ms)));
+        let owner = Some(owner());
+        if summary.is_delete_marker {
+            let marker = dto::DeleteMarkerEntry { key, version_id, is_latest, last_modified, owner };
+            return xml.content("DeleteMarker", &marker);
+        }
+        let version = dto::ObjectVersion {
+            key,
+            version_id,
+            is_latest,
+            last_modified,
+            owner,
+            size: Some(summary.size.cast_signed()),
+            e_tag: Some(ETag::Strong(summary.etag.clone())),
+            storage_class: Some(dto::ObjectVersionStorageClass::from_static(STANDARD)),
+            ..Default::default()
+        };
+        xml.content("Version", &version)
+    }
+}
+
+impl Serialize for VersionsPage {
+    fn serialize<W: Write>(&self, xml: &mut Serializer<W>) -> SerResult {
+        xml.element_with_ns("ListVersionsResult", "http://s3.amazonaws.com/doc/2006-03-01/", |xml| {
+            self.head.serialize_content(xml)?;
+            self.entries.iter().try_for_each(|(key, entry)| self.write_entry(xml, key, entry))?;
+            xml.flattened_list("CommonPrefixes", self.folders.iter().flatten())
+        })
+    }
+}
+
 impl Call<'_> {
     pub async fn list_objects(&self, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
         let mut bucket = self.bucket(Action::ListBucket, &input.bucket).await?;
@@ -127,60 +176,42 @@ impl Call<'_> {
         })
     }
 
-    pub async fn list_object_versions(
-        &self,
-        input: ListObjectVersionsInput,
-    ) -> S3Result<ListObjectVersionsOutput> {
-        let mut bucket = self.bucket(Action::ListBucketVersions, &input.bucket).await?;
-        let encoding = Encoding::new(input.encoding_type.as_ref())?;
-        let mut list = list(&input.prefix, &input.delimiter, &input.key_marker, input.max_keys)?;
-        list.after_version = parse_version(input.version_id_marker.as_deref().filter(|id| !id.is_empty()))?;
+    pub async fn list_object_versions(&self, target: &Target) -> S3Result<S3Response<Body>> {
+        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
+        rights.check_not_denied(Action::ListBucket, Resource::Bucket)?;
+        let mut bucket = rights.open(Action::ListBucketVersions, Resource::Bucket).await?;
+        let [prefix, delimiter, key_marker, version_id_marker, encoding_type] =
+            ["prefix", "delimiter", "key-marker", "version-id-marker", "encoding-type"]
+                .map(|name| target.parameter(name).map(String::from));
+        let most = target.parameter("max-keys").map(str::parse).transpose();
+        let most = most.map_err(|_| s3_error!(InvalidArgument, "max-keys is not a number"))?;
+        let encoding_type = encoding_type.map(EncodingType::from);
+        let encoding = Encoding::new(encoding_type.as_ref())?;
+        let mut list = list(&prefix, &delimiter, &key_marker, most)?;
+        list.after_version = parse_version(version_id_marker.as_deref().filter(|id| !id.is_empty()))?;
         if list.after_version.is_some() && list.after.is_empty() {
             return Err(s3_error!(InvalidArgument, "version-id-marker needs key-marker"));
         }
         let max_keys = Some(list.limit.cast_signed());
         let page = bucket.versions(list).await.or_s3()?;
-        let (mut versions, mut delete_markers) = (Vec::new(), Vec::new());
-        for (key, Entry { summary, is_latest }) in page.entries {
-            let (key, version_id) = (encoding.key(key), Some(version_text(summary.version())));
-            let (is_latest, last_modified) = (Some(is_latest), Some(timestamp(summary.modified_ms)));
-            let owner = Some(owner());
-            match summary.is_delete_marker {
-                true => delete_markers.push(dto::DeleteMarkerEntry {
-                    key,
-                    version_id,
-                    is_latest,
-                    last_modified,
-                    owner,
-                }),
-                false => versions.push(dto::ObjectVersion {
-                    key,
-                    version_id,
-                    is_latest,
-                    last_modified,
-                    owner,
-                    size: Some(summary.size.cast_signed()),
-                    e_tag: Some(ETag::Strong(summary.etag)),
-                    storage_class: Some(dto::ObjectVersionStorageClass::from_static(STANDARD)),
-                    ..Default::default()
-                }),
-            }
-        }
-        Ok(ListObjectVersionsOutput {
-            name: Some(input.bucket),
-            prefix: encoding.always(input.prefix),
-            delimiter: encoding.unless_empty(input.delimiter),
-            key_marker: encoding.always(input.key_marker),
-            version_id_marker: Some(input.version_id_marker.unwrap_or_default()),
+        let head = ListObjectVersionsOutput {
+            name: Some(target.bucket.clone()),
+            prefix: encoding.always(prefix),
+            delimiter: encoding.unless_empty(delimiter),
+            key_marker: encoding.always(key_marker),
+            version_id_marker: Some(version_id_marker.unwrap_or_default()),
             max_keys,
             is_truncated: Some(page.next.is_some()),
             next_version_id_marker: page.next.as_ref().and_then(|(_, version)| version.map(version_text)),
             next_key_marker: page.next.and_then(|(after, _)| encoding.key(after)),
-            versions: Some(versions),
-            delete_markers: Some(delete_markers),
-            common_prefixes: encoding.folders(page.folders),
-            encoding_type: input.encoding_type,
+            encoding_type,
             ..Default::default()
+        };
+        answer(&VersionsPage {
+            head,
+            entries: page.entries,
+            folders: encoding.folders(page.folders),
+            encoding,
         })
     }
 

@@ -4,7 +4,7 @@
 //! place of a value.
 
 use quorate_files::{Attributes, Bucket, Checksum, Command, Completion, Content, Error, MAX_PAGE, Outcome};
-use quorate_files::{Part, Upload, Writer};
+use quorate_files::{Part, Upload, VersionId, Writer};
 use s3s::dto::{self, ChecksumAlgorithm, ChecksumType, CompletedPart, ETag};
 use s3s::dto::{AbortMultipartUploadInput, AbortMultipartUploadOutput, ListPartsInput, ListPartsOutput};
 use s3s::dto::{CompleteMultipartUploadInput, CompleteMultipartUploadOutput};
@@ -52,18 +52,26 @@ pub fn checksum_of_upload(attributes: &Attributes) -> (Option<ChecksumAlgorithm>
 }
 
 /// Where a part belongs.
-pub struct PartOf<'a> {
-    pub key: &'a str,
-    pub upload_id: &'a str,
-    pub number: u32,
+pub struct PartOf {
+    key: String,
+    upload_id: String,
+    number: u32,
 }
 
-impl PartOf<'_> {
+impl PartOf {
+    pub fn parse(target: &Target) -> S3Result<PartOf> {
+        Ok(PartOf {
+            key: target.key.clone(),
+            upload_id: target.parameter("uploadId").unwrap_or_default().into(),
+            number: part_number(target.parameter("partNumber").and_then(|number| number.parse().ok()))?,
+        })
+    }
+
     pub async fn commit(&self, writer: Writer, etag: &str, checksum: &Option<Checksum>) -> S3Result {
         let (mut bucket, blob) = writer.finish_part().await.or_s3()?;
         let part =
             Part { number: self.number, modified_ms: 0, etag: etag.into(), checksum: checksum.clone(), blob };
-        let command = Command::PutPart { key: self.key.into(), upload: upload_id(self.upload_id)?, part };
+        let command = Command::PutPart { key: self.key.clone(), upload: upload_id(&self.upload_id)?, part };
         bucket.execute(command).await.map(drop).or_s3()
     }
 }
@@ -106,12 +114,12 @@ impl Call<'_> {
     pub(super) async fn begin_part(
         &self,
         bucket: &str,
-        of: &PartOf<'_>,
+        of: &PartOf,
         verifier: &mut Verifier,
     ) -> S3Result<Bucket> {
         let mut bucket =
-            self.gate.open(self.caller(), Action::PutObject, bucket, Resource::Object(of.key)).await?;
-        let (upload, ..) = bucket.parts(of.key, upload_id(of.upload_id)?, 0, 0).await.or_s3()?;
+            self.gate.open(self.caller(), Action::PutObject, bucket, Resource::Object(&of.key)).await?;
+        let (upload, ..) = bucket.parts(&of.key, upload_id(&of.upload_id)?, 0, 0).await.or_s3()?;
         if let Some(checksum) = upload.attributes.checksum {
             verifier.compute(Algorithm::parse(&checksum.algorithm)?)?;
         }
@@ -119,9 +127,7 @@ impl Call<'_> {
     }
 
     pub async fn upload_part(&self, target: &Target, body: Body) -> S3Result<S3Response<Body>> {
-        let number = part_number(target.parameter("partNumber").and_then(|number| number.parse().ok()))?;
-        let of =
-            PartOf { key: &target.key, upload_id: target.parameter("uploadId").unwrap_or_default(), number };
+        let of = PartOf::parse(target)?;
         let (size, mut verifier) = (self.announced_size()?, Verifier::new(&self.headers)?);
         let bucket = self.begin_part(&target.bucket, &of, &mut verifier).await?;
         let (writer, etag, checksum) = self.receive(body, Sink::new(bucket, size, verifier)).await?;
@@ -172,15 +178,35 @@ impl Call<'_> {
         })
     }
 
+    /// What the client says of the whole object.
+    fn completion_input(&self, target: &Target) -> S3Result<CompleteMultipartUploadInput> {
+        let size = self.optional("x-amz-mp-object-size").map(str::parse).transpose();
+        let mut input = CompleteMultipartUploadInput {
+            bucket: target.bucket.clone(),
+            key: target.key.clone(),
+            upload_id: target.parameter("uploadId").unwrap_or_default().into(),
+            mpu_object_size: size
+                .map_err(|_| s3_error!(InvalidArgument, "x-amz-mp-object-size is not a number"))?,
+            checksum_type: self.optional("x-amz-checksum-type").map(|kind| kind.to_owned().into()),
+            ..Default::default()
+        };
+        for (field, algorithm) in checksum_fields!(input).into_iter().zip(Algorithm::ALL) {
+            *field = self.optional(algorithm.header()).map(String::from);
+        }
+        Ok(input)
+    }
+
+    /// The command compares the ETags of the parts again, and so their sizes and checksums.
     pub async fn complete_multipart_upload(
         &self,
-        mut input: CompleteMultipartUploadInput,
+        target: &Target,
+        named: Option<dto::CompletedMultipartUpload>,
     ) -> S3Result<CompleteMultipartUploadOutput> {
+        let mut input = self.completion_input(target)?;
         let (key, condition) = (input.key.clone(), of_write_headers(&self.headers)?);
         let mut bucket =
             self.gate.open(self.caller(), Action::PutObject, &input.bucket, Resource::Object(&key)).await?;
-        let (id, mut named) =
-            (upload_id(&input.upload_id)?, input.multipart_upload.take().and_then(|it| it.parts));
+        let (id, mut named) = (upload_id(&input.upload_id)?, named.and_then(|it| it.parts));
         let named = named.get_or_insert_default();
         let parts = numbers_and_etags(named)?;
         let etag = etag_of_parts(&parts).ok_or(Error::InvalidPart).or_s3()?;
@@ -203,16 +229,7 @@ impl Call<'_> {
                 (checksum, changes.first().and_then(|changed| changed.version))
             }
             // The client may not have heard that it has succeeded.
-            Err(Error::NoSuchUpload) => match bucket.object(&key, None).await {
-                Ok(it)
-                    if matches!(it.content, Content::Parts { upload, .. } if upload == id)
-                        && it.summary.etag == etag =>
-                {
-                    (it.attributes.checksum, (!it.summary.is_null).then(|| it.summary.version()))
-                }
-                Ok(_) | Err(Error::NoSuchKey) => return Err(from_files(Error::NoSuchUpload)),
-                Err(error) => return Err(from_files(error)),
-            },
+            Err(Error::NoSuchUpload) => completed(&mut bucket, &key, id, &etag).await.or_s3()?,
             Err(error) => return Err(from_files(error)),
         };
         let mut output = CompleteMultipartUploadOutput {
@@ -239,6 +256,25 @@ impl Call<'_> {
             .await
             .or_s3()?;
         Ok(Default::default())
+    }
+}
+
+/// The checksum and the version of the object, if it is the result of this upload.
+async fn completed(
+    bucket: &mut Bucket,
+    key: &str,
+    id: u64,
+    etag: &str,
+) -> Result<(Option<Checksum>, Option<VersionId>), Error> {
+    match bucket.object(key, None).await {
+        Ok(it)
+            if matches!(it.content, Content::Parts { upload, .. } if upload == id)
+                && it.summary.etag == etag =>
+        {
+            Ok((it.attributes.checksum, (!it.summary.is_null).then(|| it.summary.version())))
+        }
+        Ok(_) | Err(Error::NoSuchKey) => Err(Error::NoSuchUpload),
+        Err(error) => Err(error),
     }
 }
 

@@ -28,15 +28,24 @@ pub struct Found {
     pub object: Object,
     /// As answers name it: the null version only if it was asked for.
     pub version_id: Option<String>,
+    /// If it has tags that the caller may not read.
+    pub tags_refusal: Option<S3Error>,
 }
 
 pub async fn find(rights: &Rights<'_>, action: Action, key: &str, version: Option<&str>) -> S3Result<Found> {
+    let version = parse_version(version)?;
+    rights.check_version(action, key, version).await?;
     let mut bucket = rights.open(action.of_version(version.is_some()), Resource::Object(key)).await?;
-    let error = match bucket.object(key, parse_version(version)?).await {
+    let error = match bucket.object(key, version).await {
         Ok(object) if object.summary.is_delete_marker => at_delete_marker(&object.summary, version.is_some()),
         Ok(object) => {
             let is_named = version.is_some() || !object.summary.is_null;
+            let tags_refusal = match object.attributes.tags.is_empty() {
+                true => None,
+                false => rights.check_version(Action::GetObjectTagging, key, version).await.err(),
+            };
             return Ok(Found {
+                tags_refusal,
                 version_id: is_named.then(|| version_text(object.summary.version())),
                 bucket,
                 object,
@@ -82,7 +91,8 @@ impl Call<'_> {
     pub async fn get_object(&self, target: &Target, is_head: bool) -> S3Result<S3Response<Body>> {
         let found =
             self.object(Action::GetObject, &target.bucket, &target.key, target.parameter("versionId"));
-        let Found { bucket, object: Object { summary, attributes, content }, version_id } = found.await?;
+        let Found { bucket, object: Object { summary, attributes, content }, version_id, tags_refusal } =
+            found.await?;
         let mut response = S3Response::with_headers(Body::empty(), HeaderMap::with_capacity(12));
         let headers = &mut response.headers;
         set_version_headers(headers, &summary.etag, version_id);
@@ -108,7 +118,7 @@ impl Call<'_> {
         {
             set_checksum_headers(headers, attributes.checksum.as_ref());
         }
-        if !attributes.tags.is_empty() {
+        if !attributes.tags.is_empty() && tags_refusal.is_none() {
             headers.insert("x-amz-tagging-count", attributes.tags.len().into());
         }
         let range = range.unwrap_or(0..summary.size);

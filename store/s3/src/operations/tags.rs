@@ -9,7 +9,14 @@ use crate::access::TAGS;
 use crate::action::{Action, Resource};
 use crate::attributes::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, Pairs, from_tag_set, to_tag_set};
 use crate::error::OrS3;
+use crate::request::Target;
 use crate::text::{from_xml, parse_version, to_xml, version_text};
+
+/// As they are stored. `None` if there are none.
+pub fn bucket_tags(tags: Vec<Tag>) -> S3Result<Option<bytes::Bytes>> {
+    let tag_set = to_tag_set(from_tag_set(tags, MAX_BUCKET_TAGS)?);
+    (!tag_set.is_empty()).then(|| to_xml(&Tagging { tag_set })).transpose()
+}
 
 impl Call<'_> {
     pub async fn get_bucket_tagging(&self, input: GetBucketTaggingInput) -> S3Result<GetBucketTaggingOutput> {
@@ -18,11 +25,8 @@ impl Call<'_> {
         Ok(GetBucketTaggingOutput { tag_set: from_xml::<Tagging>(&text)?.tag_set })
     }
 
-    pub async fn put_bucket_tagging(&self, input: PutBucketTaggingInput) -> S3Result<PutBucketTaggingOutput> {
-        let tag_set = to_tag_set(from_tag_set(input.tagging.tag_set, MAX_BUCKET_TAGS)?);
-        let text = (!tag_set.is_empty()).then(|| to_xml(&Tagging { tag_set })).transpose()?;
-        self.set_document(Action::PutBucketTagging, &input.bucket, TAGS, text).await?;
-        Ok(Default::default())
+    pub async fn put_bucket_tagging(&self, bucket: &str, tags: Vec<Tag>) -> S3Result {
+        self.set_document(Action::PutBucketTagging, bucket, TAGS, bucket_tags(tags)?).await
     }
 
     pub async fn delete_bucket_tagging(
@@ -42,11 +46,10 @@ impl Call<'_> {
         })
     }
 
-    pub async fn put_object_tagging(&self, input: PutObjectTaggingInput) -> S3Result<PutObjectTaggingOutput> {
-        let tags = from_tag_set(input.tagging.tag_set, MAX_OBJECT_TAGS)?;
-        let version_id =
-            self.set_tags(Action::PutObjectTagging, &input.bucket, input.key, input.version_id, tags);
-        Ok(PutObjectTaggingOutput { version_id: version_id.await? })
+    /// Returns the id of the version.
+    pub async fn put_object_tagging(&self, target: &Target, tags: Vec<Tag>) -> S3Result<Option<String>> {
+        let (tags, version) = (from_tag_set(tags, MAX_OBJECT_TAGS)?, target.parameter("versionId"));
+        self.set_tags(Action::PutObjectTagging, &target.bucket, target.key.clone(), version, tags).await
     }
 
     pub async fn delete_object_tagging(
@@ -55,7 +58,7 @@ impl Call<'_> {
     ) -> S3Result<DeleteObjectTaggingOutput> {
         let action = Action::DeleteObjectTagging;
         let version_id =
-            self.set_tags(action, &input.bucket, input.key, input.version_id, Vec::new()).await?;
+            self.set_tags(action, &input.bucket, input.key, input.version_id.as_deref(), Vec::new()).await?;
         Ok(DeleteObjectTaggingOutput { version_id })
     }
 
@@ -65,12 +68,20 @@ impl Call<'_> {
         action: Action,
         bucket: &str,
         key: String,
-        version: Option<String>,
+        version: Option<&str>,
         tags: Pairs,
     ) -> S3Result<Option<String>> {
-        let action = action.of_version(version.is_some());
-        let mut bucket = self.gate.open(self.caller(), action, bucket, Resource::Object(&key)).await?;
-        let version = parse_version(version.as_deref())?;
+        let (rights, version) = (self.gate.rights(self.caller(), bucket).await?, parse_version(version)?);
+        rights.check_version(action, &key, version).await?;
+        // To put no tags is to delete them.
+        if tags.is_empty() && action == Action::PutObjectTagging {
+            for action in
+                [Action::DeleteObjectTagging, Action::DeleteObjectTagging.of_version(version.is_some())]
+            {
+                rights.check_not_denied(action, Resource::Object(&key))?;
+            }
+        }
+        let mut bucket = rights.open(action.of_version(version.is_some()), Resource::Object(&key)).await?;
         Ok(match bucket.execute(Command::SetTags { key, version, tags }).await.or_s3()? {
             Outcome::Changed(changes) => {
                 changes.first().and_then(|changed| changed.version).map(version_text)

@@ -13,6 +13,7 @@ use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use serde_json::{Map, Value};
 
 use super::Call;
+use super::copy::check_copied_tags;
 use super::read::{Found, find};
 use super::rename;
 use super::write::{as_headers, from_body};
@@ -22,6 +23,7 @@ use crate::attributes::{METADATA_PREFIX, stored_headers};
 use crate::checksum::Verifier;
 use crate::conditions::{if_match, of_write};
 use crate::error::{OrS3, from_files};
+use crate::json::check_unique_names;
 use crate::request::{MAX_DOCUMENT_BYTES, Target};
 use crate::text::{set_header, version_text};
 
@@ -180,8 +182,9 @@ impl Plan {
             ),
             Kind::Copy(from, of_source) => {
                 rights.check(Action::PutObject, on)?;
-                let Found { bucket, object: source, .. } =
-                    find(rights, Action::GetObject, from, None).await?;
+                let mut found = find(rights, Action::GetObject, from, None).await?;
+                check_copied_tags(&mut found, rights, &key)?;
+                let Found { bucket, object: source, .. } = found;
                 of_source.check(Some(&source.summary)).or_s3()?;
                 self.copied_blobs += source.content.blobs().len();
                 if self.copied_blobs > MAX_COPIED_BLOBS {
@@ -200,6 +203,7 @@ impl Plan {
                 rename::prepare(rights, (from, of_source.clone()), (&key, condition)).await?
             }
             Kind::Delete => {
+                rights.check_delete(on).await?;
                 let delete = Delete { key, version: None, condition };
                 (rights.open(Action::DeleteObject, on).await?, Operation::Delete(delete))
             }
@@ -259,7 +263,9 @@ impl Call<'_> {
     pub async fn transaction(&self, target: &Target, mut body: Body) -> S3Result<S3Response<Body>> {
         let rights = self.gate.rights(self.caller(), &target.bucket).await?;
         let body = body.store_all_limited(MAX_DOCUMENT_BYTES).await.map_err(from_body)?;
-        let results = execute(&rights, &parse(&body, self.gate.inline_bytes())?).await?;
+        let steps = parse(&body, self.gate.inline_bytes())?;
+        check_unique_names(&body).map_err(|error| s3_error!(InvalidArgument, "{error}"))?;
+        let results = execute(&rights, &steps).await?;
         let mut response = S3Response::new(Body::from(Value::from(results).to_string()));
         set_header(&mut response.headers, "content-type", "application/json");
         Ok(response)

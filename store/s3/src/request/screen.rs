@@ -9,6 +9,7 @@ use s3s::{Body, S3Error, S3Result, s3_error};
 
 use super::target::{Kind, Target};
 use crate::checksum::Algorithm;
+use crate::error::custom;
 use crate::text::{header, parse_http_date};
 
 /// The owner of all buckets and objects.
@@ -18,6 +19,9 @@ pub const OWNER: &str = "quorate";
 pub const REGION: &str = "us-east-1";
 
 pub const MAX_SKEW_SECONDS: u32 = 15 * 60;
+
+/// Of a presigned URL of version 4: a week, as at S3.
+const MAX_LIFETIME_SECONDS: u32 = 7 * 24 * 60 * 60;
 
 const MAX_PARAMETERS: usize = 100;
 
@@ -60,11 +64,14 @@ const OF_SIGNATURE: [&str; 8] = [
 /// Also moves into the headers what a presigned URL has in its query instead.
 pub fn screen(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     let subresource = subresource(&request.method, target)?;
-    let kind = target.kind(request, subresource);
-    check_signature(&request.headers, target, kind)?;
+    check_signature(&request.headers, target, subresource)?;
+    check_lifetime(target)?;
     hoist(&mut request.headers, target)?;
-    check_headers(&request.headers)?;
     let is_write = !matches!(request.method, Method::GET | Method::HEAD);
+    check_repeated(&request.headers, is_write)?;
+    // Only now: the source of a copy may have been in the query.
+    let kind = target.kind(request, subresource);
+    check_headers(&request.headers)?;
     let has = |name: &str| request.headers.contains_key(name);
     // Each of these would otherwise be dropped by an operation that has no use for it.
     let takes_conditions = !target.key.is_empty()
@@ -77,6 +84,7 @@ pub fn screen(request: &mut Parts, target: &Target) -> S3Result<Kind> {
         ("if-unmodified-since", true),
         ("content-range", true),
         ("x-amz-rename-source", kind != Kind::Rename),
+        ("x-amz-copy-source-range", kind == Kind::Copy),
     ] {
         if is_write && is_misplaced && has(name) {
             return Err(s3_error!(NotImplemented, "this operation does not support the header {name}"));
@@ -128,7 +136,7 @@ fn subresource(method: &Method, target: &Target) -> S3Result<Option<&'static str
     Ok(found)
 }
 
-fn check_signature(headers: &HeaderMap, target: &Target, kind: Kind) -> S3Result<()> {
+fn check_signature(headers: &HeaderMap, target: &Target, subresource: Option<&str>) -> S3Result<()> {
     let authorization = header(headers, "authorization");
     let (is_presigned_v2, is_presigned_v4) =
         (target.parameter("Signature").is_some(), target.parameter("X-Amz-Signature").is_some());
@@ -137,7 +145,7 @@ fn check_signature(headers: &HeaderMap, target: &Target, kind: Kind) -> S3Result
         return Err(s3_error!(InvalidArgument, "a request has one signature, in a header or in its query"));
     }
     let is_header_v2 = authorization.is_some_and(|text| text.starts_with("AWS "));
-    if (is_header_v2 || is_presigned_v2) && kind == Kind::Transaction {
+    if (is_header_v2 || is_presigned_v2) && subresource == Some("transaction") {
         return Err(s3_error!(InvalidRequest, "a transaction needs a signature of version 4"));
     }
     if is_header_v2 {
@@ -172,6 +180,34 @@ fn check_signature(headers: &HeaderMap, target: &Target, kind: Kind) -> S3Result
     }
 }
 
+fn check_lifetime(target: &Target) -> S3Result<()> {
+    let lifetime =
+        target.parameter("X-Amz-Expires").filter(|_| target.parameter("X-Amz-Signature").is_some());
+    match lifetime.map(str::parse::<u32>) {
+        None | Some(Ok(..=MAX_LIFETIME_SECONDS)) => Ok(()),
+        Some(_) => Err(custom(
+            "AuthorizationQueryParametersError",
+            StatusCode::BAD_REQUEST,
+            format!("X-Amz-Expires is a number of seconds, and at most {MAX_LIFETIME_SECONDS}"),
+        )),
+    }
+}
+
+/// An operation reads the first value of a header, so the others must be the same. Metadata are joined, and lists are read whole.
+fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
+    let has_one_value = |name: &str| match name.strip_prefix("x-amz-") {
+        Some(rest) => !rest.starts_with("meta-") && !rest.ends_with("object-attributes"),
+        None => is_write && name.starts_with("if-"),
+    };
+    match headers
+        .iter()
+        .find(|(name, value)| has_one_value(name.as_str()) && headers.get(*name) != Some(value))
+    {
+        Some((name, _)) => Err(s3_error!(InvalidArgument, "the header {name} is there with two values")),
+        None => Ok(()),
+    }
+}
+
 /// A signature may name any region, but `s3s` takes only small letters, digits and dashes, and s3cmd begins with `US`. This is S3's answer
 /// to a wrong region, after which clients sign for the one that it names.
 pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
@@ -198,7 +234,9 @@ fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
                 return Err(s3_error!(InvalidArgument, "the parameter {name} cannot be a header"));
             };
             let too_many = |_| s3_error!(InvalidArgument, "there are too many headers");
-            headers.try_entry(name).map_err(too_many)?.or_insert(value);
+            if *headers.try_entry(&name).map_err(too_many)?.or_insert(value.clone()) != value {
+                return Err(s3_error!(InvalidArgument, "{name} has two values in the query and the headers"));
+            }
         }
     }
     Ok(())
@@ -212,6 +250,13 @@ pub(super) fn check_headers(headers: &HeaderMap) -> S3Result<()> {
         let value = value.map_err(|_| s3_error!(InvalidArgument, "the header {name} is not UTF-8"))?;
         if rest.ends_with("expected-bucket-owner") && !rest.starts_with("meta-") && value != OWNER {
             return Err(s3_error!(AccessDenied, "the owner of every bucket is {OWNER:?}"));
+        }
+        // `s3s` would read its first digits.
+        if ["max-parts", "part-number-marker"].contains(&rest)
+            && !value.is_empty()
+            && value.parse::<i32>().is_err()
+        {
+            return Err(s3_error!(InvalidArgument, "the header {name} is not a number"));
         }
         if let Some(feature) = unsupported_feature(rest, value) {
             return Err(unsupported(name.as_str(), feature));
@@ -319,10 +364,42 @@ mod tests {
         let copy = ("x-amz-copy-source", "web/secret");
         let presigned = |names| format!("PUT /web/a?X-Amz-Signature=1&X-Amz-SignedHeaders={names}");
         assert_eq!(outcome(&presigned("host"), &[copy]), "AccessDenied");
-        assert_eq!(outcome(&presigned("host%3Bx-amz-copy-source"), &[copy]), "Other");
+        assert_eq!(outcome(&presigned("host%3Bx-amz-copy-source"), &[copy]), "Copy");
         let signature = ("authorization", "AWS4-HMAC-SHA256 Credential=a, SignedHeaders=host, Signature=1");
         assert_eq!(outcome("PUT /web/a", &[signature, copy]), "AccessDenied");
         assert_eq!(outcome(&presigned("host"), &[signature]), "InvalidArgument");
+    }
+
+    #[test]
+    fn a_source_in_the_query_makes_a_copy() {
+        assert_eq!(outcome("PUT /web/a?x-amz-copy-source=web%2Fb", &[]), "Copy");
+        assert_eq!(outcome("PUT /web/a?partNumber=1&uploadId=1&X-Amz-Copy-Source=web%2Fb", &[]), "CopyPart");
+        assert_eq!(
+            outcome("PUT /web/a?x-amz-copy-source=web%2Fb&x-amz-copy-source-range=a", &[]),
+            "NotImplemented"
+        );
+    }
+
+    #[test]
+    fn a_header_has_one_value() {
+        let (b, c) = (("x-amz-copy-source", "web/b"), ("x-amz-copy-source", "web/c"));
+        assert_eq!(
+            [outcome("PUT /web/a", &[b, b]), outcome("PUT /web/a", &[b, c])],
+            ["Copy", "InvalidArgument"]
+        );
+        let both = |header| outcome("PUT /web/a?x-amz-copy-source=web/b", &[header]);
+        assert_eq!([both(b), both(c)], ["Copy", "InvalidArgument"]);
+        assert_eq!(outcome("PUT /web/a", &[("x-amz-meta-a", "1"), ("x-amz-meta-a", "2")]), "Put");
+    }
+
+    #[test]
+    fn a_presigned_url_lasts_a_week_at_most() {
+        let lasting =
+            |seconds| outcome(&format!("GET /web/a?X-Amz-Signature=1&X-Amz-Expires={seconds}"), &[]);
+        assert_eq!(lasting("604800"), "Read");
+        for seconds in ["604801", "%2B604801", "4294967296", "-1", ""] {
+            assert_eq!(lasting(seconds), "AuthorizationQueryParametersError", "{seconds}");
+        }
     }
 
     #[test]

@@ -1,7 +1,13 @@
 //! What a request is for.
 //!
-//! Reads and writes of objects have no XML, and are served as a custom route of `s3s`. That spares the most frequent requests its search
-//! for every header of S3, and lets through what S3 takes and `s3s` does not, such as `Expires: 0` or a list of ETags.
+//! Most operations are served as a custom route of `s3s`, which then only verifies the signature:
+//!
+//! | operations | why |
+//! |---|---|
+//! | reads and writes of objects | it spares them a search for every header of S3, and lets through what S3 takes, such as `Expires: 0` |
+//! | those with XML in their request | `s3s` would skip parts of it |
+//! | copies | their answer begins before they end, and their source has two readings |
+//! | the listing of versions | `s3s` would part versions from delete markers |
 
 use http::Method;
 use http::request::Parts;
@@ -50,11 +56,30 @@ pub enum Kind {
     Read,
     Put,
     PutPart,
+    Copy,
+    CopyPart,
     Rename,
     Transaction,
+    ListVersions,
+    Xml(XmlOperation),
     /// This and the next are routed by `s3s`.
     Form,
     Other,
+}
+
+/// One with XML in its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum XmlOperation {
+    CreateBucket,
+    PutVersioning,
+    PutLifecycle,
+    PutCors,
+    PutBucketTagging,
+    PutObjectTagging,
+    /// Of a bucket or an object.
+    PutAcl,
+    DeleteObjects,
+    CompleteUpload,
 }
 
 #[derive(Clone, Debug)]
@@ -103,15 +128,33 @@ impl Target {
         let is_copy = || request.headers.contains_key("x-amz-copy-source");
         match (&request.method, self.key.is_empty(), subresource) {
             (&Method::GET | &Method::HEAD, false, None) => Kind::Read,
-            (&Method::PUT, false, None) if !is_copy() => Kind::Put,
-            (&Method::PUT, false, Some("uploadId")) if !is_copy() => Kind::PutPart,
+            (&Method::GET, true, Some("versions")) => Kind::ListVersions,
+            (&Method::PUT, false, None) if is_copy() => Kind::Copy,
+            (&Method::PUT, false, None) => Kind::Put,
+            (&Method::PUT, false, Some("uploadId")) if is_copy() => Kind::CopyPart,
+            (&Method::PUT, false, Some("uploadId")) => Kind::PutPart,
             (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
             (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
                 Kind::Form
             }
             (&Method::POST, true, Some("transaction")) => Kind::Transaction,
-            _ => Kind::Other,
+            (method, ..) => self.xml_operation(method, subresource).map_or(Kind::Other, Kind::Xml),
         }
+    }
+
+    fn xml_operation(&self, method: &Method, subresource: Option<&str>) -> Option<XmlOperation> {
+        Some(match (method, subresource) {
+            (&Method::PUT, None) if !self.bucket.is_empty() => XmlOperation::CreateBucket,
+            (&Method::PUT, Some("versioning")) => XmlOperation::PutVersioning,
+            (&Method::PUT, Some("lifecycle")) => XmlOperation::PutLifecycle,
+            (&Method::PUT, Some("cors")) => XmlOperation::PutCors,
+            (&Method::PUT, Some("tagging")) if self.key.is_empty() => XmlOperation::PutBucketTagging,
+            (&Method::PUT, Some("tagging")) => XmlOperation::PutObjectTagging,
+            (&Method::PUT, Some("acl")) => XmlOperation::PutAcl,
+            (&Method::POST, Some("delete")) => XmlOperation::DeleteObjects,
+            (&Method::POST, Some("uploadId")) => XmlOperation::CompleteUpload,
+            _ => return None,
+        })
     }
 }
 

@@ -1,0 +1,25 @@
+//! Answers of the operations that `s3s` does not route.
+
+use s3s::xml::Serialize;
+use s3s::{Body, S3Response, S3Result};
+
+use crate::text::{set_header, to_xml};
+
+pub const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+
+pub fn answer(document: &impl Serialize) -> S3Result<S3Response<Body>> {
+    let mut response = S3Response::new(Body::from([DECLARATION.as_bytes(), &to_xml(document)?].concat()));
+    set_header(&mut response.headers, "content-type", "application/xml");
+    Ok(response)
+}
+
+pub fn with_header(
+    mut response: S3Response<Body>,
+    name: &'static str,
+    value: Option<String>,
+) -> S3Response<Body> {
+    if let Some(value) = value {
+        set_header(&mut response.headers, name, value);
+    }
+    response
+}

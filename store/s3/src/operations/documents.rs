@@ -1,0 +1,49 @@
+//! Operations with XML in their request. The signature covers the body as it was sent, so it is read here, after `s3s` has verified it.
+
+use s3s::dto::{AccessControlPolicy, Tagging};
+use s3s::{Body, S3Response, S3Result};
+
+use super::Call;
+use super::answer::{answer, with_header};
+use super::write::from_body;
+use crate::request::{MAX_DOCUMENT_BYTES, Target, XmlOperation};
+use crate::xml::{read, read_optional};
+
+impl Call<'_> {
+    pub async fn with_document(
+        &self,
+        operation: XmlOperation,
+        target: &Target,
+        mut body: Body,
+    ) -> S3Result<S3Response<Body>> {
+        let body = body.store_all_limited(MAX_DOCUMENT_BYTES).await.map_err(from_body)?;
+        let (bucket, done) = (target.bucket.as_str(), S3Response::new(Body::empty()));
+        match operation {
+            XmlOperation::DeleteObjects => return answer(&self.delete_objects(bucket, read(&body)?).await?),
+            XmlOperation::CompleteUpload => {
+                let output = self.complete_multipart_upload(target, read_optional(&body)?).await?;
+                return Ok(with_header(answer(&output)?, "x-amz-version-id", output.version_id));
+            }
+            XmlOperation::CreateBucket => {
+                self.create_bucket(bucket, read_optional(&body)?.unwrap_or_default()).await?;
+                return Ok(with_header(done, "location", Some(format!("/{bucket}"))));
+            }
+            XmlOperation::PutObjectTagging => {
+                let version_id = self.put_object_tagging(target, read::<Tagging>(&body)?.tag_set).await?;
+                return Ok(with_header(done, "x-amz-version-id", version_id));
+            }
+            XmlOperation::PutBucketTagging => {
+                self.put_bucket_tagging(bucket, read::<Tagging>(&body)?.tag_set).await?
+            }
+            XmlOperation::PutAcl => {
+                self.put_acl(target, read_optional::<AccessControlPolicy>(&body)?).await?
+            }
+            XmlOperation::PutCors => self.put_bucket_cors(bucket, read(&body)?).await?,
+            XmlOperation::PutVersioning => self.put_bucket_versioning(bucket, read(&body)?).await?,
+            XmlOperation::PutLifecycle => {
+                self.put_bucket_lifecycle(bucket, read_optional(&body)?.unwrap_or_default()).await?
+            }
+        }
+        Ok(done)
+    }
+}

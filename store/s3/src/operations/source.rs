@@ -1,0 +1,49 @@
+//! Which object a header names as the source of a copy or a rename.
+//!
+//! S3 reads `+` there as a space, and clients such as s5cmd rely on it. Other clients leave a plus in a key as it is. So the name with
+//! spaces is meant, and the literal one only if that alone exists. The caller's rights have no part in the choice: they are checked
+//! afterwards, for the name that was chosen.
+
+use quorate_files::{Bucket, Error, List, VersionId};
+use s3s::S3Result;
+
+use crate::access::Rights;
+use crate::action::{Action, Resource};
+use crate::error::OrS3;
+
+/// The header as S3 reads it, still percent-encoded.
+pub fn with_spaces(header: &str) -> String {
+    header.replace('+', "%20")
+}
+
+/// Returns true if the literal name is meant.
+pub async fn is_literal(
+    rights: &Rights<'_>,
+    (spaced, literal): (Resource<'_>, Resource<'_>),
+    version: Option<VersionId>,
+) -> S3Result<bool> {
+    let action = Action::GetObject.of_version(version.is_some());
+    // A caller who may read neither learns nothing of them.
+    let readable = [spaced, literal].into_iter().find(|name| spaced != literal && rights.can(action, *name));
+    let Some(readable) = readable else { return Ok(false) };
+    let mut bucket = rights.open(action, readable).await?;
+    Ok(!is_present(&mut bucket, spaced, version).await? && is_present(&mut bucket, literal, version).await?)
+}
+
+pub async fn is_present(
+    bucket: &mut Bucket,
+    name: Resource<'_>,
+    version: Option<VersionId>,
+) -> S3Result<bool> {
+    match name {
+        Resource::Bucket => Ok(true),
+        Resource::Folder(prefix) => {
+            let list = List { prefix: prefix.into(), limit: 1, ..List::default() };
+            Ok(!bucket.objects(list).await.or_s3()?.entries.is_empty())
+        }
+        Resource::Object(key) => match bucket.object(key, version).await {
+            Err(Error::NoSuchKey | Error::NoSuchVersion) => Ok(false),
+            found => Ok(!found.or_s3()?.summary.is_delete_marker || version.is_some()),
+        },
+    }
+}

@@ -1,0 +1,182 @@
+//! The elements that each document of a request may have, and how many of each. The counts bound the memory that a document takes once
+//! it is read. Which elements it must have, and what their values mean, is checked by `s3s` and by the operations.
+
+use quorate_files::MAX_OPERATIONS;
+use s3s::dto;
+use s3s::xml::{DeResult, Deserialize, Deserializer};
+
+use super::Document;
+
+pub struct Element {
+    pub name: &'static str,
+    /// Within one parent.
+    pub most: usize,
+    pub content: Content,
+}
+
+#[derive(Clone, Copy)]
+pub enum Content {
+    /// Every character counts.
+    Text,
+    /// A date, a boolean or one of some words. White space around this and the next does not count.
+    Token,
+    Integer,
+    Elements(&'static [Element]),
+}
+
+const fn text(name: &'static str) -> Element {
+    Element { name, most: 1, content: Content::Text }
+}
+
+const fn token(name: &'static str) -> Element {
+    Element { name, most: 1, content: Content::Token }
+}
+
+const fn integer(name: &'static str) -> Element {
+    Element { name, most: 1, content: Content::Integer }
+}
+
+const fn parent(name: &'static str, children: &'static [Element]) -> Element {
+    Element { name, most: 1, content: Content::Elements(children) }
+}
+
+const fn many(most: usize, element: Element) -> Element {
+    Element { most, ..element }
+}
+
+const TAG: Element = parent("Tag", &[text("Key"), text("Value")]);
+
+/// More than is allowed anywhere, so that the usual mistake gets `InvalidTag`.
+const TAGS: Element = many(100, TAG);
+
+impl Document for dto::Tagging {
+    const ROOT: Element = parent("Tagging", &[parent("TagSet", &[TAGS])]);
+}
+
+const OBJECT: Element = parent(
+    "Object",
+    &[text("Key"), text("VersionId"), text("ETag"), token("LastModifiedTime"), integer("Size")],
+);
+
+impl Document for dto::Delete {
+    const ROOT: Element = parent("Delete", &[many(MAX_OPERATIONS, OBJECT), token("Quiet")]);
+}
+
+const PART: Element = parent(
+    "Part",
+    &[
+        integer("PartNumber"),
+        token("ETag"),
+        token("ChecksumCRC32"),
+        token("ChecksumCRC32C"),
+        token("ChecksumCRC64NVME"),
+        token("ChecksumSHA1"),
+        token("ChecksumSHA256"),
+    ],
+);
+
+impl Document for dto::CompletedMultipartUpload {
+    const ROOT: Element = parent("CompleteMultipartUpload", &[many(10_000, PART)]);
+}
+
+impl Document for dto::VersioningConfiguration {
+    const ROOT: Element = parent("VersioningConfiguration", &[token("Status"), token("MfaDelete")]);
+}
+
+const CORS_RULE: Element = parent(
+    "CORSRule",
+    &[
+        text("ID"),
+        many(2000, text("AllowedOrigin")),
+        many(2000, token("AllowedMethod")),
+        many(2000, text("AllowedHeader")),
+        many(2000, text("ExposeHeader")),
+        integer("MaxAgeSeconds"),
+    ],
+);
+
+impl Document for dto::CORSConfiguration {
+    const ROOT: Element = parent("CORSConfiguration", &[many(100, CORS_RULE)]);
+}
+
+const LARGER: Element = integer("ObjectSizeGreaterThan");
+const SMALLER: Element = integer("ObjectSizeLessThan");
+const AND: Element = parent("And", &[text("Prefix"), TAGS, LARGER, SMALLER]);
+
+const NONCURRENT_DAYS: Element = integer("NoncurrentDays");
+const NEWER_VERSIONS: Element = integer("NewerNoncurrentVersions");
+
+/// With transitions, so that they are refused as not implemented.
+const LIFECYCLE_RULE: Element = parent(
+    "Rule",
+    &[
+        text("ID"),
+        token("Status"),
+        text("Prefix"),
+        parent("Filter", &[text("Prefix"), TAG, LARGER, SMALLER, AND]),
+        parent("Expiration", &[token("Date"), integer("Days"), token("ExpiredObjectDeleteMarker")]),
+        parent("NoncurrentVersionExpiration", &[NONCURRENT_DAYS, NEWER_VERSIONS]),
+        parent("AbortIncompleteMultipartUpload", &[integer("DaysAfterInitiation")]),
+        many(10, parent("Transition", &[token("Date"), integer("Days"), token("StorageClass")])),
+        many(
+            10,
+            parent("NoncurrentVersionTransition", &[NONCURRENT_DAYS, NEWER_VERSIONS, token("StorageClass")]),
+        ),
+    ],
+);
+
+impl Document for dto::BucketLifecycleConfiguration {
+    const ROOT: Element = parent("LifecycleConfiguration", &[many(1000, LIFECYCLE_RULE)]);
+}
+
+const GRANTEE: Element =
+    parent("Grantee", &[text("ID"), text("DisplayName"), text("EmailAddress"), text("URI")]);
+const GRANT: Element = parent("Grant", &[GRANTEE, token("Permission")]);
+
+impl Document for dto::AccessControlPolicy {
+    const ROOT: Element = parent(
+        "AccessControlPolicy",
+        &[
+            parent("Owner", &[text("ID"), text("DisplayName")]),
+            parent("AccessControlList", &[many(100, GRANT)]),
+        ],
+    );
+}
+
+/// The body of CreateBucket. The type of `s3s` has no tags.
+#[derive(Debug, Default)]
+pub struct NewBucket {
+    pub is_directory_bucket: bool,
+    pub tags: Vec<dto::Tag>,
+}
+
+impl Document for NewBucket {
+    const ROOT: Element = parent(
+        "CreateBucketConfiguration",
+        &[
+            token("LocationConstraint"),
+            parent("Tags", &[TAGS]),
+            parent("Location", &[token("Name"), token("Type")]),
+            parent("Bucket", &[token("DataRedundancy"), token("Type")]),
+        ],
+    );
+}
+
+impl<'a> Deserialize<'a> for NewBucket {
+    fn deserialize(reader: &mut Deserializer<'a>) -> DeResult<Self> {
+        let mut new = NewBucket::default();
+        reader.named_element(Self::ROOT.name, |reader| {
+            reader.for_each_element(|reader, name| {
+                new.is_directory_bucket |= matches!(name, b"Location" | b"Bucket");
+                match name {
+                    b"Tags" => reader.list_content("Tag").map(|tags| new.tags = tags),
+                    b"Location" => reader.content::<dto::LocationInfo>().map(drop),
+                    b"Bucket" => reader.content::<dto::BucketInfo>().map(drop),
+                    // Every name of a region means this cluster.
+                    _ => reader.content::<String>().map(drop),
+                }
+            })
+        })?;
+        Ok(new)
+    }
+}
