@@ -37,7 +37,8 @@ pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io:
     let complete = partial.join(COMPLETE);
     let is_left = |(name, _): &(String, String)| partial.join(name).exists();
     if output.exists() && !complete.exists() && !names.iter().any(is_left) {
-        return Ok(());
+        // An earlier attempt may have ended between the rename and this.
+        return sync_parent(output);
     }
     fs::create_dir_all(&complete)?;
     for (from, to) in names {
@@ -49,5 +50,12 @@ pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io:
         }
     }
     File::open(&complete)?.sync_all()?;
-    fs::rename(&complete, output)
+    fs::rename(&complete, output)?;
+    sync_parent(output)
+}
+
+/// Makes the name of a file or a folder durable.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
