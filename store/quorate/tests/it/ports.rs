@@ -72,6 +72,40 @@ fn metrics_over_tls_demand_what_clients_must_show() {
 }
 
 #[test]
+fn services_that_etcd_does_not_have_refuse_foreign_pages() {
+    const SOCKET: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n";
+    for (cors, named) in [("*", 403), ("https://a.example.org", 200)] {
+        let (office, port) = (Office::new(), free_ports(1));
+        let endpoint = format!("http://127.0.0.1:{port}");
+        let _member = office.serve(port, &endpoint, &[format!("--cors={cors}")]);
+        let status = |request: &str, headers: &str| ask(&endpoint, request, headers, b"{}").status;
+        for origin in ["https://example.org", "null", "http://x:81", "http://x.example.org"] {
+            let origin = format!("Origin: {origin}\r\nContent-Type: text/plain\r\n");
+            for request in [
+                "POST /v3/files/key/create",
+                "POST /v3beta/files/key/list?a",
+                "POST /v3alpha/keyspace/delete",
+                "POST http://x/v3/node/set",
+                "OPTIONS /v3/transaction/commit",
+                "POST /quorate.v1.Files/AccessKeyCreate",
+            ] {
+                assert_eq!(status(request, &origin), 403, "{request} {origin}");
+            }
+            for path in ["/v3//files/key/list", "/v3/%66iles/key/list", "/v3/kv/../files/key/list"] {
+                assert_eq!(status(&format!("POST {path}"), &origin), 404, "{path}");
+            }
+            assert_eq!(status("GET /v3/files/key/list", &format!("{origin}{SOCKET}")), 403);
+            assert_eq!(status("POST /v3/cluster/member/list", &origin), 200);
+        }
+        let proxied = "Origin: https://proxy.example.org\r\nSec-Fetch-Site: same-origin\r\n";
+        for own in ["", "Origin: http://x\r\n", proxied] {
+            assert_eq!(status("POST /v3/keyspace/list", own), 200, "{own}");
+        }
+        assert_eq!(status("POST /v3/keyspace/list", "Origin: https://a.example.org\r\n"), named);
+    }
+}
+
+#[test]
 fn web_pages_are_served_by_origin_and_host_name() {
     let (office, port) = (Office::new(), free_ports(1));
     let endpoint = format!("http://127.0.0.1:{port}");

@@ -3,6 +3,10 @@
 //! A page of another origin may send requests, but reads the answers only if these allow it. A page whose host name is made to
 //! lead to this member (DNS rebinding) is of the same origin; without TLS, only the name in its requests gives it away.
 //!
+//! That is etcd's rule, and it holds for etcd's API. The services that etcd does not have hand out access keys and delete keyspaces, and a
+//! request does that harm whether or not its answer is read. So they refuse every page but the member's own and those that `--cors`
+//! names; `*` names none. That includes their paths for gRPC, to which a page can post a message, too.
+//!
 //! Source: etcd's `accessController` in `server/embed/serve.go`.
 
 use std::sync::Arc;
@@ -13,12 +17,15 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
 
 use super::routing::host;
-use super::websocket;
+use super::{gateway, websocket};
 use crate::config::Config;
 
 /// In the extensions of an HTTP/1 request that came without TLS. Browsers speak HTTP/2 only over TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct InTheClear;
+
+/// How the names of the services begin that etcd does not have.
+const OWN_PACKAGE: &str = "quorate.";
 
 #[derive(Debug)]
 pub struct Access {
@@ -39,16 +46,26 @@ impl Access {
             return Some(HeaderValue::from_static("*"));
         }
         let origin = request.headers().get(header::ORIGIN)?;
-        let is_same = |allowed: &String| origin == allowed.as_str() || origin == without_usual_port(allowed);
-        self.origins.iter().any(is_same).then(|| origin.clone())
+        self.is_named(origin).then(|| origin.clone())
+    }
+
+    fn is_named(&self, origin: &HeaderValue) -> bool {
+        self.origins.iter().any(|allowed| origin == allowed.as_str() || origin == without_usual_port(allowed))
+    }
+
+    /// Returns true if the request comes from a page that is neither the member's own nor named.
+    fn is_foreign(&self, request: &Request) -> bool {
+        let mut origins = request.headers().get_all(header::ORIGIN).iter();
+        origins.any(|origin| !self.is_named(origin) && !is_same_origin(request, origin))
     }
 
     /// Browsers let every page open a WebSocket and read its messages, so that it is up to the server to refuse.
     fn may_open_socket(&self, request: &Request) -> bool {
-        let Some(origin) = request.headers().get(header::ORIGIN) else { return true };
-        let own = request.headers().get(header::HOST).map(HeaderValue::as_bytes);
-        let host = origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
-        self.allowed_origin(request).is_some() || (own.is_some() && own == host.map(str::as_bytes))
+        self.origins.is_empty() || !self.is_foreign(request)
+    }
+
+    fn may_call(&self, request: &Request) -> bool {
+        !self.is_foreign(request) || !is_own_service(request.uri().path())
     }
 
     fn is_host_allowed(&self, request: &Request) -> bool {
@@ -57,10 +74,36 @@ impl Access {
     }
 }
 
+fn is_same_origin(request: &Request, origin: &HeaderValue) -> bool {
+    // No page can set this header. It holds also behind a proxy that changes the host.
+    let is_said = request.headers().get("sec-fetch-site").is_some_and(|site| site == "same-origin");
+    let authority = request.uri().authority().map(|authority| authority.as_str().as_bytes());
+    let own = request.headers().get(header::HOST).map(HeaderValue::as_bytes).or(authority);
+    let host = origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
+    is_said || (own.is_some() && own == host.map(str::as_bytes))
+}
+
+/// It asks the gateway where the path leads, so no spelling is served that is not known here.
+fn is_own_service(path: &str) -> bool {
+    match gateway::method(path) {
+        Some(method) => method.service.starts_with(OWN_PACKAGE),
+        None => path.trim_start_matches('/').starts_with(OWN_PACKAGE),
+    }
+}
+
+fn refuse_page() -> Response {
+    (StatusCode::FORBIDDEN, "--cors does not have this page's origin\n").into_response()
+}
+
 /// Browsers leave out the scheme's own port, which etcd's flag demands.
 fn without_usual_port(origin: &str) -> &str {
     let port = if origin.starts_with("https://") { ":443" } else { ":80" };
     origin.strip_suffix(port).unwrap_or(origin)
+}
+
+/// A middleware for the routes of gRPC.
+pub async fn check_call(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
+    if access.may_call(&request) { next.run(request).await } else { refuse_page() }
 }
 
 /// A middleware for the routes of plain HTTP.
@@ -73,8 +116,9 @@ pub async fn check(State(access): State<Arc<Access>>, request: Request, next: Ne
         );
         return (StatusCode::MISDIRECTED_REQUEST, why).into_response();
     }
-    if websocket::is_handshake(&request) && !access.may_open_socket(&request) {
-        return (StatusCode::FORBIDDEN, "--cors does not have this page's origin\n").into_response();
+    if !access.may_call(&request) || (websocket::is_handshake(&request) && !access.may_open_socket(&request))
+    {
+        return refuse_page();
     }
     let origin = access.allowed_origin(&request);
     let mut response = match *request.method() {

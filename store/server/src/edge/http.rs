@@ -36,9 +36,11 @@ pub type App = Router;
 /// The routes of a port with this content.
 pub fn app(group: &Arc<Group>, content: Content) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
+    let calls =
+        || services(group).layer(from_fn_with_state(Access::new(&group.node.config), access::check_call));
     match content {
-        Content::Clients if has_http_ports => services(group).fallback(only_grpc),
-        Content::Clients => services(group).merge(plain(group)).fallback(not_found),
+        Content::Clients if has_http_ports => calls().fallback(only_grpc),
+        Content::Clients => calls().merge(plain(group)).fallback(not_found),
         Content::Http => plain(group).fallback(not_found),
         Content::Metrics => observation(group).fallback(not_found),
         // Its connections never come here.
