@@ -27,7 +27,8 @@ pub enum BlockError {
 }
 
 impl BlockError {
-    pub(crate) fn from_io(path: String, error: io::Error) -> Self {
+    /// Tells a full disk and a lock from other errors of the system.
+    pub fn from_io(path: String, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => BlockError::Full,
             io::ErrorKind::ResourceBusy => BlockError::Locked { path },

@@ -27,6 +27,7 @@ pub mod bucket;
 mod clocks;
 mod command;
 mod error;
+pub mod folder;
 mod host;
 mod lifecycle;
 mod limits;

@@ -49,6 +49,7 @@ pub fn level_of(command: &Command) -> u32 {
         Command::Keyspace(
             KeyspaceChange::SettleMoves(_) | KeyspaceChange::CreateAll { .. } | KeyspaceChange::Remove { .. },
         ) => 5,
+        Command::Keyspace(KeyspaceChange::IdentifyStore { .. }) => 6,
         _ => 3,
     }
 }

@@ -158,6 +158,7 @@ fn keyspace_change() -> impl Strategy<Value = KeyspaceChange> {
             groups: vec((name(), members()), 0..3)
         }),
         strategy!(KeyspaceChange::Remove { id }),
+        strategy!(KeyspaceChange::IdentifyStore { id }),
         strategy!(KeyspaceChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

@@ -19,6 +19,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::fmt;
 use core::ops::Bound;
 
 use crate::Error;
@@ -175,19 +176,36 @@ pub enum KeyspaceChange {
     Remove {
         id: u32,
     },
+    /// Give the object store this random id, unless it has one. Level 6.
+    IdentifyStore {
+        id: u64,
+    },
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Directory {
     last_id: u32,
     keyspaces: BTreeMap<String, Keyspace>,
     /// Of members that have any.
     nodes: BTreeMap<u64, NodeSettings>,
+    store_id: Option<u64>,
+}
+
+/// Without an id it reads as it did below level 6, whose recorded encodings have this text.
+impl fmt::Debug for Directory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Directory");
+        out.field("last_id", &self.last_id).field("keyspaces", &self.keyspaces).field("nodes", &self.nodes);
+        if let Some(id) = &self.store_id {
+            out.field("store_id", id);
+        }
+        out.finish()
+    }
 }
 
 impl Default for Directory {
     fn default() -> Self {
-        Directory { last_id: FIRST_GROUP, keyspaces: BTreeMap::new(), nodes: BTreeMap::new() }
+        Directory { last_id: FIRST_GROUP, keyspaces: BTreeMap::new(), nodes: BTreeMap::new(), store_id: None }
     }
 }
 
@@ -203,12 +221,22 @@ impl Directory {
         let is_sound = ids.first().is_none_or(|&first| first > FIRST_GROUP)
             && ids.last().is_none_or(|&last| last <= last_id)
             && ids.is_sorted_by(|a, b| a < b);
-        is_sound.then_some(Directory { last_id, keyspaces, nodes })
+        is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None })
     }
 
     /// The greatest id that any keyspace has had.
     pub fn last_id(&self) -> u32 {
         self.last_id
+    }
+
+    /// Tells this object store from that of every other cluster, also of one that was founded or restored with the same flags.
+    pub fn store_id(&self) -> Option<u64> {
+        self.store_id
+    }
+
+    /// The first id stays.
+    pub fn identify_store(&mut self, id: u64) {
+        self.store_id.get_or_insert(id);
     }
 
     /// The entries of one kind, by their own names.
@@ -263,6 +291,7 @@ impl Directory {
                 }
             }
             KeyspaceChange::Remove { id } => self.keyspaces.retain(|_, group| group.id != *id),
+            KeyspaceChange::IdentifyStore { id } => self.identify_store(*id),
             KeyspaceChange::Set { name, .. } | KeyspaceChange::Delete { name }
                 if self.get(name).is_some() && self.keyspace(name).is_none() =>
             {

@@ -168,6 +168,7 @@ layout!(enum KeyspaceChange "keyspace: unknown change" {
     7 => SettleMoves(moves),
     8 => CreateAll { kind, write_quorum, groups },
     9 => Remove { id },
+    10 => IdentifyStore { id },
 });
 layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
 

@@ -5,20 +5,22 @@
 
 mod bucket;
 mod disk;
+mod folder;
 mod frames;
 mod host;
 mod links;
+mod watch;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_blocks::DiskBlocks;
 use tokio::runtime::Runtime;
 
 use crate::group::Group;
 pub use crate::group::object_store::ObjectStore;
 use crate::node::peers::tunnel::Purpose;
 pub use bucket::{BucketReplica, BucketReplicas};
+pub use folder::{Folder, FolderError, Known};
 use host::NodeHost;
 
 /// Threads that wait for the disk, at most.
@@ -54,14 +56,18 @@ fn lower_priority() {
 pub struct RunningFiles {
     cluster: Arc<Group>,
     runtime: Option<Runtime>,
+    folder: Arc<Folder>,
     pub buckets: Arc<BucketReplicas>,
 }
 
 impl RunningFiles {
     /// Serve other members at once, and begin to repair when the node is ready. `cluster`: the first group.
-    pub fn start(cluster: &Arc<Group>, runtime: Runtime, blocks: DiskBlocks, first_nonce: u64) -> Self {
+    pub fn start(cluster: &Arc<Group>, runtime: Runtime, folder: Folder, entropy: fn() -> u64) -> Self {
+        let folder = Arc::new(folder);
         let (node, buckets) = (&cluster.node, Arc::default());
-        let files = NodeHost::files(cluster, &buckets, runtime.handle(), blocks, first_nonce);
+        let files = NodeHost::files(cluster, &buckets, runtime.handle(), &folder, entropy());
+        runtime.spawn(watch::watch_folder(Arc::clone(cluster), Arc::clone(&folder), files.clone()));
+        runtime.spawn(watch::identify_store(Arc::clone(cluster), entropy()));
         for task in files.tasks() {
             let node = Arc::clone(node);
             runtime.spawn(async move {
@@ -76,7 +82,7 @@ impl RunningFiles {
             (node.config.files.s3_root_key.clone(), node.config.files.s3_domains.clone());
         let s3 = quorate_s3::Service::new(files.clone(), quorate_s3::Options { root_key, domains });
         cluster.set_object_store(Some(ObjectStore { files, s3, runtime: runtime.handle().clone() }));
-        RunningFiles { cluster: Arc::clone(cluster), runtime: Some(runtime), buckets }
+        RunningFiles { cluster: Arc::clone(cluster), runtime: Some(runtime), folder, buckets }
     }
 
     /// End its tasks and close its disk. Node and object store hold each other until then.
@@ -85,6 +91,7 @@ impl RunningFiles {
         self.cluster.set_object_store(None);
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(STOP_TIMEOUT);
+            self.folder.close();
         }
     }
 }

@@ -81,6 +81,9 @@ impl StorageError {
                 StorageError::damaged(path, error)
             }
             redb::Error::Io(error) => StorageError::io(action, path, error),
+            error @ redb::Error::PreviousIo => {
+                StorageError::io(action, path, io::Error::other(error.to_string()))
+            }
             redb::Error::DatabaseAlreadyOpen => StorageError::InUse { path: path.to_owned() },
             error => StorageError::damaged(path, error),
         }

@@ -14,9 +14,13 @@
 //! it, is accepted too.
 //!
 //! A damaged directory is [set aside](set_aside) as a whole, and a new one is created.
+//!
+//! A generation is deleted only after the current one has been opened and checked, and a directory that was set aside only after a
+//! newer one is durable in its place. An I/O error never counts as a missing or damaged file. All files are private.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::error::StorageError;
@@ -108,12 +112,12 @@ pub(crate) fn next(dir: &Path) -> Result<u64, StorageError> {
 /// either may be: both are complete).
 pub fn activate(dir: &Path, generation: u64) -> Result<(), StorageError> {
     let (current, file) = (current_path(dir), path(dir, generation));
-    if !file.is_file() {
+    if !file.try_exists().map_err(|error| StorageError::io("open", &file, error))? {
         return Err(StorageError::Missing { current, path: file });
     }
     let temporary = dir.join(format!("{CURRENT}.tmp"));
     let write = || {
-        let mut out = File::create(&temporary)?;
+        let mut out = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
         let name = format!("state-{generation}.{COMPLETE}");
         out.write_all(format!("{name} {}\n", checksum(&name)).as_bytes())?;
         out.sync_all()?;

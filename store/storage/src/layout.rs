@@ -145,6 +145,7 @@ const DIRECTORY: u8 = 3;
 const TRANSACTIONS: u8 = 4;
 const LEVEL: u8 = 5;
 const GENERATIONS: u8 = 6;
+const STORE_ID: u8 = 7;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -183,6 +184,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(GENERATIONS);
         out.list(&generations);
     }
+    if let Some(id) = meta.directory.as_ref().and_then(|directory| directory.store_id()) {
+        out.u8(STORE_ID);
+        out.u64(id);
+    }
     out.into_bytes()
 }
 
@@ -210,6 +215,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             LEVEL => meta.level = input.u32()?,
             DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
             GENERATIONS => take_generations(&mut input, &mut meta)?,
+            STORE_ID => Arc::make_mut(meta.directory.get_or_insert_default()).identify_store(input.u64()?),
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;
@@ -362,6 +368,18 @@ mod tests {
         for len in (0..data.len()).filter(|len| !whole.contains(len)) {
             assert!(decode_meta(data.slice(..len)).is_err(), "{len} bytes");
         }
+    }
+
+    #[test]
+    fn the_id_of_the_object_store_is_a_part_of_its_own() {
+        let meta =
+            |directory: &Directory| Meta { directory: Some(directory.clone().into()), ..Meta::default() };
+        let mut directory = Directory::default();
+        let before = encode_meta(&meta(&directory));
+        directory.identify_store(9);
+        let data = encode_meta(&meta(&directory));
+        assert_eq!(data, [&before[..], &[7, 9, 0, 0, 0, 0, 0, 0, 0]].concat());
+        assert_eq!(decode_meta(data), Ok(meta(&directory)));
     }
 
     proptest! {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::iter::Peekable;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -68,7 +69,8 @@ impl Store {
     /// # Errors
     /// Any [`StorageError`]; nothing has been deleted then.
     pub fn open(dir: &Path, options: &Options) -> Result<Store, StorageError> {
-        fs::create_dir_all(dir).map_err(|error| StorageError::io("create", dir, error))?;
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        created.map_err(|error| StorageError::io("create", dir, error))?;
         let generation = match generation::current(dir)? {
             Some(generation) => generation,
             None => Store::without_current(dir, options)?,

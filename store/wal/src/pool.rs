@@ -6,7 +6,7 @@
 //! have all been purged are retired: they stay in place, oldest first, until the next segment is needed, since a
 //! renamed file needs no zero-filling. No more than [`Options::spares`](crate::Options) are kept. Since they are
 //! removed from the oldest on, with the directory synced after each step, a crash at any point leaves a log without
-//! gaps.
+//! gaps. Nothing else makes a segment unwanted: no error does, and no damage.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};

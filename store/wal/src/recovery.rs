@@ -4,6 +4,9 @@
 //! and judged ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it was. Then
 //! [`make_durable`] syncs what was read, removes unused segments, and seals the end; the seal's summary records what
 //! recovery made of the damage.
+//!
+//! Only a tail that was read and is torn is overwritten, and only segments are removed that the superblock does not know. Entries that
+//! the device cannot read are given up only if other members can send them: see [`RecoveredLog::refuse_read_errors`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +22,7 @@ use crate::groups::{GroupLogs, Summary};
 use crate::replay::Missing;
 use crate::segment::{self, Extent, NEXT, Segment, file_name, number_of};
 use crate::superblock;
-use crate::walk::Walk;
+use crate::walk::{UNREADABLE, Walk};
 
 /// A log read back.
 pub struct RecoveredLog<D: Disk> {
@@ -32,6 +35,18 @@ pub struct RecoveredLog<D: Disk> {
     pub recovered: BTreeMap<GroupId, Recovered>,
     pub damage: Vec<Damage>,
     pub missing: Vec<Missing>,
+}
+
+impl<D: Disk> RecoveredLog<D> {
+    /// Fails if entries are missing and the device has failed to read a frame: the error may pass, and a seal would be final.
+    pub fn refuse_read_errors(&self) -> Result<(), WalError> {
+        match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)) {
+            Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {
+                Err(WalError::Unreadable { file: file.clone(), offset: *offset })
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Read the log whose newest segment in use is `newest`; `None` if it was never completely created. `applied` gives the

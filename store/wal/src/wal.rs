@@ -136,10 +136,22 @@ impl<D: Disk> Wal<D> {
         identity: &Identity,
         applied: &BTreeMap<GroupId, LogId>,
     ) -> Result<(Self, BTreeMap<GroupId, Recovered>), WalError> {
+        Self::open_copy(disk, options, identity, applied, false)
+    }
+
+    /// [`open_at`](Self::open_at), but the only copy of a log is refused if the device fails to read entries that are needed.
+    pub fn open_copy(
+        disk: D,
+        options: Options,
+        identity: &Identity,
+        applied: &BTreeMap<GroupId, LogId>,
+        is_only_copy: bool,
+    ) -> Result<(Self, BTreeMap<GroupId, Recovered>), WalError> {
         let segment_bytes = options.segment_bytes.next_multiple_of(SECTOR).max(4 * SECTOR);
         let salt = identity.salt();
         let superblock = Superblock::open(&disk, identity)?;
         let found = recover(&disk, salt, superblock.newest(), superblock.doubtful, applied)?;
+        found.iter().filter(|_| is_only_copy).try_for_each(|found| found.refuse_read_errors())?;
         let next = found.as_ref().map_or(1, |found| found.tip.segment + 1);
         let pool = Preparer::new(disk.clone(), segment_bytes, options.spares, next);
         let (found, fresh) = match found {

@@ -413,7 +413,7 @@ impl<'a, D: Disk> Walk<'a, D> {
     }
 }
 
-const UNREADABLE: &str = "the device cannot read it";
+pub const UNREADABLE: &str = "the device cannot read it";
 
 /// Why the frame at the tip cannot be read, and what is known of the next one.
 #[derive(Clone, Copy)]

@@ -6,6 +6,7 @@ mod common;
 mod costs;
 mod encodings;
 mod expiry;
+mod folder;
 mod member;
 mod model;
 mod rules;

@@ -129,3 +129,13 @@ fn each_kind_has_names_of_its_own() {
     assert_eq!(ids(&directory, GroupKind::Bucket), [4]);
     assert_eq!(directory.reduce_to(8, |_| false), ["bucket/a.b", "logs"], "a volume has no group to lose");
 }
+
+#[test]
+fn the_object_store_keeps_its_first_id_also_when_a_member_goes_on_alone() {
+    let mut directory = Directory::default();
+    for id in [5, 6] {
+        assert_eq!(directory.change(&KeyspaceChange::IdentifyStore { id }, &[7]), Ok(()));
+    }
+    directory.reduce_to(7, |_| false);
+    assert_eq!(directory.store_id(), Some(5));
+}

@@ -253,6 +253,9 @@ impl Fnv {
             self.bytes(settings.zone.as_bytes());
             self.raw(&[u8::from(settings.is_drained)]);
         }
+        if let Some(id) = directory.store_id() {
+            self.number(id as i64);
+        }
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

@@ -1,5 +1,6 @@
 //! Certificates for `quorate dev --tls`: an authority, one certificate for all members, and one for clients.
 
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use quorate_server::config::{Config, Tls, Url};
@@ -29,10 +30,17 @@ impl Certificates {
             member: pair("member"),
             client: pair("client"),
         };
-        if made.authority.exists() {
+        if made
+            .authority
+            .try_exists()
+            .map_err(|error| TlsError::Read { path: made.authority.clone(), error })?
+        {
             return Ok(made);
         }
-        std::fs::create_dir_all(directory)
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)
             .map_err(|error| TlsError::Write { path: directory.into(), error })?;
         let authority = Authority::new("quorate dev")?;
         authority.issue(&Subject::new("member", &[super::HOST, "localhost"]))?.write(&made.member)?;

@@ -66,6 +66,8 @@ const SECTIONS: [(&str, &[&str]); 12] = [
         "Repair",
         &[
             "replace-lost-disk",
+            "replace-lost-files",
+            "adopt-files-dir",
             "force-new-cluster",
             "corrupt-check-time",
             "experimental-initial-corrupt-check",

@@ -164,6 +164,8 @@ impl Values {
             listen_s3_urls: self.optional_urls("listen-s3-urls")?,
             s3_domains: self.list("s3-domains").iter().map(normal).collect(),
             directory: self.path("files-dir"),
+            replace_lost: self.truth("replace-lost-files"),
+            adopt: self.truth("adopt-files-dir"),
             s3_root_key: None,
         })
     }

@@ -201,6 +201,18 @@ pub(super) const FLAGS: &[Flag] = &[
         "once, with an empty or damaged --data-dir: come back in this member's place as a new one",
     ),
     honoured(
+        "replace-lost-files",
+        Bool,
+        "false",
+        "once, when the blocks in --files-dir are lost: begin with none, and fetch them again",
+    ),
+    honoured(
+        "adopt-files-dir",
+        Bool,
+        "false",
+        "once: use a --files-dir that is refused, and delete its blocks that no bucket lists",
+    ),
+    honoured(
         "force-new-cluster",
         Bool,
         "false",

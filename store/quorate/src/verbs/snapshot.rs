@@ -94,7 +94,9 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
 
 /// Writes what the server sends to a file. Returns its size.
 async fn save(connection: &Connection, path: &Path) -> Result<u64, ClientError> {
-    let options = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    // What an interrupted run has left may be open to others, or a link to another file.
+    let _ = std::fs::remove_file(path);
+    let options = File::options().write(true).create_new(true).mode(0o600).open(path);
     let mut file = options.map_err(failed(path))?;
     let refused = |status| connection.refused(&status);
     let responses = connection.receive(&pb::SnapshotRequest {});

@@ -5,6 +5,7 @@
 
 mod conditions;
 mod durability;
+mod folders;
 mod histories;
 mod lifecycle;
 mod listings;

@@ -216,7 +216,8 @@ fn blocks_that_no_member_has_fail_a_scrub() {
     let mut cluster = filled(1, 3);
     cluster.stop(0);
     std::fs::remove_dir_all(cluster.data_dir(0).join("files")).expect("the blocks");
-    cluster.start_all();
+    cluster.launch_with(0, &["--replace-lost-files"]);
+    cluster.await_ready(0);
     let summary = fails(&cluster, "scrub", "3 blocks could not be fetched");
     assert_eq!(summary, "0 blocks verified, 0 damaged, 0 fetched, 3 missing\n");
     assert!(files(&cluster, "status").contains("64 volumes: 3 blocks missing.\n"));

@@ -9,6 +9,10 @@ use super::Url;
 pub struct FileSettings {
     /// For the blocks; see [`Config::files_directory`](super::Config::files_directory).
     pub directory: Option<PathBuf>,
+    /// `--replace-lost-files`: the folder of the blocks is lost, and the member begins with an empty one.
+    pub replace_lost: bool,
+    /// `--adopt-files-dir`: the blocks in the folder are this member's, whatever its label says.
+    pub adopt: bool,
     /// With `https`, they have the certificate for clients.
     pub listen_s3_urls: Vec<Url>,
     /// A client that asks for the host `BUCKET.DOMAIN` means that bucket. In lower case, without ports.
@@ -22,6 +26,8 @@ impl fmt::Debug for FileSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FileSettings")
             .field("directory", &self.directory)
+            .field("replace_lost", &self.replace_lost)
+            .field("adopt", &self.adopt)
             .field("listen_s3_urls", &self.listen_s3_urls)
             .field("s3_domains", &self.s3_domains)
             .finish_non_exhaustive()

@@ -1,21 +1,24 @@
 //! The node's blocks, for tasks: what waits for the disk runs on threads that may.
+//!
+//! It removes only what its caller names, and only from a [`Folder`] that is known to be the node's own.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_blocks::{BlockError, DiskBlocks, has_room};
+use quorate_blocks::{BlockError, has_room};
 use quorate_files::{BlockId, Error, Room};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::folder::Folder;
 use crate::config::Config;
 
 /// Blocks that are written at a time, and so share an fdatasync. The other threads remain for reads.
 const MAX_WRITES: usize = 32;
 
 pub struct Disk {
-    pub blocks: Arc<DiskBlocks>,
+    pub folder: Arc<Folder>,
     runtime: Handle,
     writes: Semaphore,
     /// Of the blocks.
@@ -25,9 +28,9 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn new(blocks: DiskBlocks, config: &Config, runtime: &Handle) -> Self {
+    pub fn new(folder: &Arc<Folder>, config: &Config, runtime: &Handle) -> Self {
         Disk {
-            blocks: Arc::new(blocks),
+            folder: Arc::clone(folder),
             runtime: runtime.clone(),
             writes: Semaphore::new(MAX_WRITES),
             directory: config.files_directory(),
@@ -40,38 +43,64 @@ impl Disk {
         Room { for_records, for_blocks: has_room(&self.directory) }
     }
 
+    pub fn has_block(&self, block: BlockId) -> bool {
+        !self.folder.is_gone() && self.folder.blocks.contains(block.to_key())
+    }
+
     pub async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
         let _turn = self.writes.acquire().await;
-        self.run(move |blocks| blocks.write_bytes(block.to_key(), data)).await
+        self.change(move |folder| {
+            folder.begin_write().and_then(|()| folder.blocks.write_bytes(block.to_key(), data))
+        })
+        .await
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        self.run(move |blocks| blocks.read(block.to_key(), offset, length)).await?.ok_or(Error::NotHere)
+        // Each block is logged once, and none of a folder that is gone.
+        let is_news = self.has_block(block);
+        let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
+        let read = read.inspect_err(|error| {
+            if is_news {
+                tracing::warn!(?block, "{error}");
+            }
+        });
+        match read {
+            Ok(data) => data.ok_or(Error::NotHere),
+            Err(BlockError::Damaged { .. }) => Err(Error::Damaged),
+            Err(_) => Err(Error::Unavailable),
+        }
     }
 
     pub async fn remove(&self, removed: Vec<BlockId>) -> Result<(), Error> {
         let keys: Vec<_> = removed.into_iter().map(BlockId::to_key).collect();
-        self.run(move |blocks| blocks.remove(&keys)).await
+        self.change(move |folder| folder.blocks.remove(&keys)).await
     }
 
     /// A disk that fails does not end the node: other members have the blocks, and its log may be on another one.
+    async fn change(
+        &self,
+        work: impl FnOnce(&Folder) -> Result<(), BlockError> + Send + 'static,
+    ) -> Result<(), Error> {
+        if self.folder.has_failed() {
+            return Err(Error::Unavailable);
+        }
+        self.run(work).await?.map_err(|error| {
+            match &error {
+                BlockError::Full => return Error::Full,
+                BlockError::Io { .. } | BlockError::Locked { .. } if !error.is_exhaustion() => {
+                    self.folder.report(&error)
+                }
+                _ => tracing::error!("{error}"),
+            }
+            Error::Unavailable
+        })
+    }
+
     async fn run<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&DiskBlocks) -> Result<T, BlockError> + Send + 'static,
+        work: impl FnOnce(&Folder) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let blocks = Arc::clone(&self.blocks);
-        let result =
-            self.runtime.spawn_blocking(move || work(&blocks)).await.map_err(|_| Error::Unavailable)?;
-        result.map_err(|error| match error {
-            BlockError::Full => Error::Full,
-            BlockError::Damaged { .. } => {
-                tracing::warn!("{error}");
-                Error::Damaged
-            }
-            _ => {
-                tracing::error!("{error}");
-                Error::Unavailable
-            }
-        })
+        let folder = Arc::clone(&self.folder);
+        self.runtime.spawn_blocking(move || work(&folder)).await.map_err(|_| Error::Unavailable)
     }
 }

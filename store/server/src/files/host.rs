@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_blocks::DiskBlocks;
 use quorate_files::{
-    Answer, BlockId, Command, Error, Files, Host, Info, Options, Outcome, Query, Request, Response, Room,
-    Severity, Shared, Task,
+    Answer, BlockId, Command, DiskState, Error, Files, Host, Info, Options, Outcome, Query, Request,
+    Response, Room, Severity, Shared, Task,
 };
 use quorate_group::Now;
 use quorate_keyspace::request::level_of;
@@ -19,6 +18,7 @@ use tokio::runtime::Handle;
 
 use super::bucket::{BucketReplica, BucketReplicas, unavailable};
 use super::disk::Disk;
+use super::folder::Folder;
 use super::links::Links;
 use crate::group::Group;
 use crate::node::groups::FIRST_GROUP;
@@ -46,7 +46,7 @@ impl NodeHost {
         cluster: &Arc<Group>,
         buckets: &Arc<BucketReplicas>,
         runtime: &Handle,
-        blocks: DiskBlocks,
+        folder: &Arc<Folder>,
         first_nonce: u64,
     ) -> Files {
         let host = Arc::new_cyclic(|own| NodeHost {
@@ -54,7 +54,7 @@ impl NodeHost {
             cluster: Arc::clone(cluster),
             buckets: Arc::clone(buckets),
             runtime: runtime.clone(),
-            disk: Disk::new(blocks, &cluster.node.config, runtime),
+            disk: Disk::new(folder, &cluster.node.config, runtime),
             links: Links::new(&cluster.node.peers, cluster.node.request_timeout()),
             next_nonce: first_nonce.into(),
             shared: Mutex::default(),
@@ -159,20 +159,24 @@ impl Host for NodeHost {
     }
 
     fn has_block(&self, block: BlockId) -> bool {
-        self.disk.blocks.contains(block.to_key())
+        self.disk.has_block(block)
     }
 
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
-        self.disk.blocks.keys(from.to_key(), limit).into_iter().map(BlockId::from_key).collect()
+        self.disk.folder.blocks.keys(from.to_key(), limit).into_iter().map(BlockId::from_key).collect()
     }
 
     fn usage(&self) -> (u64, u64) {
-        let usage = self.disk.blocks.usage();
+        let usage = self.disk.folder.blocks.usage();
         (usage.blocks, usage.bytes)
     }
 
     fn room(&self) -> Room {
         self.disk.room()
+    }
+
+    fn disk(&self) -> DiskState {
+        self.disk.folder.disk_state()
     }
 
     fn log(&self, severity: Severity, message: std::fmt::Arguments<'_>) {

@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use crossbeam_channel::{bounded, unbounded};
 use parking_lot::Mutex;
-use quorate_blocks::DiskBlocks;
 use quorate_protocol::NodeId;
 use quorate_wal::{RealDisk, Wal};
 use tokio::runtime::Handle;
@@ -15,6 +14,7 @@ use tokio::runtime::Handle;
 use super::bootstrap::{Bootstrap, bootstrap};
 use super::data_dir::{self, Opened};
 use super::error::{StartError, io};
+use super::files_dir;
 use super::force_new;
 use super::groups::{RunningGroup, StartGroup, Threads, entropy};
 use super::keyspace_manager::KeyspaceManager;
@@ -24,7 +24,7 @@ use super::running::Node;
 use super::tls;
 use crate::config::{AuthToken, Config};
 use crate::edge::listener::ClientPorts;
-use crate::files::{self, RunningFiles};
+use crate::files::{self, Folder, RunningFiles};
 use crate::group::Scope;
 use crate::node::descriptors::Descriptors;
 use crate::node::identity::Identity;
@@ -61,8 +61,7 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, handshakes } = Ports::bind(&config)?;
     let found = asked.map_or_else(|| bootstrap(&config, protocol), Ok)?;
-    let Opened { identity, wal, groups, promises } = open_data(&config, protocol, found)?;
-    let blocks = DiskBlocks::open_directory(&config.files_directory(), identity.cluster)?;
+    let (Opened { identity, wal, groups, promises, .. }, folder) = open_disks(&config, protocol, found)?;
     let files_runtime = files::runtime().map_err(io("cannot start the threads of the object store"))?;
 
     let level = Arc::new(Level::new(wal.level()));
@@ -75,7 +74,7 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     let first = start_group(replica, recovered, service, false);
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.update_links();
-    let files = RunningFiles::start(&cluster, files_runtime, blocks, entropy());
+    let files = RunningFiles::start(&cluster, files_runtime, folder, entropy);
     let (ports, opener, edge_threads) = ClientPorts::open(&cluster, runtime.handle(), clients);
     edge_threads.into_iter().for_each(|work| threads.spawn("edge", work));
     let groups = Arc::new(Mutex::new(vec![first]));
@@ -164,6 +163,17 @@ fn context(
         started: Instant::now(),
     });
     (node, Inputs { log: log_inputs, keyspaces: keyspaces_inputs, stop_reasons })
+}
+
+/// Open the data directory and the folder of the blocks, which must belong together.
+fn open_disks(
+    config: &Config,
+    protocol: &'static str,
+    found: Bootstrap,
+) -> Result<(Opened, Folder), StartError> {
+    files_dir::check_before_founding(config, &found)?;
+    let opened = open_data(config, protocol, found)?;
+    files_dir::open(config, &opened).map(|folder| (opened, folder))
 }
 
 /// Open the data directory, after what `--force-new-cluster` asks for.

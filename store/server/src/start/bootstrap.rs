@@ -26,6 +26,7 @@ use quorate_wal::{RealDisk, Wal, WalError};
 use quorate_wire::{PeerRequest, PeerResponse, Roster};
 
 use super::error::StartError;
+use super::leftovers::exists;
 use super::tls;
 use crate::config::{ClusterState, Config, Url, same_urls};
 use crate::node::identity::{Identity, InitialCluster};
@@ -65,7 +66,7 @@ pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartErro
     }
     // An interrupted first start leaves a directory that looks as if the member had run.
     config.validate()?;
-    if config.data_dir.join("member").exists() {
+    if exists(&config.data_dir.join("member"))? {
         return Err(StartError::OfEtcd { directory: config.data_dir.clone() });
     }
     if config.replace_lost_disk {
@@ -89,7 +90,7 @@ pub fn is_damage(error: &WalError) -> bool {
 /// Another protocol wrote it, or it cannot be read.
 pub fn identity_in(directory: &Path, protocol: &str) -> Result<Option<Identity>, StartError> {
     let log = directory.join("wal");
-    if !log.exists() {
+    if !exists(&log)? {
         return Ok(None);
     }
     let Some(found) = Wal::identity(&RealDisk::open(log)?)? else { return Ok(None) };

@@ -5,6 +5,7 @@
 //! | `wal/` | the log of all groups, or a symbolic link to `--wal-dir` |
 //! | `state/` | the state of the first group |
 //! | `state-<id>/` | the state of a keyspace's group |
+//! | `files-label` | which folder has its blocks of objects |
 //!
 //! The lock on the directory and the identity in the log keep two processes, and two members, from using one directory.
 //!
@@ -16,6 +17,11 @@
 //! - *The log is damaged*, but its promises are readable: the log reads around the damage and reports what it lost.
 //! - *The log is damaged beyond that.* With `--replace-lost-disk` the directory is moved aside and the node comes back as a
 //!   new member; without it, the error says so.
+//!
+//! # What is deleted here
+//!
+//! A group's state, only if the log says that the group is deleted, or the directory that its replica has left or is new. A state that
+//! cannot be read because of an I/O error stops the start. It is set aside only if it was read and found damaged.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -33,7 +39,7 @@ use quorate_wire::Roster;
 
 use super::bootstrap::{self, Bootstrap};
 use super::error::{StartError, io};
-use super::moved;
+use super::{leftovers, moved, private};
 use crate::config::Config;
 use crate::node::NodeContext;
 use crate::node::groups::{FIRST_GROUP, GroupId};
@@ -52,6 +58,8 @@ pub struct Opened {
     pub groups: Vec<OpenedGroup>,
     /// What replicas of keyspaces have promised that were here.
     pub promises: BTreeMap<GroupId, Recovered>,
+    /// What the others have told a member that joins.
+    pub roster: Option<Roster>,
 }
 
 pub struct OpenedGroup {
@@ -85,7 +93,7 @@ pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Re
     if let Bootstrap::Join(..) = bootstrap
         && config.replace_lost_disk
     {
-        data_dir.move_aside()?;
+        leftovers::move_aside(config)?;
     }
     make_directory(config)?;
     let opened = match bootstrap {
@@ -93,6 +101,7 @@ pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Re
         Bootstrap::NewCluster(initial) => data_dir.create(&initial, None),
         Bootstrap::Join(identity, roster) => data_dir.join(identity, &roster),
     }?;
+    private::close_data(&config.data_dir);
     // After a crash the log may not say yet what the state says.
     let level = opened.wal.level().max(opened.groups[0].state.meta().level);
     match level > config.max_level {
@@ -171,12 +180,10 @@ pub fn remove_state(files: &StateFiles) -> Result<(), StartError> {
     }
 }
 
-/// Only its owner may read what clients store.
 fn make_directory(config: &Config) -> Result<(), StartError> {
-    use std::os::unix::fs::DirBuilderExt;
     let directory = &config.data_dir;
-    let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
-    made.map_err(io(format!("cannot create the data directory {}", directory.display())))
+    private::create(directory)
+        .map_err(io(format!("cannot create the data directory {}", directory.display())))
 }
 
 struct DataDir<'a> {
@@ -200,7 +207,7 @@ impl DataDir<'_> {
             .with_write_quorum(initial.write_quorum);
         let founding = Meta::founding(initial.members.iter().map(member), voters.to_bytes());
         let files = files(self.config, FIRST_GROUP);
-        self.clear_state(&files)?;
+        leftovers::clear(self.config)?;
         let mut store = Store::open(&files.directory, &files.options)?;
         let restored = match snapshot {
             Some(Snapshot { path, skip_hash_check, revisions }) => {
@@ -221,10 +228,10 @@ impl DataDir<'_> {
 
     /// Start with an empty state: a leader will send its own.
     fn join(self, identity: Identity, roster: &Roster) -> Result<Opened, StartError> {
-        let files = files(self.config, FIRST_GROUP);
-        self.clear_state(&files)?;
+        leftovers::clear(self.config)?;
         let state = self.load(FIRST_GROUP)?;
-        self.open_new(identity, state, roster_addresses(roster))
+        let opened = self.open_new(identity, state, roster_addresses(roster))?;
+        Ok(Opened { roster: Some(roster.clone()), ..opened })
     }
 
     /// Open a log that holds nothing yet.
@@ -234,15 +241,15 @@ impl DataDir<'_> {
         state: State<Store>,
         peers: PeerAddresses,
     ) -> Result<Opened, StartError> {
-        let (wal, mut recovered) = self.log(identity, &BTreeMap::new())?;
+        let (wal, mut recovered) = self.log(identity, &BTreeMap::new(), false)?;
         let recovered = recovered.remove(&FIRST_GROUP).unwrap_or_default();
         let groups = vec![self.opened(FIRST_GROUP, state, recovered, peers)];
-        Ok(Opened { identity, wal, groups, promises: BTreeMap::new() })
+        Ok(Opened { identity, wal, groups, promises: BTreeMap::new(), roster: None })
     }
 
     fn restart(self, identity: Identity) -> Result<Opened, StartError> {
         let mut states: BTreeMap<GroupId, LoadedState> = BTreeMap::new();
-        for id in self.existing_groups()? {
+        for id in leftovers::groups(self.config)? {
             let state = match self.load(id) {
                 Ok(state) => Ok(state),
                 Err(error) if error.is_damage() => Err(error.to_string()),
@@ -254,7 +261,8 @@ impl DataDir<'_> {
         let applied =
             |state: &LoadedState| state.as_ref().map_or(LogId::default(), |state| applied_id(state.meta()));
         let applied: BTreeMap<_, _> = states.iter().map(|(id, state)| (*id, applied(state))).collect();
-        let (mut wal, mut recovered) = match self.log(identity, &applied) {
+        let is_alone = states[&FIRST_GROUP].as_ref().is_ok_and(|state| state.members().len() == 1);
+        let (mut wal, mut recovered) = match self.log(identity, &applied, is_alone) {
             Err(StartError::Log(error)) if bootstrap::is_damage(&error) && self.config.replace_lost_disk => {
                 drop(states);
                 return self.replace_directory(&error);
@@ -292,7 +300,7 @@ impl DataDir<'_> {
                 Err(why) => self.without_state(id, &mut wal, &why, peers.clone())?,
             });
         }
-        Ok(Opened { identity, wal, groups, promises })
+        Ok(Opened { identity, wal, groups, promises, roster: None })
     }
 
     /// Ask for the members if the first group's state cannot be used, or is empty because this member was stopped before a
@@ -326,7 +334,9 @@ impl DataDir<'_> {
         peers: PeerAddresses,
     ) -> Result<OpenedGroup, StartError> {
         let files = files(self.config, id);
-        let aside = quorate_storage::set_aside(&files.directory)?;
+        // An empty one is left by a start that was interrupted here. It must not displace the one that was set aside then.
+        let is_empty = self.load(id).is_ok_and(|state| state.meta().applied_index == 0);
+        let aside = if is_empty { None } else { quorate_storage::set_aside(&files.directory)? };
         tracing::warn!(
             ?aside,
             "the state cannot be used, is set aside, and will be sent anew by the leader: {why}"
@@ -342,9 +352,8 @@ impl DataDir<'_> {
         tracing::warn!("the log cannot be used: {error}");
         let bootstrap = bootstrap::replace_member(self.config, self.protocol)?;
         let Bootstrap::Join(identity, roster) = bootstrap else { unreachable!("a replaced member joins") };
-        self.move_aside()?;
-        std::fs::create_dir(&self.config.data_dir)
-            .map_err(io(format!("cannot create {}", self.config.data_dir.display())))?;
+        leftovers::move_aside(self.config)?;
+        make_directory(self.config)?;
         self.join(identity, &roster)
     }
 
@@ -363,8 +372,9 @@ impl DataDir<'_> {
         &self,
         identity: Identity,
         applied: &BTreeMap<GroupId, LogId>,
+        is_alone: bool,
     ) -> Result<(Wal<RealDisk>, BTreeMap<GroupId, Recovered>), StartError> {
-        self.link_log()?;
+        leftovers::link_log(self.config)?;
         let mut disk = RealDisk::open(self.config.data_dir.join("wal"))?;
         if self.config.unsafe_no_fsync {
             disk = disk.without_sync();
@@ -376,7 +386,8 @@ impl DataDir<'_> {
         };
         let options =
             quorate_wal::Options { segment_bytes: self.config.wal_segment_bytes, ..Default::default() };
-        let (wal, groups) = Wal::open_at(disk, options, &owner, applied)?;
+        let is_only_copy = is_alone && !self.config.force_new_cluster;
+        let (wal, groups) = Wal::open_copy(disk, options, &owner, applied, is_only_copy)?;
         for damage in wal.damage() {
             tracing::warn!(
                 "{damage}; it is read around, and left as it is until its segment is no longer needed"
@@ -386,29 +397,6 @@ impl DataDir<'_> {
             tracing::warn!("{missing}");
         }
         Ok((wal, groups))
-    }
-
-    /// With `--wal-dir`, the log is there, and the data directory has a link to it.
-    fn link_log(&self) -> Result<(), StartError> {
-        let (Some(target), link) = (&self.config.wal_dir, self.config.data_dir.join("wal")) else {
-            return Ok(());
-        };
-        let absolute = |path| std::path::absolute(path).map_err(io("cannot find --wal-dir"));
-        let target = absolute(target)?;
-        if target == absolute(&link)? {
-            return Ok(());
-        }
-        match std::fs::read_link(&link) {
-            Ok(linked) if linked == target => Ok(()),
-            _ if link.exists() => Err(StartError::LogElsewhere { link, directory: target }),
-            _ => {
-                // A link that leads nowhere is left of a directory that was moved.
-                let _ = std::fs::remove_file(&link);
-                std::fs::create_dir_all(&target)
-                    .and_then(|()| std::os::unix::fs::symlink(&target, &link))
-                    .map_err(io(format!("cannot put the log into {} (--wal-dir)", target.display())))
-            }
-        }
     }
 
     fn opened(
@@ -429,51 +417,6 @@ impl DataDir<'_> {
         }
         let recovered = Recovered { applied, membership, ..recovered };
         OpenedGroup { id, state, files: files(self.config, id), unconfirmed_peers, recovered }
-    }
-
-    /// The first group, and all others that have a state here.
-    fn existing_groups(&self) -> Result<Vec<GroupId>, StartError> {
-        let directory = &self.config.data_dir;
-        let fail = || io(format!("cannot list {}", directory.display()));
-        let mut groups = vec![FIRST_GROUP];
-        for entry in std::fs::read_dir(directory).map_err(fail())? {
-            let name = entry.map_err(fail())?.file_name();
-            let id = name.to_str().and_then(|name| name.strip_prefix("state-")?.parse::<GroupId>().ok());
-            groups.extend(id);
-        }
-        Ok(groups)
-    }
-
-    /// Without a log, a state can only be what an interrupted first start has left.
-    fn clear_state(&self, files: &StateFiles) -> Result<(), StartError> {
-        let directory = &files.directory;
-        if !directory.exists() {
-            return Ok(());
-        }
-        let is_new = match Store::open(directory, &files.options) {
-            Ok(store) => store.meta().applied_index <= 1,
-            Err(_) => false,
-        };
-        if !is_new {
-            return Err(StartError::LogLost { directory: self.config.data_dir.clone() });
-        }
-        std::fs::remove_dir_all(directory).map_err(io(format!("cannot remove {}", directory.display())))
-    }
-
-    /// Move what is left of a lost disk aside.
-    fn move_aside(&self) -> Result<(), StartError> {
-        let directory: &PathBuf = &self.config.data_dir;
-        if ["wal", "state"].iter().any(|part| directory.join(part).exists())
-            && let Some(aside) = quorate_storage::move_aside(directory, "lost")?
-        {
-            tracing::warn!(aside = %aside.display(), "what was left of the data directory is kept there");
-        }
-        if let Some(log) = self.config.wal_dir.as_ref().filter(|log| log.exists())
-            && let Some(aside) = quorate_storage::move_aside(log, "lost")?
-        {
-            tracing::warn!(aside = %aside.display(), "what was left of the log is kept there");
-        }
-        Ok(())
     }
 }
 

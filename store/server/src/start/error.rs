@@ -21,6 +21,8 @@ pub enum StartError {
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Blocks(#[from] quorate_blocks::BlockError),
+    #[error(transparent)]
+    Folder(#[from] crate::files::FolderError),
     /// Of `--force-new-cluster`.
     #[error(transparent)]
     Entry(#[from] UnknownEntry),
@@ -35,10 +37,16 @@ pub enum StartError {
     AuthToken(#[from] crate::node::jwt::KeyError),
     /// There is a state without a log: the promises this member made to the others are lost.
     #[error(
-        "{directory} holds a state but no log: what this member promised to the others is lost. Start it once with \
-         --replace-lost-disk, so that it comes back as a new member"
+        "{directory} holds a state but no log: what this member promised to the others is lost. If the log is on a disk of its own, \
+         mount that. Otherwise start it once with --replace-lost-disk, so that it comes back as a new member"
     )]
     LogLost { directory: PathBuf },
+    /// `--wal-dir` has a log, and the data directory does not know of it.
+    #[error(
+        "{log} (--wal-dir) holds a log that {directory} has no link to: mount the disk of the data directory, or correct the flags. If \
+         the data directory is lost, start once with --replace-lost-disk; for a new or restored cluster, name an empty --wal-dir"
+    )]
+    StateLost { directory: PathBuf, log: PathBuf },
     /// `--wal-dir` names another place than the one where the log is.
     #[error(
         "the log is in {link}, not in {directory} (--wal-dir): correct the flag, or stop the member, move the log there, and \

@@ -2,6 +2,8 @@
 //!
 //! A node has replicas of some keyspaces. For all others it knows the members that have one, and passes clients on to them.
 //!
+//! A replica's state is deleted only when the replicated directory says that its group is deleted, or that its move has settled.
+//!
 //! The state of an idle keyspace stays open: that takes 0.2 MB of memory, and opening it would make the first request slow.
 
 use std::collections::BTreeMap;

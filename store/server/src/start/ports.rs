@@ -136,11 +136,12 @@ impl ListenAddress<'_> {
     }
 }
 
-/// The file of a local socket outlives a process that was killed.
+/// The file of a local socket outlives a process that was killed. Only a refused connection shows that nobody listens.
 fn remove_left_over(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::FileTypeExt;
     let is_socket = std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
-    match is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
+    let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    match is_socket && std::os::unix::net::UnixStream::connect(path).is_err_and(is_refused) {
         true => std::fs::remove_file(path),
         false => Ok(()),
     }

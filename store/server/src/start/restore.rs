@@ -2,6 +2,7 @@
 //!
 //! Every member of the new cluster is given the same file and the same flags, so all begin with the same state. The
 //! directory appears complete or not at all: a half of it would look like the first start of an empty cluster.
+//! Only the staging directory `<data-dir>.restoring` is ever deleted, and only a data directory that was read and is empty is replaced.
 //!
 //! Source: etcd's `etcdutl/snapshot/v3_snapshot.go`.
 
@@ -9,6 +10,7 @@ use std::path::Path;
 
 use super::data_dir::{self, Snapshot};
 use super::error::{StartError, io};
+use super::leftovers::exists;
 use crate::config::Config;
 use crate::node::identity::InitialCluster;
 
@@ -21,7 +23,8 @@ pub fn restore(config: &Config, snapshot: &Snapshot) -> Result<(), StartError> {
     config.validate()?;
     let initial = InitialCluster::of(config).expect("a valid configuration lists this member");
     let directory = &config.data_dir;
-    if std::fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some()) {
+    let list = || std::fs::read_dir(directory).map_err(io(format!("cannot list {}", directory.display())));
+    if exists(directory)? && list()?.next().is_some() {
         return Err(StartError::NotEmpty { directory: directory.clone() });
     }
     let mut name = directory.file_name().unwrap_or_default().to_owned();

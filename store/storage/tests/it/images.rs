@@ -246,6 +246,7 @@ fn full_state(level: u32) -> Model {
         Command::Keyspace(create),
     ];
     commands.extend((level > 3).then_some(Command::Level(level)));
+    commands.extend((level > 5).then_some(Command::Keyspace(KeyspaceChange::IdentifyStore { id: 9 })));
     for (index, command) in (2..).zip(&commands) {
         let applied = state.apply(index, (1, 7), command);
         assert!(applied.outcome.is_ok(), "{command:?}: {applied:?}");
@@ -265,7 +266,7 @@ fn an_encoding_never_changes() {
             model
         },
     };
-    for level in [3, 4, 5] {
+    for level in [3, 4, 5, 6] {
         encodings::check(&format!("tests/encodings/image-level-{level}.txt"), &form, [full_state(level)]);
     }
 }

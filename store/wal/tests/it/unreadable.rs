@@ -123,3 +123,18 @@ fn entries_in_the_state_machine_are_not_missing() {
 fn wal_damage(disk: &MemoryDisk) -> usize {
     open(&disk.duplicate()).unwrap().0.damage().len()
 }
+
+#[test]
+fn the_only_copy_is_left_as_it_is_while_entries_cannot_be_read() {
+    let (disk, _) = log(true);
+    let open_only = |applied| {
+        let states = BTreeMap::from([(1, id(1, applied))]);
+        Wal::open_copy(disk.clone(), OPTIONS, &identity(), &states, true).map(drop)
+    };
+    let contents = || Vec::from_iter(disk.sizes().iter().map(|(file, _)| disk.content(file)));
+    assert!(disk.spoil(FIRST, 2048..2049));
+    let (before, refusal) = (contents(), open_only(1).unwrap_err());
+    assert!(matches!(refusal, WalError::Unreadable { offset: 2048, .. }), "{refusal}");
+    assert!(contents() == before);
+    open_only(14).unwrap();
+}

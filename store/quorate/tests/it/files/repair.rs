@@ -32,7 +32,8 @@ fn verify_alone(store: &mut Store, at: usize, objects: &Objects) {
         store.cluster.kill(other);
         std::fs::remove_dir_all(store.files_dir(other)).expect("removed");
     }
-    store.cluster.restart((at + 1) % 3);
+    store.cluster.launch_with((at + 1) % 3, &["--replace-lost-files"]);
+    store.cluster.await_ready((at + 1) % 3);
     store.verify(at, BUCKET, objects);
 }
 
@@ -57,7 +58,8 @@ fn lost_disks_are_filled_again(protocol: &str) {
     let (mut store, objects, blocks) = filled(protocol);
     store.cluster.kill(0);
     std::fs::remove_dir_all(store.files_dir(0)).expect("removed");
-    store.cluster.restart(0);
+    store.cluster.launch_with(0, &["--replace-lost-files"]);
+    store.cluster.await_ready(0);
     println!("a lost folder has its {} blocks after {:.1?}", blocks.len(), store.await_blocks(0, &blocks));
 
     store.cluster.kill(1);

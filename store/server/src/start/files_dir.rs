@@ -1,0 +1,79 @@
+//! Opens the [`Folder`] of the blocks with what the data directory says. That is done before the node runs, so that a folder that is
+//! missing or another's stops the start.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_files::folder::Origin;
+use quorate_keyspace::request::decode_request;
+use quorate_kv::{Command, GroupKind, KeyspaceChange, Members};
+use quorate_protocol::{Entry, EntryKind};
+
+use super::bootstrap::Bootstrap;
+use super::data_dir::{self, Opened, OpenedGroup};
+use super::error::StartError;
+use super::groups::entropy;
+use super::leftovers::exists;
+use super::private;
+use crate::config::Config;
+use crate::files::{Folder, Known};
+use crate::node::groups::FIRST_GROUP;
+
+/// Refuses old blocks beside an empty data directory before that is filled: its disk may only not be mounted.
+///
+/// # Errors
+/// There are such blocks.
+pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), StartError> {
+    match found {
+        // A state without a log is refused for a better reason.
+        Bootstrap::NewCluster(initial) if !exists(&data_dir::files(config, FIRST_GROUP).directory)? => {
+            let known = Known { directory: Arc::default(), members: Arc::default(), is_confirmed: false };
+            Ok(Folder::new(config, initial.identity, Origin::Founded, 0).preview(&known)?)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// # Errors
+/// The folder is missing, another's, or in use.
+pub fn open(config: &Config, opened: &Opened) -> Result<Folder, StartError> {
+    let (first, meta) = (&opened.groups[0], opened.groups[0].state.meta());
+    let members = match &opened.roster {
+        Some(roster) => {
+            let removed: BTreeSet<u64> = roster.removed.iter().copied().collect();
+            Arc::new(Members::from_parts(Vec::new(), removed).unwrap_or_default())
+        }
+        None => Arc::clone(&meta.members),
+    };
+    let known = Known { directory: meta.directory.clone().unwrap_or_default(), members, is_confirmed: false };
+    let folder = Folder::new(config, opened.identity, origin(config, first, &known), entropy());
+    folder.open(&known)?;
+    private::close(&config.files_directory());
+    Ok(folder)
+}
+
+fn origin(config: &Config, first: &OpenedGroup, known: &Known) -> Origin {
+    let log = &first.recovered;
+    let has_no_log = log.entries.is_empty() && log.held.index.0 == 0 && log.base.index.0 == 0;
+    match first.state.meta().applied_index {
+        0 if has_no_log && config.replace_lost_disk => Origin::Replaced,
+        0 if has_no_log => Origin::Joined,
+        1 if has_no_log => Origin::Founded,
+        // The state is lost, and the log shows that the member has run.
+        0 => Origin::Restarted { has_volumes: true },
+        // After a crash the state may not say yet what the log says.
+        _ => {
+            Origin::Restarted { has_volumes: known.has_volumes() || log.entries.iter().any(creates_volumes) }
+        }
+    }
+}
+
+fn creates_volumes(entry: &Entry) -> bool {
+    entry.kind == EntryKind::Command
+        && decode_request(entry.data.clone()).is_ok_and(|request| {
+            matches!(
+                request.command,
+                Command::Keyspace(KeyspaceChange::CreateAll { kind: GroupKind::Volume, .. })
+            )
+        })
+}

@@ -1,0 +1,109 @@
+//! What earlier runs have left in the data directory and in `--wal-dir`.
+//!
+//! Only two things are deleted: a first state that was read and holds nothing that the flags do not say, and a link to a log that is
+//! known not to exist. An error of the system never counts as "it is not there". All else stops the start, or is moved aside if
+//! `--replace-lost-disk` says so.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use quorate_kv::{Meta, Storage};
+use quorate_storage::Store;
+use quorate_wal::{RealDisk, Wal};
+
+use super::data_dir::{files, remove_state};
+use super::error::{StartError, io};
+use super::private;
+use crate::config::Config;
+use crate::node::groups::{FIRST_GROUP, GroupId};
+
+/// Follows links.
+pub fn exists(path: &Path) -> Result<bool, StartError> {
+    path.try_exists().map_err(io(format!("cannot look for {}", path.display())))
+}
+
+/// The first group, and all others that have a state here.
+pub fn groups(config: &Config) -> Result<Vec<GroupId>, StartError> {
+    let directory = &config.data_dir;
+    let fail = || io(format!("cannot list {}", directory.display()));
+    let mut groups = vec![FIRST_GROUP];
+    for entry in std::fs::read_dir(directory).map_err(fail())? {
+        let name = entry.map_err(fail())?.file_name();
+        let id = name.to_str().and_then(|name| name.strip_prefix("state-")?.parse::<GroupId>().ok());
+        groups.extend(id);
+    }
+    Ok(groups)
+}
+
+/// Makes room for a first start, in a data directory without a log. A state may only be what an interrupted one has left.
+///
+/// # Errors
+/// There is more.
+pub fn clear(config: &Config) -> Result<(), StartError> {
+    if let Some(log) = &config.wal_dir
+        && exists(log)?
+        && Wal::identity(&RealDisk::open(log)?)?.is_some()
+    {
+        return Err(StartError::StateLost { directory: config.data_dir.clone(), log: log.clone() });
+    }
+    let (files, link) = (files(config, FIRST_GROUP), config.data_dir.join("wal"));
+    let lost = || StartError::LogLost { directory: config.data_dir.clone() };
+    if groups(config)?.len() > 1 {
+        return Err(lost());
+    }
+    if !exists(&files.directory)? {
+        return Ok(());
+    }
+    // The link is made after its target, so the target was there.
+    if link.is_symlink() && !exists(&link)? {
+        return Err(lost());
+    }
+    // A restored state is at index 1, too.
+    let is_new = |meta: &Meta| meta.applied_index <= 1 && meta.revision == Meta::default().revision;
+    match Store::open(&files.directory, &files.options).map(|store| is_new(&store.meta())) {
+        Ok(true) => remove_state(&files),
+        Err(error) if !error.is_damage() => Err(error.into()),
+        _ => Err(lost()),
+    }
+}
+
+/// With `--wal-dir`, the log is there, and the data directory has a link to it.
+pub fn link_log(config: &Config) -> Result<(), StartError> {
+    let (Some(target), link) = (&config.wal_dir, config.data_dir.join("wal")) else { return Ok(()) };
+    let absolute = |path| std::path::absolute(path).map_err(io("cannot find --wal-dir"));
+    let target = absolute(target)?;
+    if target == absolute(&link)? || std::fs::read_link(&link).is_ok_and(|linked| linked == target) {
+        return Ok(());
+    }
+    if exists(&link)? {
+        return Err(StartError::LogElsewhere { link, directory: target });
+    }
+    // A link that leads nowhere is left of a directory that was moved.
+    let unlinked = match std::fs::remove_file(&link) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    };
+    unlinked
+        .and_then(|()| private::create(&target))
+        .and_then(|()| std::os::unix::fs::symlink(&target, &link))
+        .map_err(io(format!("cannot put the log into {} (--wal-dir)", target.display())))
+}
+
+/// Moves what is left of a lost disk aside.
+pub fn move_aside(config: &Config) -> Result<(), StartError> {
+    let directory = &config.data_dir;
+    let has_rest = exists(directory)?
+        && (exists(&directory.join("wal"))?
+            || exists(&directory.join("state"))?
+            || groups(config)?.len() > 1);
+    if has_rest && let Some(aside) = quorate_storage::move_aside(directory, "lost")? {
+        tracing::warn!(aside = %aside.display(), "what was left of the data directory is kept there");
+    }
+    if let Some(log) = &config.wal_dir
+        && exists(log)?
+        && let Some(aside) = quorate_storage::move_aside(log, "lost")?
+    {
+        tracing::warn!(aside = %aside.display(), "what was left of the log is kept there");
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! Only the user of a node may read what clients store.
+//!
+//! Files and directories are created so, whatever the umask. Earlier releases left that to the umask, and an operator may have created
+//! a directory, so each start closes those that are open. A directory that others use too is not the node's to close.
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::Path;
+
+/// The rights of the group and of all others.
+const OTHERS: u32 = 0o077;
+
+/// The mark of a directory that is shared, such as `/tmp`.
+const STICKY: u32 = 0o1000;
+
+/// With its parents.
+pub fn create(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
+/// Closes the log, wherever it is, and the states.
+pub fn close_data(data_dir: &Path) {
+    close(&data_dir.join("wal"));
+    if data_dir.metadata().is_ok_and(|found| found.permissions().mode() & OTHERS != 0) {
+        let entries = fs::read_dir(data_dir).into_iter().flatten().flatten();
+        entries
+            .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"state"))
+            .for_each(|state| close(&state.path()));
+    }
+}
+
+/// Closes a directory of plain files, or warns. One that cannot be found is reported by whoever needs it.
+pub fn close(directory: &Path) {
+    let Some(found) = directory.metadata().ok().filter(fs::Metadata::is_dir) else { return };
+    let (mode, path) = (found.permissions().mode(), directory.display());
+    if mode & OTHERS == 0 {
+        return;
+    }
+    let closed = is_shared(directory, mode).and_then(|is_shared| match is_shared {
+        true => Err(io::Error::other("it seems to be shared with other programs")),
+        false => fs::set_permissions(directory, Permissions::from_mode(mode & !OTHERS)),
+    });
+    match closed {
+        Ok(()) => tracing::info!("{path} was open to other users, and is closed now"),
+        Err(error) => tracing::warn!(
+            "other users may read the data in {path}, which stays open: {error}; give it mode 0700"
+        ),
+    }
+}
+
+fn is_shared(directory: &Path, mode: u32) -> io::Result<bool> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() && entry.file_name() != "lost+found" {
+            return Ok(true);
+        }
+    }
+    Ok(mode & STICKY != 0)
+}
