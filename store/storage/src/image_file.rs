@@ -1,4 +1,6 @@
 //! Reads images from files and writes them to files, a block at a time.
+//!
+//! It deletes only a file that it has written itself, and that was never installed.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};

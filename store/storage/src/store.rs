@@ -1,4 +1,6 @@
 //! The store that the state machine reads and writes.
+//!
+//! It deletes other generations only once the current one has been opened.
 
 use std::fs;
 use std::iter::Peekable;

@@ -2,7 +2,8 @@
 //!
 //! A copy is one sector, so a crash leaves it old or new. If one is lost all the same, the other is at most one segment
 //! behind. A copy is first created under a temporary name and renamed once durable, so an unreadable copy is always
-//! damage. Both are unreadable only after two faults, and then the log is not opened.
+//! damage. Both are unreadable only after two faults, and then the log is not opened. A copy is overwritten only while the
+//! other one is valid.
 //!
 //! | bytes | field |
 //! |---|---|

@@ -1,4 +1,6 @@
 //! Certificates for `quorate dev --tls`: an authority, one certificate for all members, and one for clients.
+//!
+//! They are written anew only if the authority's is known not to exist.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};

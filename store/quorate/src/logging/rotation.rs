@@ -2,6 +2,8 @@
 //!
 //! Names, settings and defaults are etcd's, which has them of the package `lumberjack`: `etcd.log` becomes
 //! `etcd-2026-01-31T12-00-00.000.log`.
+//!
+//! Only files with such a name are deleted, and only those that the settings call too many or too old.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

@@ -2,6 +2,8 @@
 //!
 //! `save` receives a database file that is followed by its SHA-256. It is written beside its destination and gets its name
 //! only after the sum was checked and the file is on the disk, so a file with that name is whole.
+//!
+//! So an earlier file of that name is replaced only by a whole one. Nothing is deleted but `<file>.part`.
 
 use std::fs::File;
 use std::io::{self, Write};

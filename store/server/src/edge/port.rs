@@ -1,4 +1,6 @@
 //! A port that clients connect to.
+//!
+//! It removes the file of a local socket only if it has bound that socket itself.
 
 use std::io;
 use std::path::PathBuf;

@@ -28,8 +28,9 @@ const COPY: &str = "files-label";
 /// Between two generations while blocks are written. A copy of the data directory that is younger is not recognized as older.
 const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Between two attempts to load packs that are left out.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
+/// Before packs that are left out are tried again. It doubles, up to the second: reading a bad sector can hold a disk for seconds.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_RELOAD_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
@@ -81,8 +82,8 @@ struct State {
     recorded: Option<Instant>,
     /// The verdict depends on the other members. So it is still a part of the start.
     is_waiting: bool,
-    /// When packs were last left out.
-    left_out: Option<Instant>,
+    /// When packs were last left out, and for how long they are.
+    left_out: Option<(Instant, Duration)>,
     is_probed: bool,
 }
 
@@ -169,7 +170,7 @@ impl Folder {
         if is_of_other_store(&label, store) {
             return Err(self.refused(Refusal::OtherStore));
         }
-        if state.left_out.is_some_and(|since| since.elapsed() >= RELOAD_INTERVAL) {
+        if state.left_out.is_some_and(|(since, interval)| since.elapsed() >= interval) {
             self.load(state)?;
         }
         if !known.has_volumes() && self.blocks.usage().blocks == 0 {
@@ -249,7 +250,8 @@ impl Folder {
     }
 
     fn load(&self, state: &mut State) -> Result<(), BlockError> {
-        state.left_out = (self.blocks.load()? > 0).then(Instant::now);
+        let interval = state.left_out.map_or(RELOAD_INTERVAL, |(_, last)| MAX_RELOAD_INTERVAL.min(2 * last));
+        state.left_out = (self.blocks.load()? > 0).then(|| (Instant::now(), interval));
         for notice in self.blocks.take_notices() {
             match notice.is_warning() {
                 true => tracing::warn!("{notice}"),

@@ -1,4 +1,6 @@
 //! The ports of a node, and the runtime that serves clients.
+//!
+//! A file at the path of a local socket is removed only if it is a socket, and refuses a connection.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
