@@ -3,8 +3,8 @@
 //! A command is one revision of the store, or none if it fails. So a condition and its write are one step, and a listing that is read
 //! at a revision shows each command whole or not at all.
 //!
-//! A record is removed or replaced only by a command whose conditions hold when it is applied. History is compacted only up to the
-//! revision of the sweep before the last but one.
+//! A record is removed or replaced only by a command whose conditions hold when it is applied. History is compacted only when it is
+//! two sweeps old.
 
 mod change;
 mod expiry;

@@ -1,4 +1,7 @@
 //! Multipart uploads. A part is a blob with a record of its own; completing moves the blobs to one record.
+//!
+//! Parts are dropped only when a command replaces one, or ends their upload. A completion ends it only if every part that it names still
+//! has its ETag.
 
 use alloc::vec::Vec;
 

@@ -108,7 +108,7 @@ fn describe(client: &mut Client) -> Map<String, Value> {
 
 /// The level of each member, by `quorate upgrade`.
 fn levels(table: &str) -> Vec<&str> {
-    let rows = table.lines().filter(|line| line.starts_with("127.0.0.1"));
+    let rows = table.lines().filter(|line| line.contains("127.0.0.1:"));
     rows.filter_map(|row| row.split_whitespace().nth_back(1)).collect()
 }
 
