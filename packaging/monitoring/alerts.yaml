@@ -87,6 +87,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} has damaged blocks of objects: check it."
+      - alert: QuorateBlockDiskFailing
+        expr: quorate_files_disk_failed == 1 or increase(quorate_files_failed_reads_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk with the blocks of {{ $labels.instance }} fails or cannot be used: see quorate files status."
+      - alert: QuorateBlocksUncounted
+        expr: quorate_files_counted == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot tell which blocks of objects it lacks: see quorate files status."
       - alert: QuorateObjectStoreFull
         expr: quorate_files_full == 1
         for: 1m

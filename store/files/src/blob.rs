@@ -66,6 +66,14 @@ impl BlockId {
         BlockId { index: self.index.saturating_add(1), ..self }
     }
 
+    /// The least id after those of this one's bucket in its volume.
+    pub(crate) fn after_bucket(self) -> Option<BlockId> {
+        match self.bucket.checked_add(1) {
+            Some(bucket) => Some(BlockId { bucket, ..BlockId::first_of(self.volume) }),
+            None => self.volume.checked_add(1).map(BlockId::first_of),
+        }
+    }
+
     /// Its key on a disk. Keys have the order of ids.
     pub fn to_key(self) -> [u8; 24] {
         let high = u128::from(self.volume) << 96

@@ -39,6 +39,8 @@ pub enum Error {
     NotHere,
     /// A record cannot be decoded.
     Damaged,
+    /// A member is to be removed, and the replicas that stay have not confirmed its blocks.
+    Unconfirmed,
 }
 
 impl fmt::Display for Error {
@@ -71,6 +73,10 @@ impl fmt::Display for Error {
             Error::OutcomeUnknown => "no answer came in time; the change may have been made",
             Error::NotAllUpgraded => "available once all members run release 0.3: see `quorate upgrade`",
             Error::Damaged => "a record of the bucket cannot be decoded",
+            Error::Unconfirmed => {
+                "the members that stay have not confirmed the blocks of objects that this member has: move them \
+                 with `quorate node drain` first, and see `quorate files status`"
+            }
         })
     }
 }
@@ -99,4 +105,5 @@ layout!(enum Error "error: unknown kind" {
     19 => NotAllUpgraded,
     20 => NotHere,
     21 => Damaged,
+    25 => Unconfirmed,
 });

@@ -1,24 +1,23 @@
 //! Everything that [`Files`](crate::Files) needs of the world.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::pin::Pin;
-use core::task::Waker;
 
 use bytes::Bytes;
 use quorate_kv::{Directory, KeyspaceChange, Members};
+use quorate_protocol::layout;
 
 use crate::blob::BlockId;
-use crate::clocks::Clocks;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
-use crate::message::{Report, Request, Response};
+use crate::message::{Request, Response};
 use crate::object::Info;
 use crate::query::{Answer, Query};
+use crate::shared::Shared;
 
 pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -40,6 +39,15 @@ pub struct DiskState {
     /// What the blocks' files take on it. That is more than the blocks' size where the file system cannot punch holes.
     pub used_bytes: u64,
 }
+
+/// How far a member's slow scrub has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubPosition {
+    pub turn: u64,
+    pub next: BlockId,
+}
+
+layout!(struct ScrubPosition { turn, next });
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
@@ -127,6 +135,15 @@ pub trait Host: Send + Sync {
         DiskState { failure: None, used_bytes: self.usage().1 }
     }
 
+    /// The one that was saved last, in any life of the member. Losing it only makes a scrub begin anew.
+    fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {
+        Box::pin(async { None })
+    }
+
+    fn save_scrub_position(&self, _position: ScrubPosition) -> Task<'_, ()> {
+        Box::pin(async {})
+    }
+
     /// Write a line to the member's log.
     fn log(&self, _severity: Severity, _message: fmt::Arguments<'_>) {}
 
@@ -140,28 +157,4 @@ pub trait Host: Send + Sync {
 
     /// Call `change` under a lock. It calls nothing of the host.
     fn with_shared(&self, change: &mut dyn FnMut(&mut Shared));
-}
-
-/// What the tasks of a member share. It is lost with the process.
-#[derive(Debug, Default)]
-pub struct Shared {
-    pub(crate) report: Report,
-    /// Volumes of which the last round of repair left nothing missing here, each with its generation when that round began. After a
-    /// later move that says nothing: the volume may have been elsewhere meanwhile.
-    pub(crate) complete: BTreeMap<u32, u64>,
-    /// The volume whose blocks this member is about to remove. Nobody may rely on them meanwhile.
-    pub(crate) handing_over: Option<u32>,
-    /// Members with a full disk, and when they said so.
-    pub(crate) full: BTreeMap<u64, (Room, u64)>,
-    pub(crate) clocks: Clocks,
-    pub(crate) repair: Signal,
-    pub(crate) scrub: Signal,
-    pub(crate) directory: Signal,
-}
-
-/// Wakes one task.
-#[derive(Debug, Default)]
-pub(crate) struct Signal {
-    pub is_set: bool,
-    pub waker: Option<Waker>,
 }

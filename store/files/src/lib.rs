@@ -17,6 +17,7 @@
 //! 1. A blob is committed only after each of its blocks is on the disks of a majority of its volume's replicas.
 //! 2. A bucket that does not list a blob two epochs after its upload began never will. Only then are its blocks garbage.
 //! 3. A member removes any other block only after all replicas of its volume have confirmed that they have it.
+//! 4. A member that answers leaves the cluster only after a majority of the replicas that stay has confirmed each of its blocks.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -35,16 +36,18 @@ mod member;
 mod message;
 mod object;
 mod query;
+mod shared;
 
 pub use blob::{Blob, BlobId, BlockId};
 pub use command::{
     Candidate, Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal,
 };
 pub use error::Error;
-pub use host::{Call, DiskState, Host, Room, Severity, Shared, Task};
+pub use host::{Call, DiskState, Host, Room, ScrubPosition, Severity, Task};
 pub use lifecycle::Rule;
 pub use limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_PAGE, MAX_RENAMED};
-pub use member::{Bucket, Download, Files, Options, Writer};
-pub use message::{Report, Request, Response};
+pub use member::{Bucket, Download, Files, Options, Removal, Writer};
+pub use message::{Health, Report, Request, Response};
 pub use object::{Attributes, Checksum, Content, Info, Object, Part, Summary, Upload, VersionId, Versioning};
 pub use query::{Answer, Entry, List, Page, Query};
+pub use shared::Shared;

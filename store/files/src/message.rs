@@ -1,11 +1,12 @@
 //! What members ask of each other. Repeating a request is harmless, except [`Request::Execute`].
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_protocol::layout;
 
-use crate::blob::BlockId;
+use crate::blob::{BlobId, BlockId};
 use crate::command::{Command, Outcome};
 use crate::query::{Answer, Query};
 
@@ -53,6 +54,24 @@ pub enum Request {
     Clock,
     /// When were these buckets created, as far as the member's replicas know? Level 6.
     Dates(Vec<u32>),
+    /// Answered with the health. `missed`: buckets of which uploads have left the receiver out. This and the following need level 6.
+    Heartbeat {
+        missed: Vec<u32>,
+    },
+    /// Take and confirm no blocks for a while, and have all that are there confirmed by the replicas that stay.
+    PrepareRemoval {
+        attempt: u64,
+    },
+    CancelRemoval {
+        attempt: u64,
+    },
+    /// A page of the member's blocks from this one on, as far as they are of its volume and bucket.
+    Blocks(BlockId),
+    /// A download still needs these blobs: if they are garbage, their grace begins anew.
+    Retain {
+        bucket: u32,
+        blobs: Vec<BlobId>,
+    },
 }
 
 impl Request {
@@ -77,6 +96,7 @@ pub enum Response {
     },
     /// Buckets, each with its time since 1970.
     Dates(Vec<(u32, u64)>),
+    Health(Health),
 }
 
 /// How a member is. Counts of events begin when it starts.
@@ -103,6 +123,27 @@ pub struct Report {
     pub is_scrubbing: bool,
 }
 
+/// A member's [`Report`], and what else it knows of itself. Level 6.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    pub report: Report,
+    /// Reads of blocks that its disk has failed since it started.
+    pub unreadable: u64,
+    /// This and the next: see [`DiskState`](crate::DiskState).
+    pub used_bytes: u64,
+    pub disk_failure: Option<String>,
+    /// Some of the buckets that did not answer its last round of repair.
+    pub silent_buckets: Vec<String>,
+    /// Members that its uploads have left out, and that have not been told yet. Their counts are too low.
+    pub left_out: Vec<u64>,
+    /// By how much its clock is ahead of the cluster's time; 0 if that is not known.
+    pub clock_offset_ms: i64,
+    /// All buckets were compared since it last had a reason to doubt the number of missing blocks. Otherwise that is a lower bound.
+    pub is_counted: bool,
+    /// Its disk has not finished a write for a second.
+    pub is_stalled: bool,
+}
+
 layout!(enum Request "request: unknown kind" {
     1 => Query { bucket, query },
     2 => Execute { bucket, command },
@@ -116,6 +157,11 @@ layout!(enum Request "request: unknown kind" {
     10 => Scrub,
     11 => Clock,
     12 => Dates(buckets),
+    15 => Heartbeat { missed },
+    16 => PrepareRemoval { attempt },
+    17 => CancelRemoval { attempt },
+    18 => Blocks(from),
+    19 => Retain { bucket, blobs },
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,
@@ -127,8 +173,13 @@ layout!(enum Response "response: unknown kind" {
     7 => Report(report),
     8 => Clock { wall_ms },
     9 => Dates(dates),
+    11 => Health(health),
 });
 layout!(struct Report {
     blocks, bytes, missing, fetched, handed_over, swept, damaged, repairs_begun, repairs_ended, scrubbed;
     flags is_full, is_scrubbing
+});
+layout!(struct Health {
+    report, unreadable, used_bytes, disk_failure, silent_buckets, left_out, clock_offset_ms;
+    flags is_counted, is_stalled
 });

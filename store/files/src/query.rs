@@ -73,6 +73,8 @@ pub enum Query {
     },
     /// Those of these blobs that are neither named nor reserved.
     Unlisted(Vec<BlobId>),
+    /// A number that rises with every change but a sweep. Level 6.
+    Changes,
 }
 
 /// To the query of the same name.
@@ -96,6 +98,10 @@ pub enum Answer {
         blobs: Vec<BlobId>,
         epoch: u32,
     },
+    Changes {
+        changes: u64,
+        epoch: u32,
+    },
 }
 
 layout!(struct List { prefix, delimiter, after, after_version, limit, revision });
@@ -111,6 +117,7 @@ layout!(enum Query "query: unknown kind" {
     8 => Document(name),
     9 => Blobs { volumes, after },
     10 => Unlisted(blobs),
+    20 => Changes,
 });
 layout!(enum Answer "answer of a bucket: unknown kind" {
     1 => Info(info),
@@ -123,6 +130,7 @@ layout!(enum Answer "answer of a bucket: unknown kind" {
     8 => Document(text),
     9 => Blobs(blobs),
     10 => Unlisted { blobs, epoch },
+    20 => Changes { changes, epoch },
 });
 
 impl<T: Encode> Encode for Page<T> {

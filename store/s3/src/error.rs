@@ -29,7 +29,7 @@ pub fn from_files(error: Error) -> S3Error {
         | Error::OutcomeUnknown
         | Error::NotHere => Code::ServiceUnavailable,
         Error::NotAllUpgraded => Code::NotImplemented,
-        Error::Damaged => Code::InternalError,
+        Error::Damaged | Error::Unconfirmed => Code::InternalError,
     };
     S3Error::with_message(code, error.to_string())
 }

@@ -9,6 +9,7 @@ mod folder;
 mod frames;
 mod host;
 mod links;
+mod scrub_file;
 mod watch;
 
 use std::sync::Arc;

@@ -634,6 +634,12 @@ pub struct MemberRemoveResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<Member>,
+    /// The rest is not in etcd, whose clients skip it.
+    /// If the member did not answer: blocks of objects that no other member which answers has, or that they could not be counted in time.
+    #[prost(uint64, tag = "1001")]
+    pub blocks_without_copy: u64,
+    #[prost(bool, tag = "1002")]
+    pub blocks_uncounted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberUpdateRequest {

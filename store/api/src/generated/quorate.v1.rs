@@ -178,6 +178,34 @@ pub struct FilesMember {
     /// Absent if it does not answer.
     #[prost(message, optional, tag = "6")]
     pub report: ::core::option::Option<FilesReport>,
+    /// Absent also if it cannot be asked for this, below level 6.
+    #[prost(message, optional, tag = "7")]
+    pub health: ::core::option::Option<FilesHealth>,
+}
+/// How far a member's report can be trusted, and what is wrong with the member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FilesHealth {
+    /// It has compared its disk with all buckets since it last had a reason to doubt. Otherwise `missing` is only a lower bound.
+    #[prost(bool, tag = "1")]
+    pub counted: bool,
+    /// Some of the buckets that do not answer it.
+    #[prost(string, repeated, tag = "2")]
+    pub silent_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why its disk takes no blocks, if that is not for lack of room.
+    #[prost(string, tag = "3")]
+    pub disk_failure: ::prost::alloc::string::String,
+    /// Reads of blocks that its disk has failed.
+    #[prost(uint64, tag = "4")]
+    pub unreadable: u64,
+    /// What its blocks take on the disk.
+    #[prost(uint64, tag = "5")]
+    pub used_bytes: u64,
+    /// Its disk has not finished a write for a second.
+    #[prost(bool, tag = "6")]
+    pub stalled: bool,
+    /// By how much its clock is ahead of the cluster's time.
+    #[prost(int64, tag = "7")]
+    pub clock_offset_ms: i64,
 }
 /// What a member says of itself. Counts of events begin when it starts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

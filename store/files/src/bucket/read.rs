@@ -39,6 +39,11 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
             blobs: blobs.iter().copied().filter(|blob| !view.is_listed(*blob)).collect(),
             epoch: settings.epoch,
         },
+        // Each sweep is one revision, and one epoch.
+        Query::Changes => Answer::Changes {
+            changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into()),
+            epoch: settings.epoch,
+        },
     })
 }
 

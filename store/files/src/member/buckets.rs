@@ -31,6 +31,8 @@ pub struct Bucket {
     pub(super) name: String,
     pub(super) id: u32,
     has_answered: bool,
+    /// Members that lack blocks of the upload which the next command commits.
+    pub(super) left_out: Vec<u64>,
 }
 
 impl Files {
@@ -44,7 +46,7 @@ impl Files {
             self.host.confirm_directory().await?;
         }
         let id = self.host.directory().get(&name).ok_or(Error::NoSuchBucket)?.id;
-        Ok(Bucket { files: self.clone(), name, id, has_answered: false })
+        Ok(Bucket { files: self.clone(), name, id, has_answered: false, left_out: Vec::new() })
     }
 
     /// All buckets in this member's directory, with their names.
@@ -55,6 +57,7 @@ impl Files {
                 name: GroupKind::Bucket.name(name),
                 id: group.id,
                 has_answered: true,
+                left_out: Vec::new(),
             };
             (name.into(), bucket)
         };
@@ -71,7 +74,7 @@ impl Files {
             Err(Error::NoSuchBucket) => {}
             Err(error) => return Err(error),
         }
-        if self.host.directory().of_kind(GroupKind::Volume).next().is_none() {
+        if !self.has_volumes() {
             let names = (0..self.options.volumes).map(|number| alloc::format!("{number}")).collect();
             match self.create(GroupKind::Volume, names).await {
                 Ok(()) | Err(Error::BucketExists) => {}
@@ -82,6 +85,14 @@ impl Files {
         // It exists already. This waits for its first leader, so that the client's next request need not.
         _ = async { self.bucket(name).await?.execute(Command::Open).await }.await;
         Ok(())
+    }
+
+    /// Returns true unless a group's majority would need a replica whose disk is nearly full. As long as it does not, that replica uses
+    /// up its reserve, and at worst its member stops.
+    fn has_room_in(&self, group: &Keyspace) -> bool {
+        let has_room = |member: &&u64| self.room_of(**member).for_records;
+        let usable = || group.replicas.iter().filter(has_room).filter(|member| self.is_up(**member)).count();
+        group.replicas.iter().all(|member| has_room(&member)) || usable() > group.replicas.len() / 2
     }
 
     async fn create(&self, kind: GroupKind, names: Vec<String>) -> Result<(), Error> {
@@ -164,11 +175,16 @@ impl Bucket {
     }
 
     pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
-        let has_room = |member: &u64| self.files.room_of(*member).for_records;
-        if command.is_growth() && self.entry().is_some_and(|group| !group.replicas.iter().all(has_room)) {
+        if command.is_growth() && self.entry().is_some_and(|group| !self.files.has_room_in(&group)) {
             return Err(Error::Full);
         }
-        match self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await? {
+        let response =
+            self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await;
+        // Only now: a member that compares before the commit finds nothing missing.
+        for member in &self.left_out {
+            self.files.with_peer(*member, |peer| peer.hints.insert(self.id));
+        }
+        match response? {
             Response::Outcome(outcome) => Ok(outcome),
             _ => Err(Error::OutcomeUnknown),
         }
@@ -224,10 +240,13 @@ impl Bucket {
         let (files, own) = (&self.files, self.files.host.member());
         let mut replicas: Vec<u64> = self.entry().ok_or(Error::NoSuchBucket)?.serving().collect();
         // This member first; the others in an order that differs between members.
-        replicas.sort_unstable_by_key(|member| member ^ own);
+        replicas.sort_by_cached_key(|member| (*member != own && files.is_suspected(*member), member ^ own));
         for member in replicas {
             let result = match member == own {
                 true => files.serve(request(self.id)).await,
+                false if is_read && files.is_up(member) => {
+                    files.unless_suspected(member, files.host.call(member, request(self.id))).await
+                }
                 false => files.call(member, request(self.id)).await,
             };
             match result {

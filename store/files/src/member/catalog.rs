@@ -12,7 +12,7 @@ use core::task::Poll;
 
 use super::buckets::Bucket;
 use super::files::Files;
-use super::tasks::{each, first};
+use super::tasks::{first, map, within};
 use crate::error::Error;
 use crate::message::{Request, Response};
 use crate::object::Info;
@@ -78,7 +78,7 @@ impl Files {
         let mut answers: Vec<_> =
             buckets.iter().map(|(name, _)| (name.clone(), Err(Error::Unavailable))).collect();
         let asked: Vec<_> = buckets.into_iter().map(|(_, bucket)| bucket).zip(&mut answers).collect();
-        first(each(asked, WINDOW, ask_bucket), self.host.sleep(TIMEOUT_MS)).await;
+        within(map(asked, WINDOW, ask_bucket), self.host.sleep(TIMEOUT_MS)).await;
         answers.into_iter().collect()
     }
 

@@ -1,7 +1,7 @@
 //! Reads a range of an object: from this member's disk if it has the blocks, otherwise from a replica of their volume.
 //!
 //! A source that fails is replaced at the same offset. Blobs never change, so the bytes are those of one version wherever they come
-//! from.
+//! from. A download that takes long asks the members to keep its blobs, in case its object is deleted or replaced meanwhile.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -36,6 +36,8 @@ pub struct Download {
     asked: VecDeque<(Section, u64, Call)>,
     /// Members that have not answered are asked last.
     silent: BTreeSet<u64>,
+    /// When it began, or last asked for its blobs to be kept.
+    retained_ms: u64,
 }
 
 impl Bucket {
@@ -55,6 +57,7 @@ impl Bucket {
             range,
             asked: VecDeque::new(),
             silent: BTreeSet::new(),
+            retained_ms: self.files.now_ms(),
         }
     }
 }
@@ -65,6 +68,7 @@ impl Download {
     /// # Errors
     /// [`Error::Unreadable`]. It must not be called again.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        self.retain_blobs();
         while self.asked.len() < self.files.options.read_blocks
             && let Some(section) = self.next_section()
         {
@@ -73,7 +77,7 @@ impl Download {
             self.asked.push_back((section, source, self.files.host.call(source, section.request())));
         }
         let Some((section, source, call)) = self.asked.pop_front() else { return Ok(self.inline.take()) };
-        let data = match call.await {
+        let data = match self.files.unless_suspected(source, call).await {
             Ok(Response::Data(data)) => data,
             result => {
                 self.silent.extend((result == Err(Error::OutcomeUnknown)).then_some(source));
@@ -81,6 +85,18 @@ impl Download {
             }
         };
         if data.len() == section.length as usize { Ok(Some(data)) } else { Err(Error::Unreadable) }
+    }
+
+    fn retain_blobs(&mut self) {
+        let (files, now) = (&self.files, self.files.now_ms());
+        if now >= self.retained_ms + files.options.sweep_ms / 3 && files.host.level() >= 6 {
+            self.retained_ms = now;
+            let blobs = self.blobs.iter().map(|blob| blob.id).collect();
+            let request = Request::Retain { bucket: self.bucket, blobs };
+            for member in files.host.members().iter().filter(|member| files.is_alive(member.id)) {
+                drop(files.host.call(member.id, request.clone()));
+            }
+        }
     }
 
     fn next_section(&mut self) -> Option<Section> {
@@ -106,15 +122,16 @@ impl Files {
     /// The members that may have a block, the likeliest first. That is all of them: one may not have handed it over yet.
     fn sources(&self, block: BlockId, silent: &BTreeSet<u64>) -> Vec<u64> {
         let (own, volume) = (self.host.member(), self.volume(block.volume).unwrap_or_default());
-        let is_candidate =
-            |member: &u64| if *member == own { self.host.has_block(block) } else { self.is_up(*member) };
+        let (members, has_own) = (self.host.members(), self.host.has_block(block));
         let mut sources: Vec<u64> =
-            self.host.members().iter().map(|member| member.id).filter(is_candidate).collect();
-        sources.sort_unstable_by_key(|&member| {
+            members.iter().map(|member| member.id).filter(|member| self.is_up(*member)).collect();
+        sources.sort_by_cached_key(|&member| {
             let turn = (member ^ block.nonce).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             (
-                member != own,
-                silent.contains(&member),
+                member != own || !has_own,
+                silent.contains(&member) || self.is_suspected(member),
+                // A block that is in doubt here may be the last copy, and readable again.
+                member == own,
                 !volume.is_held_by(member),
                 volume.joining.contains(&member),
                 turn,
@@ -124,10 +141,12 @@ impl Files {
     }
 
     async fn read_anywhere(&self, section: Section, silent: &mut BTreeSet<u64>) -> Result<Bytes, Error> {
-        // Twice: the block may have moved from a member that is asked late to one that was asked early.
-        for _ in 0..2 {
+        // Twice: the block may have moved from a member that is asked late to one that was asked early. The second time
+        // every member is waited for.
+        for is_last_pass in [false, true] {
             for member in self.sources(section.block, silent) {
-                match self.host.call(member, section.request()).await {
+                let call = self.host.call(member, section.request());
+                match if is_last_pass { call.await } else { self.unless_suspected(member, call).await } {
                     Ok(Response::Data(data)) => return Ok(data),
                     Err(Error::OutcomeUnknown) => _ = silent.insert(member),
                     _ => {}

@@ -8,8 +8,9 @@ use core::task::Poll;
 use quorate_kv::{GroupKind, Keyspace};
 
 use crate::error::Error;
-use crate::host::{Host, Room, Shared, Signal};
+use crate::host::{Host, Room};
 use crate::message::{Request, Response};
+use crate::shared::{Peer, Shared, Signal};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -80,6 +81,10 @@ impl Files {
         result.expect("it is called once")
     }
 
+    pub(super) fn with_peer<T>(&self, member: u64, change: impl FnOnce(&mut Peer) -> T) -> T {
+        self.shared(|shared| change(shared.peers.entry(member).or_default()))
+    }
+
     pub(super) fn signal(&self, which: Which) {
         let waker = self
             .shared(|shared| core::mem::replace(which(shared), Signal { is_set: true, waker: None }).waker);
@@ -120,6 +125,15 @@ impl Files {
         recent.map_or(Room { for_records: true, for_blocks: true }, |(room, _)| room)
     }
 
+    /// Returns true if the object store has been used, by this member's directory.
+    pub(super) fn has_volumes(&self) -> bool {
+        self.host.directory().of_kind(GroupKind::Volume).next().is_some()
+    }
+
+    pub(super) fn is_bucket(&self, id: u32) -> bool {
+        self.host.directory().of_kind(GroupKind::Bucket).any(|(_, bucket)| bucket.id == id)
+    }
+
     /// By this member's directory.
     pub(super) fn volume(&self, id: u32) -> Option<Keyspace> {
         let directory = self.host.directory();
@@ -137,5 +151,10 @@ impl Files {
     /// [`Host::call`], but without waiting for a member that is known to be down.
     pub(super) async fn call(&self, member: u64, request: Request) -> Result<Response, Error> {
         if self.is_up(member) { self.host.call(member, request).await } else { Err(Error::Unavailable) }
+    }
+
+    /// The same for work that no client waits for: a member that hangs counts as down.
+    pub(super) async fn ask(&self, member: u64, request: Request) -> Result<Response, Error> {
+        if self.is_alive(member) { self.host.call(member, request).await } else { Err(Error::Unavailable) }
     }
 }

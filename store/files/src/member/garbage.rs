@@ -1,15 +1,23 @@
 //! Removes the blocks of deleted objects, of uploads that were never committed, and of deleted buckets.
 //!
-//! A blob is garbage if its bucket does not list it and has [fenced](crate::BlobId::is_fenced) it: then it never will. Both are read
-//! in one linearizable query. It is kept for another two epochs after it was first found unlisted, for downloads that are under way.
+//! Before it removes a block it must know one of two things:
+//! * Its bucket does not list its blob and has [fenced](crate::BlobId::is_fenced) it, so it never will. Both are read in one
+//!   linearizable query. For downloads that are under way, the blob is kept another two epochs after it was first found unlisted, or
+//!   after a download last asked for that.
+//! * The directory has given out its bucket's id, and no longer lists it.
+//!
+//! A bucket that does not answer keeps all its blocks.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::buckets::Bucket;
 use super::files::Files;
 use crate::blob::{BlobId, BlockId};
 use crate::error::Error;
+use crate::host::Severity;
 use crate::query::{Answer, Query};
 
 /// Blocks that are looked at in one step.
@@ -17,44 +25,79 @@ const PAGE_BLOCKS: usize = 4096;
 
 const GRACE_EPOCHS: u32 = 2;
 
-/// Blobs that the last round found unlisted, by bucket, each with the epoch since which it is.
+/// Blobs that were last found unlisted, by bucket, each with the epoch since which it is.
 pub(super) type Unlisted = BTreeMap<(u32, BlobId), u32>;
 
 impl Files {
-    /// Returns true if all buckets have answered.
-    pub(super) async fn remove_garbage(&self, unlisted: &mut Unlisted) -> bool {
-        // In this order: an id that is given out, and not listed afterwards, is deleted.
-        let last_id = self.host.directory().last_id();
-        let mut buckets: BTreeMap<u32, Option<Bucket>> =
-            self.known_buckets().into_iter().map(|(_, bucket)| (bucket.id, Some(bucket))).collect();
-        let (before, mut from, mut is_done) = (core::mem::take(unlisted), BlockId::default(), true);
-        loop {
-            let mut page = self.host.blocks(from, PAGE_BLOCKS);
-            let Some(last) = page.last() else { break };
-            from = last.next();
-            page.sort_by_key(|block| block.bucket);
+    /// Remove the garbage of these buckets, and the blocks of deleted ones.
+    ///
+    /// # Errors
+    /// Says what is left undone.
+    pub(super) async fn remove_garbage(
+        &self,
+        of: Vec<Bucket>,
+        unlisted: &mut Unlisted,
+    ) -> Result<(), String> {
+        // Both from one directory: an id that is given out, and not listed, is deleted.
+        let directory = self.host.directory();
+        let listed: BTreeSet<u32> = directory.iter().map(|(_, group)| group.id).collect();
+        let is_deleted = |id: u32| id <= directory.last_id() && !listed.contains(&id);
+        let mut buckets: BTreeMap<u32, Bucket> = of.into_iter().map(|bucket| (bucket.id, bucket)).collect();
+        let retained = self.shared(|shared| core::mem::take(&mut shared.retained));
+        unlisted.retain(|key, _| !retained.contains(key) && !is_deleted(key.0));
+        let mut before: Unlisted = unlisted.extract_if(.., |(id, _), _| buckets.contains_key(id)).collect();
+
+        let (mut from, mut removed, mut result) = (Some(BlockId::default()), 0, Ok(()));
+        while let Some(page) = self.page_of(&mut from, |id| buckets.contains_key(&id) || is_deleted(id)) {
             let mut garbage = Vec::new();
             for blocks in page.chunk_by(|a, b| a.bucket == b.bucket) {
                 let id = blocks[0].bucket;
                 match buckets.get_mut(&id) {
-                    Some(Some(bucket)) => match garbage_in(bucket, blocks, &before, unlisted).await {
+                    _ if is_deleted(id) => garbage.extend(blocks),
+                    Some(bucket) => match garbage_in(bucket, blocks, &before, unlisted).await {
                         Ok(found) => garbage.extend(found),
-                        // It is not waited for again in this round.
-                        Err(_) => _ = buckets.insert(id, None),
+                        Err(error) => {
+                            // It is not waited for again in this round.
+                            buckets.remove(&id);
+                            unlisted.extend(before.extract_if(.., |(of, _), _| *of == id));
+                            result = Err(format!("a bucket does not say what it lists: {error}"));
+                        }
                     },
-                    None if id <= last_id => garbage.extend(blocks),
-                    _ => {}
+                    None => {}
                 }
             }
-            let count = garbage.len() as u64;
-            match count == 0 || self.host.remove_blocks(garbage).await.is_ok() {
-                true => self.shared(|shared| shared.report.swept += count),
-                false => is_done = false,
+            if !garbage.is_empty() && self.remove(garbage, &mut removed).await.is_err() {
+                result = Err("this member's disk fails to remove them".into());
             }
         }
-        let is_silent = |bucket: &u32| buckets.get(bucket).is_some_and(Option::is_none);
-        unlisted.extend(before.into_iter().filter(|((bucket, _), _)| is_silent(bucket)));
-        is_done && buckets.values().all(Option::is_some)
+        if removed > 0 {
+            self.host.log(Severity::Info, format_args!("the sweep of blocks ends: {removed} removed"));
+        }
+        result
+    }
+
+    /// The next blocks of the buckets that are wanted, ordered by bucket; `None` at the end.
+    fn page_of(&self, from: &mut Option<BlockId>, is_wanted: impl Fn(u32) -> bool) -> Option<Vec<BlockId>> {
+        let mut first = self.host.blocks((*from)?, 1).pop()?;
+        while !is_wanted(first.bucket) {
+            first = self.host.blocks(first.after_bucket()?, 1).pop()?;
+        }
+        let mut page = self.host.blocks(first, PAGE_BLOCKS);
+        *from = page.last().map(|last| last.next());
+        page.retain(|block| is_wanted(block.bucket));
+        page.sort_by_key(|block| block.bucket);
+        Some(page)
+    }
+
+    async fn remove(&self, garbage: Vec<BlockId>, removed: &mut u64) -> Result<(), Error> {
+        if *removed == 0 {
+            self.host.log(Severity::Info, format_args!("the sweep of blocks begins to remove garbage"));
+        }
+        let count = garbage.len() as u64;
+        self.host.remove_blocks(garbage).await?;
+        self.shared(|shared| shared.report.swept += count);
+        *removed += count;
+        Ok(())
     }
 }
 

@@ -6,34 +6,44 @@
 //! 3. the first group's leader tells the directory that the move has settled.
 //!
 //! A member confirms no block of a volume while it hands that over. So of two that each take the other for a replica, at most one
-//! removes a block, and no block is lost however old their directories are and however moves overlap.
+//! removes a block, and no block is lost however old their directories are and however moves overlap. An error
+//! or a missing answer is no confirmation.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use quorate_kv::{GroupKind, Keyspace, KeyspaceChange, Move};
 
 use super::files::Files;
+use super::tasks::map;
 use crate::blob::BlockId;
 use crate::error::Error;
+use crate::host::Severity;
 use crate::message::{Request, Response};
 
 /// Blocks that are confirmed and removed at a time.
 const PAGE_BLOCKS: usize = 256;
 
+/// Blocks that are sent at a time.
+const WINDOW: usize = 8;
+
 impl Files {
-    /// Returns true if this member has no blocks of others' volumes any more.
-    pub(super) async fn hand_over_all(&self) -> bool {
-        let (mut next, mut is_done) = (Some(0), true);
+    /// # Errors
+    /// This member still has blocks of others' volumes. Says why, of the last of them.
+    pub(super) async fn hand_over_all(&self) -> Result<(), String> {
+        let (mut next, mut result) = (Some(0), Ok(()));
         while let Some(first) = next.and_then(|id| self.host.blocks(BlockId::first_of(id), 1).pop()) {
             next = first.volume.checked_add(1);
-            is_done &= self.hand_over(first.volume).await.is_ok();
+            result = self.hand_over(first.volume).await.and(result);
         }
-        is_done
+        result
     }
 
-    async fn hand_over(&self, id: u32) -> Result<(), Error> {
+    async fn hand_over(&self, id: u32) -> Result<(), String> {
         let is_others = |volume: &Keyspace| !volume.replicas.contains(&self.host.member());
+        let mut count = 0;
         while let Some(volume) = self.volume(id).filter(is_others) {
             let blocks = self.blocks_of(BlockId::first_of(id), PAGE_BLOCKS);
             if blocks.is_empty() {
@@ -42,44 +52,62 @@ impl Files {
             // Not before the new replicas are complete, or blocks would be both fetched and sent.
             for member in &volume.joining {
                 if self.ask_moved(*member, [id].into(), Vec::new()).await.is_empty() {
-                    return Err(Error::Unavailable);
+                    return Err(format!("member {member:x} has not fetched its new volumes yet"));
                 }
             }
+            if count == 0 {
+                self.host.log(Severity::Info, format_args!("the hand-over of volume {id} begins"));
+            }
+            count += blocks.len();
             self.shared(|shared| shared.handing_over = Some(id));
             let removed = self.confirm_and_remove(&volume.replicas, blocks).await;
             self.shared(|shared| shared.handing_over = None);
             removed?;
         }
+        if count > 0 {
+            self.host.log(Severity::Info, format_args!("the hand-over of volume {id} ends: {count} blocks"));
+        }
         Ok(())
     }
 
-    async fn confirm_and_remove(&self, replicas: &[u64], blocks: Vec<BlockId>) -> Result<(), Error> {
+    async fn confirm_and_remove(&self, replicas: &[u64], blocks: Vec<BlockId>) -> Result<(), String> {
         if replicas.is_empty() {
-            return Err(Error::Unavailable);
+            return Err("a volume has no replica".into());
         }
         for member in replicas {
-            let Response::Blocks(lacking) = self.call(*member, Request::Lacks(blocks.clone())).await? else {
-                return Err(Error::Unavailable);
-            };
-            for block in lacking {
-                let data = self.read(block, 0, u32::MAX).await?;
-                self.call(*member, Request::Store { block, data }).await?;
-            }
+            let supplied = self.supply(*member, &blocks).await;
+            supplied.map_err(|error| format!("member {member:x} has not confirmed them: {error}"))?;
         }
         let count = blocks.len() as u64;
-        self.host.remove_blocks(blocks).await?;
+        self.host.remove_blocks(blocks).await.map_err(|_| "this member's disk fails to remove them")?;
         self.shared(|shared| shared.report.handed_over += count);
         Ok(())
     }
 
+    /// Send a replica those of the blocks that it lacks. Afterwards it has confirmed all of them.
+    pub(super) async fn supply(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
+        let Response::Blocks(lacking) = self.ask(member, Request::Lacks(blocks.into())).await? else {
+            return Err(Error::Unavailable);
+        };
+        let send = |block| async move {
+            let data = self.fetch(block).await?;
+            self.ask(member, Request::Store { block, data }).await.map(drop)
+        };
+        // In parts, so that a failure ends it soon.
+        for part in lacking.chunks(4 * WINDOW) {
+            map(part.into(), WINDOW, send).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+
     async fn ask_moved(&self, member: u64, joining: Vec<u32>, leaving: Vec<u32>) -> Vec<u32> {
-        match self.call(member, Request::Moved { joining, leaving }).await {
+        match self.ask(member, Request::Moved { joining, leaving }).await {
             Ok(Response::Volumes(volumes)) => volumes,
             _ => Vec::new(),
         }
     }
 
-    /// End the moves whose members have done their part. One that leaves and is down is not waited for: it may be dead, and the new
+    /// End the moves whose members have done their part. One that leaves and is down or hangs is not waited for: it may be dead, and the new
     /// replicas have all that is listed. If it comes back, it hands over then.
     pub(super) async fn settle_moves(&self) {
         let directory = self.host.directory();
@@ -90,7 +118,7 @@ impl Files {
             for member in &volume.joining {
                 parts.entry(*member).or_default().0.push(volume.id);
             }
-            for member in volume.leaving.iter().filter(|member| self.is_up(**member)) {
+            for member in volume.leaving.iter().filter(|member| self.is_alive(**member)) {
                 parts.entry(*member).or_default().1.push(volume.id);
             }
         }
@@ -102,9 +130,11 @@ impl Files {
         let settled = moving.iter().filter(|volume| !unfinished.contains(&volume.id));
         let settled: Vec<Move> =
             settled.map(|volume| Move { id: volume.id, generation: volume.generation }).collect();
-        if !settled.is_empty() {
-            // Repeated with the next look if it fails.
-            _ = self.host.change_directory(KeyspaceChange::SettleMoves(settled)).await;
+        let (count, left) = (settled.len(), moving.len() - settled.len());
+        // Repeated with the next look if it fails.
+        if count > 0 && self.host.change_directory(KeyspaceChange::SettleMoves(settled)).await.is_ok() {
+            self.host
+                .log(Severity::Info, format_args!("the moves of {count} volumes have ended; {left} go on"));
         }
     }
 }

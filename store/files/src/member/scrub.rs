@@ -1,57 +1,142 @@
 //! Reads blocks only to verify them, so that damage is repaired while other replicas are sound.
 //!
-//! The volumes take turns by the wall clock. So a member need not store how far it is, and one that restarts often still reads all.
+//! The volumes take turns by the wall clock. A member saves how far it is, goes on from there after a restart, and catches up on the
+//! turns that it has missed.
 
+use alloc::format;
 use alloc::vec::Vec;
 
 use quorate_kv::GroupKind;
 
 use super::files::Files;
 use crate::blob::BlockId;
+use crate::error::Error;
+use crate::host::{ScrubPosition, Severity};
 
 const PAGE_BLOCKS: usize = 256;
 
 /// After each block of a scrub that nobody has asked for, so that clients have the disk.
 const PAUSE_MS: u64 = 10;
 
+/// What a scrub has found.
+#[derive(Default)]
+struct Tally {
+    sound: u64,
+    damaged: u64,
+    unreadable: u64,
+}
+
 impl Files {
     pub(super) async fn run_scrub(self) {
+        let turn_ms = (self.options.scrub_ms / u64::from(self.options.volumes).max(1)).max(1);
+        let mut saved = self.host.scrub_position().await;
         loop {
             let directory = self.host.directory();
             let volumes: Vec<u32> =
                 directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume.id).collect();
-            let turn_ms = (self.options.scrub_ms / u64::from(self.options.volumes).max(1)).max(1);
-            let (turn, into_ms) = (self.wall_ms() / turn_ms + 1, self.wall_ms() % turn_ms);
-            if self.wait(|shared| &mut shared.scrub, Some(turn_ms - into_ms)).await {
-                self.scrub(None).await;
+            let (turn, into_ms) = (self.wall_ms() / turn_ms, self.wall_ms() % turn_ms);
+            let mut position = resume(saved, turn, volumes.len() as u64);
+            if position.turn <= turn && !volumes.is_empty() && !self.is_scrub_asked() {
+                // Members differ in their turns, so that a volume is read somewhere several times as often.
+                let at = position.turn.wrapping_add(self.host.member()) % volumes.len() as u64;
+                self.scrub_slowly(volumes[at as usize], &mut position).await;
+                saved = Some(position);
+            } else if self.wait(|shared| &mut shared.scrub, Some(turn_ms - into_ms)).await {
+                self.scrub_everything().await;
                 // Unless it was asked for again meanwhile.
                 self.shared(|shared| shared.report.is_scrubbing = shared.scrub.is_set);
-            } else if !volumes.is_empty() {
-                // Members differ in their turns, so that a volume is read somewhere several times as often.
-                let at = turn.wrapping_add(self.host.member()) % volumes.len() as u64;
-                self.scrub(Some(volumes[at as usize])).await;
             }
         }
     }
 
-    /// One volume slowly, or all at full speed. Ends early if a scrub is asked for.
-    async fn scrub(&self, volume: Option<u32>) {
-        let mut from = BlockId::first_of(volume.unwrap_or(0));
-        while !self.shared(|shared| shared.scrub.is_set) {
-            let page = match volume {
-                Some(_) => self.blocks_of(from, PAGE_BLOCKS),
-                None => self.host.blocks(from, PAGE_BLOCKS),
+    fn is_scrub_asked(&self) -> bool {
+        self.shared(|shared| shared.scrub.is_set)
+    }
+
+    /// To the end of the position's turn, or until a scrub is asked for.
+    async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition) {
+        if position.next.volume != volume {
+            position.next = BlockId::first_of(volume);
+        }
+        let (turn, mut tally) = (position.turn, None);
+        while position.turn == turn && !self.is_scrub_asked() {
+            let page = self.blocks_of(position.next, PAGE_BLOCKS);
+            if tally.is_none() && !page.is_empty() {
+                self.host.log(Severity::Info, format_args!("the scrub of volume {volume} begins"));
+            }
+            for block in &page {
+                self.verify(*block, tally.get_or_insert_default()).await;
+                self.host.sleep(PAUSE_MS).await;
+            }
+            *position = match page.last() {
+                Some(last) => ScrubPosition { turn, next: last.next() },
+                None => ScrubPosition { turn: turn + 1, next: BlockId::default() },
             };
-            let Some(last) = page.last() else { return };
+            self.host.save_scrub_position(*position).await;
+        }
+        if let Some(tally) = tally {
+            let verb = if position.turn == turn { "pauses" } else { "ends" };
+            self.log_tally(&format!("the scrub of volume {volume} {verb}"), &tally);
+        }
+    }
+
+    /// At full speed. Ends early if it is asked for again.
+    async fn scrub_everything(&self) {
+        self.host.log(Severity::Info, format_args!("the scrub of all blocks begins"));
+        let (mut from, mut tally) = (BlockId::default(), Tally::default());
+        while !self.is_scrub_asked() {
+            let page = self.host.blocks(from, PAGE_BLOCKS);
+            let Some(last) = page.last() else { break };
             from = last.next();
             for block in page {
-                // Reading it is what reports damage.
-                _ = self.read(block, 0, u32::MAX).await;
-                match volume {
-                    Some(_) => self.host.sleep(PAUSE_MS).await,
-                    None => self.shared(|shared| shared.report.scrubbed += 1),
-                }
+                let is_verified = self.verify(block, &mut tally).await;
+                self.shared(|shared| shared.report.scrubbed += u64::from(is_verified));
             }
         }
+        self.log_tally("the scrub of all blocks ends", &tally);
+    }
+
+    /// Reading a block is what has it repaired. Returns true if it could be compared with its checksum.
+    async fn verify(&self, block: BlockId, tally: &mut Tally) -> bool {
+        let (count, is_verified) = match self.read(block, 0, u32::MAX).await {
+            Ok(_) => (&mut tally.sound, true),
+            Err(Error::Damaged) => (&mut tally.damaged, true),
+            // It has been removed meanwhile.
+            Err(Error::NotHere) => return false,
+            Err(_) => (&mut tally.unreadable, false),
+        };
+        *count += 1;
+        is_verified
+    }
+
+    fn log_tally(&self, what: &str, Tally { sound, damaged, unreadable }: &Tally) {
+        let severity = if damaged + unreadable == 0 { Severity::Info } else { Severity::Warning };
+        self.host
+            .log(severity, format_args!("{what}: {sound} sound, {damaged} damaged, {unreadable} unreadable"));
+    }
+}
+
+/// Where to go on in this turn. No more than one turn for each volume is made up for, and a clock that was ahead skips nothing.
+fn resume(saved: Option<ScrubPosition>, turn: u64, volumes: u64) -> ScrubPosition {
+    let beginning = |turn| ScrubPosition { turn, next: BlockId::default() };
+    let earliest = (turn + 1).saturating_sub(volumes.max(1));
+    match saved {
+        Some(saved) if saved.turn < earliest => beginning(earliest),
+        Some(saved) if saved.turn <= turn + 1 => saved,
+        _ => beginning(turn),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missed_turns_are_made_up_for_once() {
+        let saved = |turn| Some(ScrubPosition { turn, next: BlockId::first_of(7) });
+        let resumed =
+            [None, saved(3), saved(98), saved(101), saved(5_000)].map(|saved| resume(saved, 100, 4));
+        let expected = [(100, 0), (97, 0), (98, 7), (101, 7), (100, 0)];
+        assert_eq!(resumed.map(|position| (position.turn, position.next.volume)), expected);
     }
 }

@@ -8,7 +8,10 @@ use super::files::Files;
 use crate::blob::BlockId;
 use crate::error::Error;
 use crate::host::Room;
-use crate::message::{Report, Request, Response};
+use crate::message::{Request, Response};
+
+/// Of an answer to [`Request::Blocks`].
+const PAGE_BLOCKS: usize = 4096;
 
 impl Files {
     /// # Errors
@@ -36,7 +39,7 @@ impl Files {
             Request::Report => Response::Report(self.report()),
             Request::Repair => {
                 let report = self.report();
-                self.signal(|shared| &mut shared.repair);
+                self.compare(None);
                 Response::Report(report)
             }
             Request::Scrub => {
@@ -44,20 +47,34 @@ impl Files {
                 self.signal(|shared| &mut shared.scrub);
                 Response::Report(self.report())
             }
+            Request::Heartbeat { missed } => {
+                missed.into_iter().for_each(|bucket| self.compare(Some(bucket)));
+                Response::Health(self.health())
+            }
+            Request::PrepareRemoval { attempt } => {
+                self.prepare_removal(attempt).await.map(|()| Response::Done)?
+            }
+            Request::CancelRemoval { attempt } => {
+                self.shared(|shared| shared.removals.remove(&attempt));
+                Response::Done
+            }
+            Request::Blocks(from) => {
+                let mut blocks = self.blocks_of(from, PAGE_BLOCKS);
+                blocks.retain(|block| block.bucket == from.bucket);
+                Response::Blocks(blocks)
+            }
+            Request::Retain { bucket, blobs } => {
+                self.shared(|shared| shared.retained.extend(blobs.into_iter().map(|blob| (bucket, blob))));
+                Response::Done
+            }
         })
-    }
-
-    /// How this member is.
-    pub fn report(&self) -> Report {
-        let ((blocks, bytes), room) = (self.host.usage(), self.room_of(self.host.member()));
-        let is_full = !(room.for_blocks && room.for_records);
-        Report { blocks, bytes, is_full, ..self.shared(|shared| shared.report.clone()) }
     }
 
     /// Returns true if others may rely on the blocks that this member has of a volume.
     fn is_keeping(&self, volume: u32) -> bool {
         self.volume(volume).is_some_and(|volume| volume.replicas.contains(&self.host.member()))
             && self.shared(|shared| shared.handing_over != Some(volume))
+            && !self.is_being_removed()
     }
 
     async fn store(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
@@ -66,7 +83,7 @@ impl Files {
             self.host.confirm_directory().await?;
         }
         if self.is_keeping(block.volume) {
-            self.host.write_block(block, data).await?;
+            self.write(block, data).await?;
         }
         // Again: a member that has said that it has nothing of a volume any more acknowledges nothing afterwards.
         if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
@@ -81,11 +98,33 @@ impl Files {
         Ok(blocks)
     }
 
+    /// It must be polled to its end, or the disk seems to stall.
+    pub(super) async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
+        let now = self.now_ms();
+        self.shared(|shared| {
+            shared.writes.progress_ms =
+                if shared.writes.count == 0 { now } else { shared.writes.progress_ms };
+            shared.writes.count += 1;
+        });
+        let written = self.host.write_block(block, data).await;
+        let now = self.now_ms();
+        self.shared(|shared| {
+            (shared.writes.count, shared.writes.progress_ms) = (shared.writes.count - 1, now);
+            shared.written.insert(block.bucket);
+        });
+        written
+    }
+
     pub(super) async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
+        let was_trusted = self.host.has_block(block);
         let data = self.host.read_block(block, offset, length).await;
-        if data == Err(Error::Damaged) {
-            self.shared(|shared| shared.report.damaged += 1);
-            self.signal(|shared| &mut shared.repair);
+        match data {
+            Ok(_) | Err(Error::NotHere) => return data,
+            Err(Error::Damaged) => self.shared(|shared| shared.report.damaged += u64::from(was_trusted)),
+            Err(_) => self.shared(|shared| shared.unreadable += 1),
+        }
+        if was_trusted && !self.host.has_block(block) {
+            self.compare(Some(block.bucket));
         }
         data
     }

@@ -5,13 +5,14 @@ use alloc::vec::Vec;
 use core::future::poll_fn;
 use core::task::Poll;
 
-/// Do something for each item, for at most `window` of them at a time.
-pub async fn each<T, F: Future<Output = ()>>(items: Vec<T>, window: usize, mut act: impl FnMut(T) -> F) {
-    let (mut items, mut running) = (items.into_iter(), Vec::new());
+/// Do something for each item, for at most `window` of them at a time. The results come in the order in which they are ready.
+pub async fn map<T, F: Future>(items: Vec<T>, window: usize, mut act: impl FnMut(T) -> F) -> Vec<F::Output> {
+    let (mut items, mut running, mut results) = (items.into_iter(), Vec::new(), Vec::new());
     poll_fn(|context| {
         loop {
             running.extend(items.by_ref().take(window - running.len()).map(|item| Box::pin(act(item))));
-            running.retain_mut(|future| future.as_mut().poll(context).is_pending());
+            running
+                .retain_mut(|future| future.as_mut().poll(context).map(|it| results.push(it)).is_pending());
             match (running.len(), items.len()) {
                 (0, 0) => return Poll::Ready(()),
                 (count, left) if count == window || left == 0 => return Poll::Pending,
@@ -20,6 +21,14 @@ pub async fn each<T, F: Future<Output = ()>>(items: Vec<T>, window: usize, mut a
         }
     })
     .await;
+    results
+}
+
+/// The result of a future, unless `limit` ends first.
+pub async fn within<T>(future: impl Future<Output = T>, limit: impl Future<Output = ()>) -> Option<T> {
+    let mut result = None;
+    first(async { result = Some(future.await) }, limit).await;
+    result
 }
 
 /// Run two futures until one of them ends.

@@ -5,13 +5,14 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use quorate_group::FIRST_GROUP;
-use quorate_kv::GroupKind;
+use quorate_kv::{GroupKind, Keyspace};
 
 use super::buckets::Bucket;
 use super::files::Files;
 use super::tasks::first;
 use crate::command::Command;
-use crate::host::Task;
+use crate::error::Error;
+use crate::host::{Severity, Task};
 use crate::message::Request;
 
 /// Between two looks at the disks, the connections and the moves.
@@ -23,51 +24,68 @@ const LOOKS: u64 = 10;
 impl Files {
     /// None of them ends.
     pub fn tasks(&self) -> Vec<Task<'static, ()>> {
-        let sweep = |mut bucket: Bucket| async move { bucket.execute(Command::Sweep).await.is_ok() };
-        let expire = |mut bucket: Bucket| async move { bucket.expire().await.is_ok() };
+        let sweep = |mut bucket: Bucket| async move { bucket.execute(Command::Sweep).await.map(drop) };
+        let expire = |mut bucket: Bucket| async move { bucket.expire().await };
         alloc::vec![
             Box::pin(self.clone().run_repair()),
             Box::pin(self.clone().run_scrub()),
             Box::pin(self.clone().watch()),
             Box::pin(self.clone().watch_clocks()),
             Box::pin(self.clone().run_indexing()),
-            Box::pin(self.clone().run_as_leader(self.options.sweep_ms, sweep)),
-            Box::pin(self.clone().run_as_leader(self.options.expiry_ms, expire)),
+            Box::pin(self.clone().run_heartbeats()),
+            Box::pin(self.clone().run_as_leader("sweep", self.options.sweep_ms, sweep)),
+            Box::pin(self.clone().run_as_leader("expiry", self.options.expiry_ms, expire)),
         ]
     }
 
-    /// Do something for each bucket that this member leads, once in an interval. It returns false if it should be repeated soon.
-    async fn run_as_leader<F: Future<Output = bool>>(self, interval_ms: u64, act: impl Fn(Bucket) -> F) {
+    /// Do something for each bucket that this member leads, once in an interval. What fails is repeated soon.
+    async fn run_as_leader<F>(self, what: &str, interval_ms: u64, act: impl Fn(Bucket) -> F)
+    where
+        F: Future<Output = Result<(), Error>>,
+    {
         // Since when each was left alone. A new leader waits a whole interval: its predecessor may just have done it.
         let mut since: BTreeMap<u32, u64> = BTreeMap::new();
         loop {
             self.host.sleep(interval_ms / LOOKS).await;
             let before = core::mem::take(&mut since);
-            for (_, bucket) in
+            for (name, bucket) in
                 self.known_buckets().into_iter().filter(|(_, bucket)| self.host.leads(bucket.id))
             {
                 let (id, now) = (bucket.id, self.now_ms());
-                let last = before.get(&id).copied().unwrap_or(now);
-                let is_done = now >= last + interval_ms && act(bucket).await;
-                since.insert(id, if is_done { self.now_ms() } else { last });
+                let mut last = before.get(&id).copied().unwrap_or(now);
+                if now >= last + interval_ms {
+                    match act(bucket).await {
+                        Ok(()) | Err(Error::NoSuchBucket) => last = self.now_ms(),
+                        Err(error) => {
+                            self.host
+                                .log(Severity::Warning, format_args!("the {what} of {name} fails: {error}"));
+                        }
+                    }
+                }
+                since.insert(id, last);
             }
         }
     }
 
     async fn watch(self) {
-        let mut seen = None;
+        let (mut seen, mut deleted, mut moving) = (None, 0, (0, 0));
         loop {
             let directory = self.host.directory();
             let volumes: Vec<_> =
                 directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume.clone()).collect();
-            let has_volumes = !volumes.is_empty();
+            let (has_volumes, own) = (!volumes.is_empty(), self.host.member());
             if has_volumes {
-                let up: Vec<u64> =
-                    self.host.members().voters().filter(|member| self.is_up(*member)).collect();
+                self.signal(|shared| &mut shared.first_volumes);
+                self.log_moves(&volumes, &mut moving);
+                let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();
                 self.report_room(&up);
                 // Whatever of these changes may have left something to repair, or may make that possible.
-                let now = (volumes, directory.len(), up, self.room_of(self.host.member()));
+                let now = (volumes, up, self.room_of(own), self.host.disk().failure.is_some());
                 if seen.replace(now.clone()) != Some(now) {
+                    self.compare(None);
+                }
+                let now_deleted = directory.last_id() as usize - directory.len();
+                if core::mem::replace(&mut deleted, now_deleted) != now_deleted {
                     self.signal(|shared| &mut shared.repair);
                 }
                 if self.host.leads(FIRST_GROUP) {
@@ -76,6 +94,24 @@ impl Files {
                 }
             }
             self.wait(|shared| &mut shared.directory, has_volumes.then_some(WATCH_MS)).await;
+        }
+    }
+
+    /// `before`: the numbers of volumes that were coming to this member and going from it.
+    fn log_moves(&self, volumes: &[Keyspace], before: &mut (usize, usize)) {
+        let own = self.host.member();
+        let coming = volumes.iter().filter(|volume| volume.joining.contains(&own)).count();
+        let going = volumes.iter().filter(|volume| volume.leaving.contains(&own)).count();
+        match core::mem::replace(before, (coming, going)) {
+            (was_coming, was_going) if coming > was_coming || going > was_going => {
+                let counts =
+                    format_args!("moves begin: {coming} volumes come to this member, {going} leave it");
+                self.host.log(Severity::Info, counts);
+            }
+            was if was != (0, 0) && (coming, going) == (0, 0) => {
+                self.host.log(Severity::Info, format_args!("all moves to and from this member have ended"));
+            }
+            _ => {}
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk. The others get a moment
 //! more, so that a slower disk slows the upload down instead of falling ever further behind. One that misses it is left out for the
-//! rest of the blob, and its repair fetches what it lacks.
+//! rest of the blob, and by all uploads for as long as it is [slow](super::heartbeat). Whoever is left out gets a hint after the commit,
+//! and fetches what it lacks.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -28,7 +29,7 @@ const WINDOW: usize = 4;
 const MAX_RESENDS: u32 = 8;
 
 /// How long replicas may take after a majority has a block.
-const GRACE_MS: u64 = 1_000;
+pub(super) const GRACE_MS: u64 = 1_000;
 
 /// See the [module](self). If it is dropped, what it has stored is swept.
 pub struct Writer {
@@ -39,9 +40,14 @@ pub struct Writer {
     buffer: BytesMut,
     /// Once the first block is sent.
     id: Option<BlobId>,
+    /// Of the volume, at that time.
+    first_generation: u64,
     next_index: u32,
     sent: VecDeque<Sent>,
+    /// Members that are sent no more blocks while the others suffice.
     left_out: BTreeSet<u64>,
+    /// Members that may lack a block.
+    lacking: BTreeSet<u64>,
     /// When the bucket's epoch was read, or the blob was last reserved.
     fenced_since_ms: u64,
 }
@@ -65,9 +71,11 @@ impl Bucket {
             size: 0,
             buffer: BytesMut::new(),
             id: None,
+            first_generation: 0,
             next_index: 0,
             sent: VecDeque::new(),
             left_out: BTreeSet::new(),
+            lacking: BTreeSet::new(),
             fenced_since_ms: 0,
         }
     }
@@ -118,6 +126,11 @@ impl Writer {
             self.finish_oldest().await?;
         }
         let block_bytes = self.files().options.block_bytes;
+        // Those that have joined the volume meanwhile lack the first blocks, and may have compared already.
+        let volume = self.id.and_then(|id| self.files().volume(id.volume)).unwrap_or_default();
+        let has_moved = self.first_generation != volume.generation;
+        let is_lacking = |member: &u64| has_moved || self.lacking.contains(member);
+        self.bucket.left_out = volume.replicas.into_iter().filter(is_lacking).collect();
         Ok((self.bucket, Blob { id: self.id.unwrap_or_default(), size: self.size, block_bytes }))
     }
 
@@ -150,7 +163,10 @@ impl Writer {
         let (block, data) =
             (id.block(self.bucket.id, self.next_index), core::mem::take(&mut self.buffer).freeze());
         self.next_index = self.next_index.checked_add(1).ok_or(Error::TooLarge)?;
-        let sent = self.send(block, data)?;
+        let sent = self.send(block, data, false)?;
+        if block.index == 0 {
+            self.first_generation = sent.generation;
+        }
         self.sent.push_back(sent);
         Ok(())
     }
@@ -162,14 +178,20 @@ impl Writer {
         Ok(*self.id.insert(BlobId { volume: self.files().choose_volume(nonce)?, epoch, nonce }))
     }
 
-    fn send(&self, block: BlockId, data: Bytes) -> Result<Sent, Error> {
-        let files = self.files();
+    /// `is_repeated`: the replicas that are well did not suffice.
+    fn send(&mut self, block: BlockId, data: Bytes, is_repeated: bool) -> Result<Sent, Error> {
+        let files = &self.bucket.files;
         let volume = files.volume(block.volume).ok_or(Error::Unavailable)?;
-        let replicas =
-            volume.replicas.iter().filter(|member| files.is_up(**member) && !self.left_out.contains(member));
+        let up = || volume.replicas.iter().filter(|member| files.is_up(**member));
+        let mut replicas: Vec<&u64> =
+            up().filter(|member| !self.left_out.contains(member) && !files.is_slow(**member)).collect();
+        if is_repeated || replicas.len() < majority(&volume) {
+            replicas = up().collect();
+        }
+        self.lacking.extend(volume.replicas.iter().filter(|member| !replicas.contains(member)));
         let store = |&member| (member, files.host.call(member, Request::Store { block, data: data.clone() }));
         Ok(Sent {
-            calls: replicas.map(store).collect(),
+            calls: replicas.into_iter().map(store).collect(),
             block,
             data,
             majority: majority(&volume),
@@ -191,7 +213,7 @@ impl Writer {
                 break;
             }
             self.left_out.clear();
-            sent = self.send(sent.block, sent.data)?;
+            sent = self.send(sent.block, sent.data, true)?;
             result = self.wait_for(&mut sent).await;
         }
         result
@@ -199,7 +221,7 @@ impl Writer {
 
     async fn wait_for(&mut self, sent: &mut Sent) -> Result<(), Error> {
         let (mut stored, mut error, mut grace) = (0, Error::Unavailable, None);
-        let (files, left_out) = (&self.bucket.files, &mut self.left_out);
+        let (files, left_out, lacking) = (&self.bucket.files, &mut self.left_out, &mut self.lacking);
         poll_fn(|context| {
             sent.calls.retain_mut(|(member, call)| {
                 let Poll::Ready(result) = call.as_mut().poll(context) else { return true };
@@ -207,14 +229,16 @@ impl Writer {
                     Ok(_) => stored += 1,
                     Err(reason) => {
                         left_out.insert(*member);
+                        lacking.insert(*member);
                         error = if reason == Error::Full { reason } else { error };
                     }
                 }
                 false
             });
-            let awaited = sent.calls.iter().any(|(member, _)| !left_out.contains(member));
+            let is_awaited =
+                |(member, _): &(u64, Call)| !left_out.contains(member) && !files.is_slow(*member);
             match stored >= sent.majority {
-                true if awaited => {
+                true if sent.calls.iter().any(is_awaited) => {
                     grace.get_or_insert_with(|| files.host.sleep(GRACE_MS)).as_mut().poll(context)
                 }
                 false if !sent.calls.is_empty() => Poll::Pending,
@@ -222,21 +246,28 @@ impl Writer {
             }
         })
         .await;
-        left_out.extend(sent.calls.iter().map(|(member, _)| *member));
+        for (member, _) in &sent.calls {
+            lacking.insert(*member);
+            if left_out.insert(*member) {
+                files.with_peer(*member, |peer| peer.is_slow = true);
+            }
+        }
         if stored >= sent.majority { Ok(()) } else { Err(error) }
     }
 }
 
 impl Files {
-    /// One of the volumes with the fewest replicas that are down or full. So such a member costs nothing while enough others are well.
+    /// One of the volumes with the fewest replicas that are down, full or slow. So such a member costs nothing while enough others are well.
     fn choose_volume(&self, draw: u64) -> Result<u32, Error> {
         let (directory, members) = (self.host.directory(), self.host.members());
         let is_full = |member: &u64| !self.room_of(*member).for_blocks;
         let usable: Vec<u64> =
             members.voters().filter(|member| self.is_up(*member) && !is_full(member)).collect();
+        let slow: Vec<u64> = usable.iter().copied().filter(|member| self.is_slow(*member)).collect();
         let volumes = directory.of_kind(GroupKind::Volume).filter_map(|(_, volume)| {
-            let count = volume.replicas.iter().filter(|member| usable.contains(member)).count();
-            (count >= majority(volume)).then_some((volume.replicas.len() - count, volume.id))
+            let among = |some: &[u64]| volume.replicas.iter().filter(|member| some.contains(member)).count();
+            let count = among(&usable);
+            (count >= majority(volume)).then(|| (volume.replicas.len() - count + among(&slow), volume.id))
         });
         let mut best: Vec<(usize, u32)> = volumes.collect();
         match best.iter().map(|(unusable, _)| *unusable).min() {

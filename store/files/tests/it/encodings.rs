@@ -162,3 +162,37 @@ fn the_key_of_a_block_has_the_order_of_its_id() {
     assert_eq!(block.to_key(), [0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4, 0, 0, 0, 5, 0, 0, 0, 6]);
     assert_eq!(BlockId::from_key(block.to_key()), block);
 }
+
+#[test]
+fn heartbeats_removals_and_the_scrub() {
+    fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
+        let form = Form::of(|sample| format!("{sample:?}"));
+        encodings::check(&format!("tests/encodings/upkeep-{name}-level-6.txt"), &form, samples);
+    }
+    let requests = [
+        Request::Query { bucket: 1, query: Query::Changes },
+        Request::Heartbeat { missed: vec![1] },
+        Request::PrepareRemoval { attempt: 1 },
+        Request::CancelRemoval { attempt: 1 },
+        Request::Blocks(BlockId::first_of(1)),
+        Request::Retain { bucket: 1, blobs: vec![blob(1, 2).id] },
+    ];
+    check("requests", requests);
+    let health = Health {
+        report: Report { blocks: 1, ..Report::default() },
+        unreadable: 2,
+        used_bytes: 3,
+        disk_failure: Some("f".into()),
+        silent_buckets: vec!["b".into()],
+        left_out: vec![4],
+        clock_offset_ms: -5,
+        is_counted: true,
+        is_stalled: false,
+    };
+    check(
+        "responses",
+        [Response::Health(health), Response::Answer(Answer::Changes { changes: 1, epoch: 2 })],
+    );
+    check("errors", [Error::Unconfirmed]);
+    check("positions", [ScrubPosition { turn: 1, next: BlockId::first_of(2) }]);
+}

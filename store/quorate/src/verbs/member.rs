@@ -79,6 +79,7 @@ impl Members {
             Action::Remove { member } => {
                 let request = pb::MemberRemoveRequest { id: member };
                 let answer = client.write(&request).await?;
+                warn_of_blocks(&answer);
                 (member, "removed from", answer.header, answer.members)
             }
             Action::Update { member, peer_urls } => {
@@ -95,6 +96,19 @@ impl Members {
         let cluster = header.as_ref().ok_or_else(|| super::incomplete("header"))?.cluster_id;
         let text = format!("Member {member:16x} {done} cluster {cluster:16x}\n");
         context.output.show(&answer(header, members), text)
+    }
+}
+
+/// The removal of a member that did not answer can leave blocks of objects without a copy.
+fn warn_of_blocks(answer: &pb::MemberRemoveResponse) {
+    let advice = "Keep the member's disk, start all other members, and see `quorate files status`.";
+    if answer.blocks_uncounted {
+        eprintln!("Warning: blocks of objects may have no other copy; they could not be counted. {advice}");
+    } else if answer.blocks_without_copy > 0 {
+        let blocks = super::files::counted(answer.blocks_without_copy, "block");
+        eprintln!(
+            "Warning: this leaves {blocks} of objects without a copy at a member that answers. {advice}"
+        );
     }
 }
 

@@ -4,6 +4,7 @@
 //! every 10 s, a folder of 10,000 objects, 1,000 damaged blocks.
 
 mod conditions;
+mod degraded;
 mod durability;
 mod folders;
 mod histories;

@@ -56,6 +56,11 @@ fn total(cluster: &Cluster, figure: &str) -> u64 {
     status["members"].as_array().expect("members").iter().filter_map(|member| member[figure].as_u64()).sum()
 }
 
+/// After any change the members count their missing blocks anew, and say that they do not know meanwhile.
+fn await_summary(cluster: &Cluster, summary: &str) {
+    wait_until!(files(cluster, "status").contains(summary), TIMEOUT, "{}", files(cluster, "status"));
+}
+
 fn keys(s3: &mut Client) -> Vec<String> {
     s3.list_all("data", List::default()).expect("a listing").into_iter().map(|(key, _)| key).collect()
 }
@@ -184,8 +189,7 @@ fn only_root_of_the_default_keyspace_administers_the_store() {
 #[test]
 fn scrub_and_sweep_say_what_they_did_and_who_was_missing() {
     let mut cluster = filled(3, 5);
-    let status = files(&cluster, "status");
-    assert!(status.contains("64 volumes: nothing is known to be missing.\n"), "{status}");
+    await_summary(&cluster, "64 volumes: nothing is known to be missing.\n");
     assert_eq!(total(&cluster, "bytes"), 15 * OBJECT_BYTES as u64);
     // Far less than it takes.
     let scrubbed = files(&cluster, "scrub --command-timeout 1ms");
@@ -201,7 +205,7 @@ fn scrub_and_sweep_say_what_they_did_and_who_was_missing() {
 
     cluster.hang(2, true);
     cluster.await_write(&[0]);
-    assert!(files(&cluster, "status").contains("64 volumes: 1 member not answering.\n"));
+    await_summary(&cluster, "64 volumes: 1 member not answering.\n");
     cluster.kill(2);
     assert!(fails(&cluster, "scrub", "(m2)").starts_with("8 blocks verified"));
     fails(&cluster, "sweep", "(m2)");
@@ -220,7 +224,7 @@ fn blocks_that_no_member_has_fail_a_scrub() {
     cluster.await_ready(0);
     let summary = fails(&cluster, "scrub", "3 blocks could not be fetched");
     assert_eq!(summary, "0 blocks verified, 0 damaged, 0 fetched, 3 missing\n");
-    assert!(files(&cluster, "status").contains("64 volumes: 3 blocks missing.\n"));
+    await_summary(&cluster, "64 volumes: 3 blocks missing.\n");
     assert!(get(&cluster.endpoint(0), "/metrics").body.contains("\nquorate_files_missing_blocks 3\n"));
     (0..3).for_each(|at| cluster.s3(0).delete("data", &format!("k{at}")).expect("a delete"));
     files(&cluster, "scrub");

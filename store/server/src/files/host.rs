@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_files::{
     Answer, BlockId, Command, DiskState, Error, Files, Host, Info, Options, Outcome, Query, Request,
-    Response, Room, Severity, Shared, Task,
+    Response, Room, ScrubPosition, Severity, Shared, Task,
 };
 use quorate_group::Now;
 use quorate_keyspace::request::level_of;
@@ -20,6 +20,7 @@ use super::bucket::{BucketReplica, BucketReplicas, unavailable};
 use super::disk::Disk;
 use super::folder::Folder;
 use super::links::Links;
+use super::scrub_file;
 use crate::group::Group;
 use crate::node::groups::FIRST_GROUP;
 use crate::replica::ticks;
@@ -177,6 +178,14 @@ impl Host for NodeHost {
 
     fn disk(&self) -> DiskState {
         self.disk.folder.disk_state()
+    }
+
+    fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {
+        Box::pin(scrub_file::load(&self.cluster.node.config.data_dir))
+    }
+
+    fn save_scrub_position(&self, position: ScrubPosition) -> Task<'_, ()> {
+        Box::pin(scrub_file::save(&self.cluster.node.config.data_dir, position))
     }
 
     fn log(&self, severity: Severity, message: std::fmt::Arguments<'_>) {

@@ -2,9 +2,12 @@
 //!
 //! A change goes through the log like any command and is answered once it is in force (see
 //! [`members`](crate::group::members)). As in etcd, and in its order, the cluster's health is checked first: here what depends
-//! on who is connected, in the members table what depends on who has started.
+//! on who is connected, in the members table what depends on who has started. Before a member is removed, the object store
+//! makes sure that it can do without its blocks.
 //!
 //! The members of a keyspace are those of the cluster, and only the default keyspace changes them.
+
+use std::sync::Arc;
 
 use quorate_api::ApiError;
 use quorate_api::convert::response::members;
@@ -13,7 +16,9 @@ use quorate_kv::{Member, MemberChange};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
+use super::files::status_of;
 use crate::config::Url;
+use crate::files::ObjectStore;
 use crate::group::{Group, Scope};
 use crate::node::identity::{member_id, unix_seconds};
 
@@ -81,6 +86,28 @@ impl Caller<'_> {
         Ok((id, self.as_node().change_members(change).await?))
     }
 
+    /// Also returns the number of blocks that are left without a copy, if it is known.
+    async fn remove(&self, id: u64) -> Result<(Vec<Member>, Option<u64>), Status> {
+        let secure = |store: Arc<ObjectStore>| async move { store.files.secure_blocks_of(id).await };
+        let removal = self.in_object_store(secure).await?.map_err(|error| match error {
+            quorate_files::Error::Unconfirmed => status_of(error),
+            _ => self.as_node().timeout_error().into(),
+        })?;
+        let strict = self.config().strict_reconfig_check;
+        let removed = self.as_node().change_members(MemberChange::Remove { id, strict }).await;
+        match (&removed, removal.blocks_without_copy) {
+            (Err(error), _) if !error.is_ambiguous() => self.object_store()?.files.cancel_removal(removal),
+            (Err(_), _) | (_, Some(0)) => {}
+            (_, Some(count)) => tracing::warn!(
+                "member {id:x} is removed, and {count} blocks of objects have no copy at a member that answers: keep its disk"
+            ),
+            (_, None) => tracing::warn!(
+                "member {id:x} is removed, and blocks of objects may have no other copy: keep its disk, and see `quorate files status`"
+            ),
+        }
+        Ok((removed?, removal.blocks_without_copy))
+    }
+
     async fn promote(&self, id: u64) -> Result<Vec<Member>, ApiError> {
         self.as_node().check_in_sync(id).await?;
         let strict = self.config().strict_reconfig_check;
@@ -129,10 +156,13 @@ impl pb::cluster_server::Cluster for Service {
         caller.check_change(id)?;
         caller.as_node().wait_for_new_connections().await;
         caller.as_node().check_remove(id)?;
-        let strict = caller.config().strict_reconfig_check;
-        let all = caller.as_node().change_members(MemberChange::Remove { id, strict }).await?;
-        let (header, members) = (caller.cluster_header(), members(&all));
-        Ok(Response::new(pb::MemberRemoveResponse { header, members }))
+        let (all, without_copy) = caller.remove(id).await?;
+        Ok(Response::new(pb::MemberRemoveResponse {
+            header: caller.cluster_header(),
+            members: members(&all),
+            blocks_without_copy: without_copy.unwrap_or(0),
+            blocks_uncounted: without_copy.is_none(),
+        }))
     }
 
     async fn member_update(

@@ -25,7 +25,7 @@ use status::ProgressStream;
 const INFO_TIMEOUT: Duration = Duration::from_secs(3);
 const INFO_WINDOW: usize = 64;
 
-fn status_of(error: Error) -> Status {
+pub(super) fn status_of(error: Error) -> Status {
     let code = match error {
         // Clients know these texts.
         Error::OutcomeUnknown => return ApiError::Timeout.into(),
@@ -76,13 +76,16 @@ async fn describe(files: Files, name: String, group: Keyspace) -> Option<pb::Buc
 }
 
 impl Caller<'_> {
-    fn object_store(&self) -> Result<Arc<ObjectStore>, ApiError> {
+    pub(super) fn object_store(&self) -> Result<Arc<ObjectStore>, ApiError> {
         self.check_cluster()?;
         self.as_node().object_store().ok_or(ApiError::Stopped)
     }
 
     /// Do work that ends in bounded time. It goes on if the client has gone, so that no change is left half made.
-    async fn in_object_store<T, F>(&self, work: impl FnOnce(Arc<ObjectStore>) -> F) -> Result<T, Status>
+    pub(super) async fn in_object_store<T, F>(
+        &self,
+        work: impl FnOnce(Arc<ObjectStore>) -> F,
+    ) -> Result<T, Status>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,

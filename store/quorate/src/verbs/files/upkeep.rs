@@ -1,7 +1,8 @@
 //! `quorate files scrub` and `sweep`: work of all members that takes as long as there are data.
 //!
 //! No deadline applies to the whole; the server only has to report its progress. The command fails unless every member has answered
-//! throughout without a restart, and none lacks a block at the end: a member that was away may have skipped its part.
+//! throughout without a restart, and none lacks a block at the end: a member that was away may have skipped its part. It also fails if a
+//! disk cannot be used or has failed a read, and if a bucket could not be compared.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use quorate_api::rpc::{Rpc, ServerStreaming};
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
+use super::status::{health_total, silent_buckets};
 use super::{bytes, counted, total};
 use crate::verbs::progress::Progress;
 use crate::verbs::{Context, incomplete};
@@ -42,8 +44,14 @@ pub(super) async fn scrub(context: &Context) -> Result<(), ClientError> {
     let run = run.await?;
     let verified = total(&run.last, |report| report.scrubbed);
     let (damaged, fetched) = (run.increase(|report| report.damaged), run.increase(|report| report.fetched));
-    let text = format!("{} verified, {damaged} damaged, {fetched} fetched", counted(verified, "block"));
-    run.finish(context, json!({ "verified": verified, "damaged": damaged, "fetched": fetched }), &text)
+    let failed_reads = run.failed_reads();
+    let failed =
+        if failed_reads > 0 { format!(", {}", counted(failed_reads, "failed read")) } else { String::new() };
+    let text =
+        format!("{} verified, {damaged} damaged{failed}, {fetched} fetched", counted(verified, "block"));
+    let json =
+        json!({ "verified": verified, "damaged": damaged, "failed_reads": failed_reads, "fetched": fetched });
+    run.finish(context, json, &text)
 }
 
 pub(super) async fn sweep(context: &Context) -> Result<(), ClientError> {
@@ -52,7 +60,9 @@ pub(super) async fn sweep(context: &Context) -> Result<(), ClientError> {
     let run = follow(context, &pb::FilesSweepRequest {}, progress).await?;
     let (blocks, size) = (total(&run.last, |report| report.blocks), total(&run.last, |report| report.bytes));
     let text = format!("{} removed, {blocks} kept ({})", counted(removed(&run), "block"), bytes(size));
-    run.finish(context, json!({ "removed": removed(&run), "blocks": blocks, "bytes": size }), &text)
+    let used = health_total(&run.last, |health| health.used_bytes);
+    let json = json!({ "removed": removed(&run), "blocks": blocks, "bytes": size, "used_bytes": used });
+    run.finish(context, json, &text)
 }
 
 /// Begins the work, and shows its progress until it is done.
@@ -121,6 +131,11 @@ impl Run {
         increases.fold(0, u64::saturating_add)
     }
 
+    fn failed_reads(&self) -> u64 {
+        let total = |status| health_total(status, |health| health.unreadable);
+        total(&self.last).saturating_sub(total(&self.first))
+    }
+
     fn missing(&self) -> u64 {
         total(&self.last, |report| report.missing)
     }
@@ -131,6 +146,21 @@ impl Run {
             let names = self.absent.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
             failures
                 .push(format!("not all members answered throughout ({names}): repeat this when they run"));
+        }
+        for member in &self.last.members {
+            if let Some(health) = member.health.as_ref().filter(|health| !health.disk_failure.is_empty()) {
+                failures.push(format!("the disk of {} cannot be used: {}", member.name, health.disk_failure));
+            }
+        }
+        if self.failed_reads() > 0 {
+            failures.push(format!(
+                "disks have failed {}: see `quorate files status`",
+                counted(self.failed_reads(), "read")
+            ));
+        }
+        let silent = silent_buckets(&self.last);
+        if !silent.is_empty() {
+            failures.push(format!("buckets without a majority were left out ({})", silent.join(", ")));
         }
         if self.missing() > 0 {
             let missing = counted(self.missing(), "block");
@@ -171,5 +201,23 @@ mod tests {
         run.observe(status([Some((6, 12)), None, Some((1, 0))]));
         run.observe(status([Some((7, 12)); 3]));
         assert!(run.failures()[0].contains("(m2, m3)"), "{:?}", run.failures());
+    }
+
+    #[test]
+    fn a_failed_read_an_unusable_disk_or_a_silent_bucket_fails_the_run() {
+        for (health, said) in [
+            (pb::FilesHealth { unreadable: 2, ..Default::default() }, "failed 2 reads"),
+            (
+                pb::FilesHealth { disk_failure: "read-only".into(), ..Default::default() },
+                "m1 cannot be used: read-only",
+            ),
+            (pb::FilesHealth { silent_buckets: vec!["b".into()], ..Default::default() }, "left out (b)"),
+        ] {
+            let mut last = status([Some((5, 10)); 3]);
+            let mut run = Run::new(last.clone());
+            last.members[0].health = Some(health);
+            run.observe(last);
+            assert!(run.failures().join("").contains(said), "{:?}", run.failures());
+        }
     }
 }

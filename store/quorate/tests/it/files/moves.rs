@@ -26,7 +26,12 @@ pub fn await_settled(store: &Store, at: usize) {
         let (files, nodes) =
             (store.status(at), store.cluster.retry(&[at], &["node", "list", "-w", "json"], TIMEOUT));
         let nodes: Value = serde_json::from_str(&nodes).expect("JSON");
-        files["moving"] == 0 && all_zero(&files["members"], "missing") && all_zero(&nodes["nodes"], "moving")
+        let members = files["members"].as_array().expect("a list");
+        let is_counted = members.iter().all(|row| row["counted"] == true);
+        is_counted
+            && files["moving"] == 0
+            && all_zero(&files["members"], "missing")
+            && all_zero(&nodes["nodes"], "moving")
     };
     wait_until!(is_settled(), 5 * TIMEOUT, "{}", store.status(at));
 }

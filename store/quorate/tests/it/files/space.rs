@@ -97,9 +97,9 @@ fn three_sweeps_free_the_space_of_small_objects() {
 }
 
 /// What members leave free of a small disk.
-const RESERVE_BYTES: u64 = 16 << 20;
+pub const RESERVE_BYTES: u64 = 16 << 20;
 
-fn used_bytes(store: &Store, at: usize) -> u64 {
+pub fn used_bytes(store: &Store, at: usize) -> u64 {
     let disk = rustix::fs::statvfs(store.cluster.data_dir(at)).expect("a file system");
     (disk.f_blocks - disk.f_bfree) * disk.f_frsize
 }

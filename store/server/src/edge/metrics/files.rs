@@ -8,10 +8,30 @@ use crate::group::Group;
 /// None for a keyspace.
 pub fn families(cluster: &Group) -> Vec<Family> {
     let Some(store) = cluster.object_store() else { return Vec::new() };
-    let report = store.files.report();
+    let health = store.files.health();
+    let report = &health.report;
     let rows = [
         (Gauge, "quorate_files_blocks", "Blocks on this member's disk", report.blocks),
         (Gauge, "quorate_files_stored_bytes", "Size of these blocks", report.bytes),
+        (Gauge, "quorate_files_used_bytes", "Space that they take on the disk", health.used_bytes),
+        (
+            Gauge,
+            "quorate_files_disk_failed",
+            "Whether this member's disk for blocks cannot be used",
+            health.disk_failure.is_some().into(),
+        ),
+        (
+            Gauge,
+            "quorate_files_counted",
+            "Whether the number of missing blocks is known",
+            health.is_counted.into(),
+        ),
+        (
+            Counter,
+            "quorate_files_failed_reads",
+            "Reads of blocks that the disk has failed",
+            health.unreadable,
+        ),
         (Gauge, "quorate_files_full", "Whether this member has no room for objects", report.is_full.into()),
         (
             Gauge,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_files::{Error, Files, Report};
+use quorate_files::{Error, Files, Health, Report};
 use quorate_kv::{Directory, GroupKind, Keyspace};
 use tokio::sync::mpsc::{self, Sender};
 use tokio_stream::wrappers::ReceiverStream;
@@ -46,18 +46,30 @@ fn message(report: Report) -> pb::FilesReport {
     }
 }
 
+fn health_message(health: Health) -> pb::FilesHealth {
+    pb::FilesHealth {
+        counted: health.is_counted,
+        silent_buckets: health.silent_buckets,
+        disk_failure: health.disk_failure.unwrap_or_default(),
+        unreadable: health.unreadable,
+        used_bytes: health.used_bytes,
+        stalled: health.is_stalled,
+        clock_offset_ms: health.clock_offset_ms,
+    }
+}
+
 /// Ends soon, also if members hang.
 pub async fn current(group: &Group, files: &Files) -> pb::FilesStatusResponse {
     let _ = group.confirm_read_by(group.deadline(Some(CONFIRM_TIMEOUT))).await;
-    describe(group, files.reports_within(REPORT_TIMEOUT_MS).await)
+    describe(group, files.survey_members(Some(REPORT_TIMEOUT_MS)).await)
 }
 
-fn describe(group: &Group, reports: Vec<(u64, Option<Report>)>) -> pb::FilesStatusResponse {
+fn describe(group: &Group, reports: Vec<(u64, Option<Report>, Option<Health>)>) -> pb::FilesStatusResponse {
     let (directory, table) = (directory(group), group.view.table());
     let count = |is_counted: &dyn Fn(&Keyspace) -> bool| {
         directory.of_kind(GroupKind::Volume).filter(|(_, volume)| is_counted(volume)).count() as u32
     };
-    let member = |(id, report): (u64, Option<Report>)| pb::FilesMember {
+    let member = |(id, report, health): (u64, Option<Report>, Option<Health>)| pb::FilesMember {
         id,
         name: table
             .iter()
@@ -68,6 +80,7 @@ fn describe(group: &Group, reports: Vec<(u64, Option<Report>)>) -> pb::FilesStat
         joining: count(&|volume| volume.joining.contains(&id)),
         leaving: count(&|volume| volume.leaving.contains(&id)),
         report: report.map(message),
+        health: health.map(health_message),
     };
     pb::FilesStatusResponse {
         members: reports.into_iter().map(member).collect(),
@@ -125,7 +138,7 @@ impl Progress {
 
     /// It waits for members as long as the work does: one that is only slow must not pass for absent.
     async fn send(&self, done: bool) {
-        let status = Some(describe(&self.group, self.files.reports().await));
+        let status = Some(describe(&self.group, self.files.survey_members(None).await));
         let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;
     }
 }
