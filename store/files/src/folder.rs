@@ -143,7 +143,8 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
             return Verdict::Refuse(Refusal::Missing);
         }
         _ if !facts.has_packs => Verdict::Unused(new),
-        (Some(_), Some(label)) => Verdict::Refuse(stranger(facts, &label)),
+        // After a crash, the copy may know the store's id before the state does.
+        (Some(copy), Some(label)) => Verdict::Refuse(stranger(&label, member, store.or(copy.store))),
         (Some(_), None) => Verdict::Refuse(Refusal::Unproven),
         (None, Some(label)) => judge_inherited(facts, &label, kept),
         // Release 0.3 wrote it.
@@ -176,15 +177,15 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
         None => Verdict::Refuse(Refusal::Unproven),
         Some(_) if label.store == facts.store && is_former => Verdict::Own(kept),
         Some(_) if !facts.is_confirmed => Verdict::Wait,
-        Some(_) => Verdict::Refuse(stranger(facts, label)),
+        Some(_) => Verdict::Refuse(stranger(label, facts.member, facts.store)),
     }
 }
 
 /// Whose a folder is that is not the member's.
-fn stranger(facts: &Facts<'_>, label: &Label) -> Refusal {
+fn stranger(label: &Label, member: u64, store: Option<u64>) -> Refusal {
     match label.store {
-        Some(_) if label.store != facts.store => Refusal::OtherStore,
-        _ if label.member != facts.member => Refusal::OtherMember(label.member),
+        Some(_) if label.store != store => Refusal::OtherStore,
+        _ if label.member != member => Refusal::OtherMember(label.member),
         _ => Refusal::Unproven,
     }
 }

@@ -67,7 +67,9 @@ fn a_missing_folder_is_replaced_only_with_consent() {
 #[test]
 fn an_exchanged_folder_is_refused() {
     let other = Label { folder: 11, member: OTHER, ..LABEL };
-    assert_refused(Facts { label: Some(other), ..restart() }, Refusal::OtherMember(OTHER));
+    for store in [None, Some(7)] {
+        assert_refused(Facts { label: Some(other), store, ..restart() }, Refusal::OtherMember(OTHER));
+    }
     assert_refused(
         Facts { label: Some(Label { store: Some(8), ..other }), ..restart() },
         Refusal::OtherStore,

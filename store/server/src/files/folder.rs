@@ -146,12 +146,12 @@ impl Folder {
         let mut state = self.state.lock();
         let (had_failed, had_left_out) = (self.has_failed(), state.left_out.is_some());
         match self.maintain(&mut state, known) {
-            Ok(()) => self.set_failure(None),
+            // Lack of room is reported apart.
+            Ok(()) | Err(FolderError::Blocks(BlockError::Full)) if had_failed => self.set_failure(None),
+            Ok(()) | Err(FolderError::Blocks(BlockError::Full)) => {}
             Err(error @ FolderError::Refused { .. }) if state.is_waiting || state.label.is_some() => {
                 return Err(error);
             }
-            // Lack of room is reported apart.
-            Err(FolderError::Blocks(BlockError::Full)) => self.set_failure(None),
             Err(FolderError::Blocks(error)) if error.is_exhaustion() => {}
             Err(error) => self.set_failure(Some(error.to_string())),
         }
