@@ -202,7 +202,11 @@ impl<D: Disk> Blocks<D> {
         if self.index().pack(name.number).is_none() {
             return Ok(());
         }
-        let pack = Pack::open(&self.disk, name)?;
+        let pack = match Pack::open(&self.disk, name) {
+            // Somebody has deleted it, so there is nothing to free.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            opened => opened?,
+        };
         let slots: Vec<u32> = locations.iter().map(|location| location.slot).collect();
         pack.reclaim(&slots, locations.iter().map(Location::extent), || pack.file.sync())
     }

@@ -198,7 +198,11 @@ impl Disk for Directory {
     }
 
     fn remove(&self, file: &str) -> io::Result<()> {
-        self.in_place()?.remove(file).map(|()| self.space.remove(&self.path.join(file)))
+        let removed = self.in_place()?.remove(file);
+        if removed.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::NotFound) {
+            self.space.remove(&self.path.join(file));
+        }
+        removed
     }
 
     fn sync_dir(&self) -> io::Result<()> {

@@ -39,6 +39,18 @@ fn removed_blocks_give_their_space_back() {
 }
 
 #[test]
+fn a_pack_that_is_deleted_acknowledges_nothing_more_and_its_blocks_can_be_removed() {
+    let folder = tempfile::tempdir().unwrap();
+    let blocks = DiskBlocks::open_directory(folder.path(), CLUSTER).unwrap();
+    (0..2).for_each(|number| blocks.write(key(number), b"old").unwrap());
+    std::fs::remove_file(folder.path().join(blocks.locate(key(0)).unwrap().0)).unwrap();
+    blocks.write(key(2), b"new").unwrap_err();
+    (0..2).for_each(|number| blocks.remove(&[key(number)]).unwrap());
+    assert_eq!(blocks.disk().used_bytes(), 0);
+    blocks.write(key(2), b"new").unwrap();
+}
+
+#[test]
 fn the_folder_and_its_files_are_private() {
     use std::os::unix::fs::MetadataExt;
     let parent = tempfile::tempdir().unwrap();
