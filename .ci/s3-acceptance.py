@@ -41,7 +41,17 @@ def isolate(folder: str) -> None:
 def main(folder: str) -> int:
     arguments = parse_arguments()
     isolate(folder)
-    from s3_acceptance import buckets, clients, denials, documents, extensions, objects, rights, sources, wire
+    from s3_acceptance import (
+        buckets,
+        clients,
+        denials,
+        documents,
+        extensions,
+        objects,
+        rights,
+        sources,
+        wire,
+    )
     from s3_acceptance.setting import Check, Setting
 
     def run(number: int, check: Check) -> bool:

@@ -54,7 +54,7 @@ def tags_of_a_new_bucket(it: Setting) -> None:
 
 
 def an_acl_names_only_the_owner(it: Setting) -> None:
-    grantee = {"Type": "Group", "ID": "quorate", "URI": "http://acs.amazonaws.com/groups/global/AllUsers"}
+    grantee = {"Type": "Group", "ID": "quorate", "URI": "http://example.org/groups/global/AllUsers"}
     for acl in [{"Grants": [{"Grantee": grantee, "Permission": "READ"}]}, {"Owner": {"ID": "other"}}]:
         with refused("NotImplemented"):
             it.s3.put_bucket_acl(Bucket=it.bucket, AccessControlPolicy=acl)

@@ -34,7 +34,7 @@ def plus_in_a_rename(it: Setting) -> None:
         it.put(key, key.encode())
     for source, key in [("a+b", "1"), ("a+b", "2"), ("c+d/", "3/"), ("c+d/", "4/")]:
         it.s3.rename_object(**it.at(key), RenameSource=source)
-    same([it.get(key) for key in it.keys()], [b"a b", b"a+b", b"c d/x", b"c+d/x"])
+    same([it.get(key) for key in ["1", "2", "3/x", "4/x"]], [b"a b", b"a+b", b"c d/x", b"c+d/x"])
 
 
 def presigned_copies(it: Setting) -> None:

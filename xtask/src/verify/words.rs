@@ -17,8 +17,9 @@ const PLACES: [&str; 5] = [
 ];
 
 /// Hosts that may be linked to.
-// The last two are in names of formats: of every SVG file, and of the copyright of a Debian package.
-const HOSTS: [&str; 5] = ["github.com", "docs.rs", "www.apache.org", "www.w3.org", "www.debian.org"];
+// The last three are in names of formats: of every SVG file, of the copyright of a Debian package, and of S3's XML.
+const HOSTS: [&str; 6] =
+    ["github.com", "docs.rs", "www.apache.org", "www.w3.org", "www.debian.org", "s3.amazonaws.com"];
 
 /// Ends of names that are reserved for examples (RFC 2606), and of those that Kubernetes gives to members.
 const RESERVED: [&str; 5] = ["example.org", "example.com", "example.net", ".invalid", ".quorate"];

@@ -205,7 +205,7 @@ impl Call<'_> {
         let plan = self.plan_copy(target).await?;
         let (bucket, source_version) = (plan.bucket.clone(), plan.source.version_id.clone());
         let response = match plan.verifier {
-            Some(_) => keep_alive(plan.execute(), silence(bucket)).await,
+            Some(_) => keep_alive(plan.execute(), self.extensions.clone(), silence(bucket)).await,
             None => plan.execute().await,
         };
         Ok(with_header(response?, SOURCE_VERSION, source_version))
@@ -228,7 +228,8 @@ impl Call<'_> {
             fill(checksum_fields!(result), checksum.as_ref());
             answer(&result)
         };
-        Ok(with_header(keep_alive(work, tokio::time::sleep(SILENCE)).await?, SOURCE_VERSION, source_version))
+        let response = keep_alive(work, self.extensions.clone(), tokio::time::sleep(SILENCE)).await?;
+        Ok(with_header(response, SOURCE_VERSION, source_version))
     }
 }
 

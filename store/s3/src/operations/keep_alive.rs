@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use http::Extensions;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use s3s::{Body, S3Response, S3Result};
@@ -19,9 +20,17 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 type Answer = S3Result<S3Response<Body>>;
 
-/// The answer of `work` as it is, if that ends before `delay`.
-pub async fn keep_alive(work: impl Future<Output = Answer> + Send + 'static, delay: impl Future) -> Answer {
-    let mut work = Box::pin(work);
+/// The answer of `work` as it is, if that ends before `delay`. `held`: those of the request, which has its memory for as long as they
+/// exist.
+pub async fn keep_alive(
+    work: impl Future<Output = Answer> + Send + 'static,
+    held: Extensions,
+    delay: impl Future,
+) -> Answer {
+    let mut work = Box::pin(async move {
+        let _held = held;
+        work.await
+    });
     tokio::select! {
         biased;
         answer = &mut work => return answer,
@@ -54,6 +63,7 @@ fn root_element(answer: Answer) -> Bytes {
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
+    use std::sync::Arc;
 
     use s3s::dto::CopyObjectResult;
     use s3s::s3_error;
@@ -68,7 +78,7 @@ mod tests {
             tokio::task::yield_now().await;
             Err(s3_error!(NoSuchKey))
         };
-        let error = keep_alive(work, pending::<()>()).await.map(drop).unwrap_err();
+        let error = keep_alive(work, Extensions::new(), pending::<()>()).await.map(drop).unwrap_err();
         assert_eq!(error.status_code(), Some(http::StatusCode::NOT_FOUND));
     }
 
@@ -82,9 +92,12 @@ mod tests {
             ),
         ] {
             let (end, work) = oneshot::channel();
-            let mut body = keep_alive(async { work.await.unwrap() }, ready(())).await.unwrap().output;
+            let (lease, mut held) = (Arc::new(()), Extensions::new());
+            held.insert(lease.clone());
+            let mut body = keep_alive(async { work.await.unwrap() }, held, ready(())).await.unwrap().output;
             assert_eq!(body.next().await.unwrap().unwrap(), DECLARATION);
             assert_eq!(body.next().await.unwrap().unwrap(), " ");
+            assert_eq!(Arc::strong_count(&lease), 2);
             assert!(end.send(result).is_ok());
             assert_eq!(body.next().await.unwrap().unwrap(), last);
             assert!(body.next().await.is_none());
