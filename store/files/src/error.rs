@@ -13,6 +13,9 @@ pub enum Error {
     BucketExists,
     BucketNotEmpty,
     TooManyBuckets,
+    /// This and the next: a member that would hold the new bucket lacks them.
+    NoDescriptors,
+    NoThreads,
     NoSuchKey,
     NoSuchVersion,
     NoSuchUpload,
@@ -50,6 +53,13 @@ impl fmt::Display for Error {
             Error::BucketExists => "the bucket exists already",
             Error::BucketNotEmpty => "the bucket has objects or versions: delete them first",
             Error::TooManyBuckets => "the cluster has as many buckets and keyspaces as it can have",
+            Error::NoDescriptors => {
+                "a member that would hold the bucket is at its limit of open files: raise it (ulimit -n, LimitNOFILE)"
+            }
+            Error::NoThreads => {
+                "a member that would hold the bucket is at its limit of threads: raise it (ulimit -u, TasksMax, \
+                 pids.max, vm.max_map_count)"
+            }
             Error::NoSuchKey => "there is no such object",
             Error::NoSuchVersion => "there is no such version",
             Error::NoSuchUpload => "there is no such upload: it may have been completed or aborted",
@@ -105,5 +115,7 @@ layout!(enum Error "error: unknown kind" {
     19 => NotAllUpgraded,
     20 => NotHere,
     21 => Damaged,
+    22 => NoDescriptors,
+    23 => NoThreads,
     25 => Unconfirmed,
 });

@@ -98,6 +98,7 @@ pub(crate) fn main(dev: &Dev) -> u8 {
         eprintln!("quorate dev: {why}");
         return 1;
     }
+    crate::panics::end_process();
     let ended = Home::new(dev.data_dir.as_ref()).and_then(|home| run(dev, &home));
     logging::flush();
     match ended {

@@ -22,6 +22,9 @@ mod json;
 mod queue;
 mod rotation;
 
+/// Of the threads that write the log.
+pub(crate) const THREAD_NAME: &str = "log";
+
 /// The outputs of this process.
 static OUTPUTS: OnceLock<Vec<Queue>> = OnceLock::new();
 

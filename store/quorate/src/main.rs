@@ -17,6 +17,7 @@ mod ending;
 mod flags;
 mod logging;
 mod manual;
+mod panics;
 mod restore;
 mod serve;
 mod verbs;

@@ -52,6 +52,7 @@ fn run(serve: Serve) -> u8 {
         eprintln!("quorate serve: {why}");
         return 1;
     }
+    crate::panics::end_process();
     for warning in &serve.warnings {
         tracing::warn!("{warning}");
     }

@@ -23,6 +23,7 @@ use s3s::dto::CORSConfiguration;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::action::{Action, Resource};
+use crate::admission::admit;
 use crate::cache::Cache;
 use crate::error::{OrS3, from_files};
 use crate::is_bucket_name;
@@ -65,6 +66,10 @@ impl Gate {
     /// An object of at most this size is written with one command.
     pub fn inline_bytes(&self) -> usize {
         self.files.options().inline_bytes
+    }
+
+    pub fn options(&self) -> &quorate_files::Options {
+        self.files.options()
     }
 
     async fn key(&self, id: &str) -> S3Result<Arc<AccessKey>> {
@@ -227,6 +232,17 @@ impl Rights<'_> {
         }
     }
 
+    /// For a request whose body says what it needs: refuses a caller who may do nothing here that needs this grant or a higher one.
+    pub fn check_any(&self, least: Access) -> S3Result<()> {
+        let id = self.key.as_ref().map(|key| key.id.as_str());
+        if self.access() >= Some(least) || self.policy.as_ref().is_some_and(|it| it.has_allowance(id, least))
+        {
+            return Ok(());
+        }
+        let who = id.map_or("a request without a signature".into(), |id| format!("the key {id}"));
+        Err(s3_error!(AccessDenied, "{who} may not write to {}", self.bucket))
+    }
+
     pub async fn open(&self, action: Action, on: Resource<'_>) -> S3Result<Bucket> {
         self.check(action, on)?;
         self.gate.files.bucket(self.bucket).await.or_s3()
@@ -280,7 +296,8 @@ impl S3Auth for Hooks {
 #[async_trait::async_trait]
 impl s3s::access::S3Access for Hooks {
     /// Lets requests without a signature pass, too: each operation asks for its own rights.
-    async fn check(&self, _: &mut s3s::access::S3AccessContext<'_>) -> S3Result<()> {
-        Ok(())
+    async fn check(&self, request: &mut s3s::access::S3AccessContext<'_>) -> S3Result<()> {
+        let (caller, operation) = (request.credentials().cloned(), request.s3_op().name().to_owned());
+        admit(&self.0, caller.as_ref(), &operation, request.extensions_mut()).await
     }
 }

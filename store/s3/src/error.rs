@@ -11,7 +11,7 @@ pub fn from_files(error: Error) -> S3Error {
         Error::NoSuchBucket => Code::NoSuchBucket,
         Error::BucketExists => Code::BucketAlreadyOwnedByYou,
         Error::BucketNotEmpty => Code::BucketNotEmpty,
-        Error::TooManyBuckets => Code::TooManyBuckets,
+        Error::TooManyBuckets | Error::NoDescriptors | Error::NoThreads => Code::TooManyBuckets,
         Error::NoSuchKey => Code::NoSuchKey,
         Error::NoSuchVersion => Code::NoSuchVersion,
         Error::NoSuchUpload => Code::NoSuchUpload,

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `service` | the entry; answers for `cors` |
 //! | `request` | before any signature is verified: refuses what is not supported, and bounds the body |
+//! | `admission` | once the signature is verified: bounds what the request holds in memory |
 //! | `access` | decides with `keys` and `policy` what the caller may do |
 //! | `xml` | reads a document whole, or refuses it |
 //! | `operations` | one command or query of a bucket for each request, wherever that is possible |
@@ -18,6 +19,7 @@
 
 mod access;
 mod action;
+mod admission;
 mod attributes;
 mod cache;
 mod checksum;

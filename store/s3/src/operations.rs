@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `buckets` | creating, listing and deleting buckets; versioning, policy, CORS |
 //! | `lifecycle` | rules for expiry |
-//! | `read`, `write`, `copy`, `delete` | objects |
+//! | `read`, `download`, `write`, `copy`, `delete` | objects |
 //! | `tags`, `acl` | those of buckets and of objects |
 //! | `listing` | objects, versions and uploads |
 //! | `multipart` | uploads in parts |
@@ -20,6 +20,7 @@ mod buckets;
 mod copy;
 mod delete;
 mod documents;
+mod download;
 mod keep_alive;
 mod lifecycle;
 mod listing;
@@ -40,6 +41,7 @@ use s3s::route::S3Route;
 use s3s::{Body, S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::access::{Caller, Gate};
+use crate::admission::admit;
 use crate::request::{Kind, Target};
 use crate::text::header;
 
@@ -86,8 +88,8 @@ impl S3Route for Operations {
     }
 
     /// Each operation asks for its own rights.
-    async fn check_access(&self, _: &mut S3Request<Body>) -> S3Result<()> {
-        Ok(())
+    async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
+        admit(&self.gate, request.credentials.as_ref(), "", &mut request.extensions).await
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
@@ -106,9 +108,9 @@ impl S3Route for Operations {
             }
             Some((Kind::Rename, target)) => Box::pin(call.rename(&target)).await,
             Some((Kind::Transaction, target)) => Box::pin(call.transaction(&target, body)).await,
-            Some((Kind::Form | Kind::Other, _)) | None => {
-                Err(s3_error!(InternalError, "the request has no route"))
-            }
+            // Only its fields, to have it admitted.
+            Some((Kind::Form, _)) => Ok(S3Response::new(Body::empty())),
+            Some((Kind::Other, _)) | None => Err(s3_error!(InternalError, "the request has no route")),
         }
     }
 }

@@ -73,6 +73,19 @@ impl Policy {
         statements.map(|statement| Statement::parse(bucket, statement)).collect::<Result<_, _>>().map(Policy)
     }
 
+    /// Returns true if a statement allows the principal an action that needs this grant or a higher one, on whatever it may be.
+    pub fn has_allowance(&self, principal: Option<&str>, least: crate::keys::Access) -> bool {
+        self.0.iter().any(|statement| {
+            statement.effect == Effect::Allow
+                && statement
+                    .actions
+                    .iter()
+                    .flat_map(|(_, actions)| actions)
+                    .any(|action| action.access() >= least)
+                && statement.principals.iter().any(|id| id == "*" || Some(id.as_str()) == principal)
+        })
+    }
+
     /// `principal`: `None` for a request without a signature. Returns `None` if no statement applies.
     pub fn decide(
         &self,

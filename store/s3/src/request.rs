@@ -15,6 +15,6 @@ mod screen;
 mod target;
 
 pub use body::{Intake, MAX_DOCUMENT_BYTES, sha256_mismatch};
-pub use form::{FileName, MAX_FORM_BYTES, screen_form};
+pub use form::{FileName, MAX_FIELD_BYTES, MAX_FORM_BYTES, screen_form};
 pub use screen::{MAX_SKEW_SECONDS, OWNER, REGION, correct_region, screen};
 pub use target::{Domains, Kind, Target, XmlOperation};

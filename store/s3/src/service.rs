@@ -2,28 +2,25 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::StreamExt;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use hyper::body::Incoming;
+use quorate_budget::{Client, Memory};
 use quorate_files::Files;
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, S3Error, S3Result, s3_error};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::access::{Gate, Hooks};
+use crate::admission::{Demand, Ticket};
 use crate::cors::Question;
 use crate::error::custom;
 use crate::keys::{AccessKey, Grant, KeyError};
 use crate::operations::Operations;
 use crate::request::{Domains, Intake, Kind, Target, correct_region, screen, screen_form};
-use crate::request::{MAX_DOCUMENT_BYTES, MAX_FORM_BYTES, MAX_SKEW_SECONDS};
+use crate::request::{MAX_DOCUMENT_BYTES, MAX_FIELD_BYTES, MAX_FORM_BYTES, MAX_SKEW_SECONDS};
 use crate::text::escape_controls;
-
-/// Of all forms that are in memory. They count as they arrive, so connections that send nothing take nothing of it.
-const ALL_FORMS_BYTES: usize = 8 * MAX_FORM_BYTES;
 
 #[derive(Clone, Default)]
 pub struct Options {
@@ -40,7 +37,7 @@ struct Inner {
     gate: Arc<Gate>,
     domains: Domains,
     s3: S3Service,
-    forms: Semaphore,
+    memory: Memory,
 }
 
 fn respond(error: S3Error) -> Response<Body> {
@@ -52,7 +49,12 @@ fn respond(error: S3Error) -> Response<Body> {
 }
 
 impl Service {
+    /// With budgets of its own, of the default size.
     pub fn new(files: Files, options: Options) -> Service {
+        Service::with_memory(files, options, Memory::default())
+    }
+
+    pub fn with_memory(files: Files, options: Options, memory: Memory) -> Service {
         let (gate, domains) = (Arc::new(Gate::new(files, options.root_key)), Domains::new(&options.domains));
         let mut config = S3Config::default();
         config.xml_max_body_size = MAX_DOCUMENT_BYTES;
@@ -64,14 +66,20 @@ impl Service {
         s3.set_access(Hooks(gate.clone()));
         s3.set_host(domains.clone());
         s3.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-        Service(Arc::new(Inner { gate, domains, s3: s3.build(), forms: Semaphore::new(ALL_FORMS_BYTES) }))
+        Service(Arc::new(Inner { gate, domains, s3: s3.build(), memory }))
     }
 
     /// Every failure is an answer with one of S3's codes. It needs a runtime of tokio with timers.
     pub async fn call(&self, request: http::Request<Incoming>) -> Response<Body> {
-        let (request, incoming) = request.into_parts();
-        let intake = Intake::new(&request, incoming);
-        let mut response = self.0.answer(request, &intake).await.unwrap_or_else(respond);
+        self.call_from(&Client::default(), request).await
+    }
+
+    /// [`call`](Self::call) for a connection that is dropped when its client is [ended](Client::ended).
+    pub async fn call_from(&self, client: &Client, request: http::Request<Incoming>) -> Response<Body> {
+        let ((mut request, incoming), ticket) = (request.into_parts(), Ticket::new(client, &self.0.memory));
+        let intake = Intake::new(&request, incoming, &ticket);
+        request.extensions.insert(ticket.clone());
+        let mut response = self.0.answer(request, &intake, &ticket).await.unwrap_or_else(respond);
         intake.finish(&mut response);
         response
     }
@@ -106,24 +114,18 @@ impl Service {
     }
 }
 
-/// A form, and its share of the memory for all forms.
-async fn receive_form(mut body: Body, memory: &Semaphore) -> S3Result<(Bytes, Option<SemaphorePermit<'_>>)> {
-    let (mut form, mut taken) = (Vec::new(), None::<SemaphorePermit>);
-    while let Some(piece) = body.next().await {
-        let piece = piece.map_err(|_| s3_error!(IncompleteBody))?;
-        let busy = |_| s3_error!(SlowDown, "too many forms are being received: try again");
-        let share = memory.try_acquire_many(piece.len() as u32).map_err(busy)?;
-        match &mut taken {
-            Some(held) => held.merge(share),
-            None => taken = Some(share),
-        }
-        form.extend_from_slice(&piece);
+/// Read on until `form` has `bytes`, or is complete.
+async fn receive(body: &mut Body, form: &mut Vec<u8>, bytes: usize) -> S3Result {
+    while form.len() < bytes
+        && let Some(piece) = body.next().await
+    {
+        form.extend_from_slice(&piece.map_err(|_| s3_error!(IncompleteBody))?);
     }
-    Ok((form.into(), taken))
+    Ok(())
 }
 
 impl Inner {
-    async fn answer(&self, request: Parts, intake: &Intake) -> S3Result<Response<Body>> {
+    async fn answer(&self, request: Parts, intake: &Intake, ticket: &Ticket) -> S3Result<Response<Body>> {
         let target = Target::parse(&request, &self.domains)?;
         let cors = match Question::of(&request.method, &request.headers).filter(|_| !target.bucket.is_empty())
         {
@@ -141,7 +143,7 @@ impl Inner {
             *response.headers_mut() = cors?.ok_or_else(forbidden)?;
             return Ok(response);
         }
-        let result = self.serve(request, target, intake).await;
+        let result = self.serve(request, target, intake, ticket).await;
         let mut response = intake.take_failure().map_or(result, Err).unwrap_or_else(respond);
         if let Ok(Some(headers)) = cors {
             response.headers_mut().extend(headers);
@@ -149,51 +151,57 @@ impl Inner {
         Ok(response)
     }
 
-    async fn serve(&self, mut request: Parts, target: Target, intake: &Intake) -> S3Result<Response<Body>> {
+    async fn serve(
+        &self,
+        mut request: Parts,
+        target: Target,
+        intake: &Intake,
+        ticket: &Ticket,
+    ) -> S3Result<Response<Body>> {
         if let Some(correction) = correct_region(&request.headers) {
             return Ok(correction);
         }
         let kind = screen(&mut request, &target)?;
         let mut body = intake.body(&request, kind)?;
-        let mut _memory = None;
+        let (demand, is_read) = (intake.demand(kind, &target), request.method == Method::GET);
+        let body_bytes = demand.body_bytes;
+        request.extensions.insert(demand);
         match kind {
             Kind::Form => {
-                let form;
-                (form, _memory) = receive_form(body, &self.forms).await?;
-                body = form.clone().into();
+                let mut form = Vec::new();
+                receive(&mut body, &mut form, MAX_FIELD_BYTES).await?;
                 request.extensions.insert(screen_form(&form)?);
+                // The signature is among the fields, so `s3s` gets those alone first, and the file is kept only once it is admitted.
+                let mut fields = request.clone();
+                fields.extensions.insert((kind, target));
+                request.extensions.remove::<Demand>();
+                let verdict = self.pass_on(fields, form.clone().into()).await?;
+                if !verdict.status().is_success() {
+                    return Ok(verdict);
+                }
+                form.reserve_exact(body_bytes.saturating_sub(form.len()));
+                receive(&mut body, &mut form, usize::MAX).await?;
+                body = form.into();
             }
             Kind::Other => {}
             _ => _ = request.extensions.insert((kind, target)),
         }
-        let response = self.s3.call(http::Request::from_parts(request, body)).await;
-        let mut response = response.map_err(|_| s3_error!(InternalError, "the answer cannot be written"))?;
+        let mut response = self.pass_on(request, body).await?;
         if (kind != Kind::Read || !response.status().is_success())
             && response.headers().get(http::header::CONTENT_TYPE).is_some_and(|it| it == "application/xml")
             && let Some(escaped) = response.body().bytes().and_then(|xml| escape_controls(&xml))
         {
             *response.body_mut() = escaped.into();
         }
+        // A download has its own leases.
+        if kind != Kind::Read {
+            ticket.cover_answer(&mut response, is_read)?;
+        }
         Ok(response)
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn forms_take_memory_by_their_size() {
-        let memory = Semaphore::new(10);
-        let receive = |size| receive_form(vec![0; size].into(), &memory).now_or_never().expect("it is there");
-        let held: Vec<_> = (0..9).map(|_| receive(1).expect("there is room")).collect();
-        assert_eq!(
-            receive(2).map(drop).map_err(|error| error.code().as_str().to_owned()),
-            Err("SlowDown".into())
-        );
-        drop(held);
-        assert!(receive(10).is_ok());
+    async fn pass_on(&self, request: Parts, body: Body) -> S3Result<Response<Body>> {
+        let response = self.s3.call(http::Request::from_parts(request, body)).await;
+        response.map_err(|_| s3_error!(InternalError, "the answer cannot be written"))
     }
 }

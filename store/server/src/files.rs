@@ -17,15 +17,14 @@ use std::time::Duration;
 
 use tokio::runtime::Runtime;
 
+use crate::config::Config;
 use crate::group::Group;
 pub use crate::group::object_store::ObjectStore;
 use crate::node::peers::tunnel::Purpose;
+use crate::node::{descriptors, threads};
 pub use bucket::{BucketReplica, BucketReplicas};
 pub use folder::{Folder, FolderError, Known};
 use host::NodeHost;
-
-/// Threads that wait for the disk, at most.
-const DISK_THREADS: usize = 64;
 
 /// Added to the threads' nice value. They get a tenth of a processor for which they compete with one other thread.
 const NICENESS: i32 = 10;
@@ -35,9 +34,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Errors
 /// The system has no room for threads.
-pub fn runtime() -> std::io::Result<Runtime> {
+pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
+    let nodes = config.nodes_in_process;
     tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(DISK_THREADS)
+        .max_blocking_threads(descriptors::for_disk(nodes).min(threads::for_disk(nodes)))
         .thread_name("files")
         .on_thread_start(lower_priority)
         .enable_all()
@@ -81,7 +81,8 @@ impl RunningFiles {
         node.peers.set_tunnels(Purpose::Files, Some(Box::new(serve)));
         let (root_key, domains) =
             (node.config.files.s3_root_key.clone(), node.config.files.s3_domains.clone());
-        let s3 = quorate_s3::Service::new(files.clone(), quorate_s3::Options { root_key, domains });
+        let options = quorate_s3::Options { root_key, domains };
+        let s3 = quorate_s3::Service::with_memory(files.clone(), options, node.memory.clone());
         cluster.set_object_store(Some(ObjectStore { files, s3, runtime: runtime.handle().clone() }));
         RunningFiles { cluster: Arc::clone(cluster), runtime: Some(runtime), folder, buckets }
     }

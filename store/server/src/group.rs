@@ -11,6 +11,7 @@ pub mod members;
 pub mod object_store;
 pub mod quota;
 pub mod requests;
+pub mod room;
 pub mod routes;
 mod state_machine;
 pub mod transactions;

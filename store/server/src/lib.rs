@@ -49,6 +49,7 @@ pub use node::descriptors::raise_file_limit;
 pub use node::identity;
 pub use node::stop_signal::StopReason;
 pub use quorate_snapshot::Revisions;
+pub use quorate_storage::is_panic_expected;
 pub use start::data_dir::Snapshot;
 pub use start::error::StartError;
 pub use start::moved::member_in;

@@ -21,12 +21,17 @@ pub mod readiness;
 pub mod scrubbing;
 pub mod shutdown;
 pub mod stop_signal;
+pub mod threads;
 
+use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use quorate_budget::Memory;
+
 use crate::config::Config;
-use descriptors::Slots;
+use descriptors::Descriptors;
 use groups::Groups;
 use identity::Identity;
 use jwt::Jwt;
@@ -38,6 +43,28 @@ use peers::registry::Peers;
 use readiness::Readiness;
 use shutdown::Shutdown;
 use stop_signal::StopSignal;
+use threads::ThreadBudget;
+
+/// A new group needs descriptors for so many replicas, since others may be created at the same time.
+const CREATION_MARGIN: usize = 4;
+
+/// What a node lacks for another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    Descriptors,
+    Threads,
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Shortage::Descriptors => "it is at its limit of open files: raise that (ulimit -n, LimitNOFILE)",
+            Shortage::Threads => {
+                "it is at its limit of threads: raise that (ulimit -u, TasksMax, pids.max, vm.max_map_count)"
+            }
+        })
+    }
+}
 
 /// To the thread that starts and ends the groups of keyspaces.
 pub enum KeyspacesInput {
@@ -71,9 +98,12 @@ pub struct NodeContext {
     pub readiness: Readiness,
     /// That of the first group, too.
     pub shutdown: Arc<Shutdown>,
-    /// Room for clients' connections.
-    pub client_slots: Arc<Slots>,
-    pub monitor_slots: Arc<Slots>,
+    pub descriptors: Descriptors,
+    pub threads: ThreadBudget,
+    /// For the requests of all ports.
+    pub memory: Memory,
+    /// Replicas that cannot start for a [`Shortage`].
+    pub waiting_replicas: AtomicUsize,
     /// The zero of [`NodeContext::now_ms`].
     pub started: Instant,
 }
@@ -82,6 +112,14 @@ impl NodeContext {
     /// Milliseconds since the node started.
     pub fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
+    }
+
+    /// The replicas that wait come first.
+    pub fn shortage_for_new_group(&self) -> Option<Shortage> {
+        if !self.descriptors.has_room(CREATION_MARGIN + self.waiting_replicas.load(Ordering::Relaxed)) {
+            return Some(Shortage::Descriptors);
+        }
+        self.threads.is_near_limit().then_some(Shortage::Threads)
     }
 
     /// How long a request may take: as in etcd, five seconds and two election timeouts.

@@ -23,6 +23,7 @@ mod publish;
 pub mod restore;
 pub mod running;
 mod tls;
+mod waiting;
 
 #[cfg(test)]
 mod tests;

@@ -10,9 +10,10 @@
 //! until it is dropped. Reading through a handle takes no lock that a commit holds. The engine verifies its page
 //! checksums when a file is opened, not when a page is read, so everything stored has a checksum of its own, and the
 //! tally shows whether anything is missing. The engine is designed not to panic on a damaged file, and has not been
-//! seen to. Opening is guarded nevertheless, so that a panic there is reported as damage and does not end the process
-//! (unless the panic hook or profile does).
+//! seen to. Opening is guarded nevertheless, so that a panic there is reported as damage and does not end the process:
+//! a panic hook that would end it asks [`is_panic_expected`] first.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
@@ -201,13 +202,25 @@ fn paced(
     PacedFile::new(file, portion.clone()).map_err(|error| StorageError::engine(action, path, error))
 }
 
+thread_local! {
+    static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns true if a panic of this thread would be caught now, and reported as a damaged file.
+pub fn is_panic_expected() -> bool {
+    IS_GUARDED.get()
+}
+
 /// Run an operation on a possibly damaged file, and convert a panic of the engine into an error.
 pub(crate) fn guarded<T>(
     path: &Path,
     work: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
+    let was_guarded = IS_GUARDED.replace(true);
     // The value being opened is dropped by the panic, so its state is never used.
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+    let result = catch_unwind(AssertUnwindSafe(work));
+    IS_GUARDED.set(was_guarded);
+    result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("it does not say why");
         Err(StorageError::damaged(path, format!("the engine gave up on it: {text}")))

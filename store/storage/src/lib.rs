@@ -47,7 +47,7 @@ mod store;
 mod tally;
 
 pub use checkpoint::{Checkpoint, Committed, Retired};
-pub use database::Options;
+pub use database::{Options, is_panic_expected};
 pub use error::StorageError;
 pub use generation::{activate, move_aside, set_aside};
 pub use image::ImageError;

@@ -62,6 +62,8 @@ pub enum PeerRequest {
     },
     /// The levels that the node can do. Releases of level 3 do not know the question.
     Levels,
+    /// Whether the node could start the replica of a new group. From level 6 on.
+    Room,
     /// A question to another group than the first. Not nested.
     InGroup {
         group: u32,
@@ -127,6 +129,8 @@ pub enum PeerResponse {
     HashKv(StateHash),
     /// To [`PeerRequest::Levels`].
     Levels(Levels),
+    /// To [`PeerRequest::Room`].
+    Room { lacks_descriptors: bool, lacks_threads: bool },
     /// The request is refused.
     Refused {
         /// For the operator.
@@ -173,6 +177,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     10 => Keyspace,
     11 => HashKv { applied, revision },
     12 => Levels,
+    13 => Room,
 });
 
 fn take_inner(input: &mut Reader) -> Result<Box<PeerRequest>, Malformed> {
@@ -193,6 +198,7 @@ layout!(enum PeerResponse "answer: unknown kind" {
     11 => Keyspace { leader, revision, in_use_bytes, is_full },
     12 => HashKv(hash),
     13 => Levels(levels),
+    14 => Room { lacks_descriptors, lacks_threads },
 });
 layout!(struct StateHash { applied, revision, compact_revision, hash });
 layout!(struct Roster { cluster, protocol, leader, members, removed });

@@ -429,6 +429,9 @@ fn an_encoding_never_changes() {
         &answers,
         [PeerResponse::Levels(Levels { min: 3, max: 4 })],
     );
+    encodings::check("tests/encodings/questions-level-6.txt", &asks, [PeerRequest::Room]);
+    let room = PeerResponse::Room { lacks_descriptors: true, lacks_threads: false };
+    encodings::check("tests/encodings/answers-level-6.txt", &answers, [room]);
     let frames = Form {
         kind: variant,
         encode: |packet: &Packet| packet.encode().expect("a small packet").concat().into(),

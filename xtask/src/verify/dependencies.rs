@@ -21,7 +21,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("group", &["protocol", "commit", "kv", "ring"]),
     ("wal", &["protocol"]),
     ("blocks", &["wal"]),
-    ("s3", &["files"]),
+    ("budget", &[]),
+    ("s3", &["files", "budget"]),
     ("storage", &["protocol", "kv"]),
     ("wire", &["protocol", "kv"]),
     ("api", &["kv"]),
@@ -37,7 +38,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "server",
         &[
             "protocol", "raft", "paxos", "zab", "kv", "group", "wal", "storage", "wire", "api", "snapshot",
-            "tls", "commit", "keyspace", "blocks", "files", "s3",
+            "tls", "commit", "keyspace", "blocks", "files", "s3", "budget",
         ],
     ),
     (

@@ -34,6 +34,8 @@ pub struct Download {
     blobs: VecDeque<Blob>,
     range: Range<u64>,
     asked: VecDeque<(Section, u64, Call)>,
+    max_asked: usize,
+    max_section_bytes: u32,
     /// Members that have not answered are asked last.
     silent: BTreeSet<u64>,
     /// When it began, or last asked for its blobs to be kept.
@@ -56,6 +58,8 @@ impl Bucket {
             blobs: content.blobs().iter().copied().collect(),
             range,
             asked: VecDeque::new(),
+            max_asked: self.files.options.read_blocks,
+            max_section_bytes: u32::MAX,
             silent: BTreeSet::new(),
             retained_ms: self.files.now_ms(),
         }
@@ -63,13 +67,18 @@ impl Bucket {
 }
 
 impl Download {
+    /// Read nothing ahead, and no more than `bytes` at a time.
+    pub fn in_pieces(self, bytes: u32) -> Download {
+        Download { max_asked: 1, max_section_bytes: bytes.max(1), ..self }
+    }
+
     /// The next bytes, never none of them; `None` at the end.
     ///
     /// # Errors
     /// [`Error::Unreadable`]. It must not be called again.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         self.retain_blobs();
-        while self.asked.len() < self.files.options.read_blocks
+        while self.asked.len() < self.max_asked
             && let Some(section) = self.next_section()
         {
             let source = self.files.sources(section.block, &self.silent).first().copied();
@@ -106,6 +115,8 @@ impl Download {
         let blob = self.blobs.front().filter(|_| !self.range.is_empty())?;
         let (at, block_bytes) = (self.range.start, u64::from(blob.block_bytes));
         let length = (block_bytes - at % block_bytes).min(self.range.end.min(blob.size) - at);
+        let most = u64::from(self.max_section_bytes);
+        let length = length.min(most - at % block_bytes % most);
         self.range.start += length;
         let block = blob.id.block(self.bucket, (at / block_bytes) as u32);
         Some(Section { block, offset: (at % block_bytes) as u32, length: length as u32 })

@@ -86,6 +86,9 @@ fn majority(volume: &Keyspace) -> usize {
 }
 
 impl Writer {
+    /// Blocks that a writer holds in memory, at most.
+    pub const MAX_BLOCKS: usize = WINDOW + 1;
+
     /// Must be called at least every [`sweep_ms`](crate::Options::sweep_ms) / 3, or the upload may expire.
     ///
     /// # Errors

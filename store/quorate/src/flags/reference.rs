@@ -61,7 +61,17 @@ const SECTIONS: [(&str, &[&str]); 12] = [
             "unsafe-no-fsync",
         ],
     ),
-    ("Object store", &["listen-s3-urls", "s3-domains", "files-dir"]),
+    (
+        "Object store",
+        &[
+            "listen-s3-urls",
+            "s3-domains",
+            "s3-stop-timeout",
+            "s3-stall-timeout",
+            "request-memory-bytes",
+            "files-dir",
+        ],
+    ),
     (
         "Repair",
         &[

@@ -38,7 +38,9 @@ impl Queue {
         let (lines, waiting) = sync_channel(CAPACITY);
         let counts = Arc::new(Counts::default());
         let shared = Arc::clone(&counts);
-        std::thread::Builder::new().name("log".into()).spawn(move || write(output, &waiting, &shared))?;
+        std::thread::Builder::new()
+            .name(super::THREAD_NAME.into())
+            .spawn(move || write(output, &waiting, &shared))?;
         Ok(Queue { lines, counts })
     }
 

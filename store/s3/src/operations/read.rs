@@ -2,23 +2,20 @@
 
 use std::ops::Range;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header as names};
-use http_body::Frame;
-use http_body_util::StreamBody;
-use quorate_files::{Bucket, Content, Download, Error, Object, Summary};
+use quorate_files::{Bucket, Content, Error, Object, Summary};
 use s3s::dto::{self, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 
-use super::Call;
 use super::listing::page_size;
 use super::multipart::part_number;
+use super::{Call, download};
 use crate::access::Rights;
 use crate::action::{Action, Resource};
 use crate::attributes::STANDARD_HEADERS;
 use crate::checksum::{checksum_fields, fill, kind_of, set_checksum_headers};
 use crate::conditions::{self, OF_READ};
-use crate::error::{OrS3, custom, from_files, with_headers};
+use crate::error::{custom, from_files, with_headers};
 use crate::request::Target;
 use crate::text::{header, http_date, parse_version, set_header, timestamp, version_text};
 
@@ -126,7 +123,9 @@ impl Call<'_> {
         headers.insert(names::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         headers.insert(names::CONTENT_LENGTH, length.into());
         if !is_head {
-            response.output = body(bucket.download(&content, range), length).await?;
+            let ticket =
+                self.extensions.get().ok_or_else(|| s3_error!(InternalError, "it was not admitted"))?;
+            response.output = download::body(&bucket, &content, range, self.gate.options(), ticket).await?;
         }
         Ok(response)
     }
@@ -201,18 +200,6 @@ impl Call<'_> {
         }
         Ok(output)
     }
-}
-
-/// Waits for the first bytes, so that an object which cannot be read gets an error and not a broken 200.
-async fn body(mut download: Download, length: u64) -> S3Result<Body> {
-    let first = download.next().await.or_s3()?.unwrap_or_default();
-    if first.len() as u64 == length {
-        return Ok(first.into());
-    }
-    let rest = stream::try_unfold(download, |mut download| async {
-        Ok::<_, Error>(download.next().await?.map(|piece| (piece, download)))
-    });
-    Ok(Body::http_body_unsync(StreamBody::new(stream::iter([Ok(first)]).chain(rest).map_ok(Frame::data))))
 }
 
 /// Here S3 leaves out the number of parts.

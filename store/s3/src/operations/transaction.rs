@@ -10,7 +10,8 @@ use quorate_files::{
 };
 use quorate_files::{NewObject, Operation, Outcome};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
-use serde_json::{Map, Value};
+use serde_core::de::IgnoredAny;
+use serde_json::{Deserializer, Map, Value};
 
 use super::Call;
 use super::copy::check_copied_tags;
@@ -28,6 +29,9 @@ use crate::request::{MAX_DOCUMENT_BYTES, Target};
 use crate::text::{set_header, version_text};
 
 const MAX_ATTEMPTS: usize = 4;
+
+/// Of the JSON of one step, which takes many times that once it is parsed.
+const MAX_STEP_BYTES: usize = 128 << 10;
 
 /// Blobs of all the sources of copies. More would not fit into a command.
 const MAX_COPIED_BLOBS: usize = 100_000;
@@ -132,21 +136,43 @@ impl Step {
     }
 }
 
-fn parse(body: &[u8], most_bytes: usize) -> S3Result<Vec<Step>> {
-    let given = serde_json::from_slice(body)
-        .map_err(|error| s3_error!(InvalidArgument, "the body is not JSON: {error}"))?;
-    let given = match given {
-        Value::Array(given) if (1..=MAX_OPERATIONS).contains(&given.len()) => given,
-        _ => {
-            return Err(s3_error!(
-                InvalidArgument,
-                "a transaction is a list of 1 to {MAX_OPERATIONS} operations"
-            ));
+fn not_json(error: impl std::fmt::Display) -> S3Error {
+    s3_error!(InvalidArgument, "the body is not JSON: {error}")
+}
+
+/// The JSON of each step. They are counted and measured before anything is built of them.
+fn split(body: &[u8]) -> S3Result<Vec<&[u8]>> {
+    serde_json::from_slice::<IgnoredAny>(body).map_err(not_json)?;
+    let no_list =
+        || s3_error!(InvalidArgument, "a transaction is a list of 1 to {MAX_OPERATIONS} operations");
+    let mut rest = body.trim_ascii().strip_prefix(b"[").ok_or_else(no_list)?;
+    let mut steps = Vec::new();
+    while steps.len() < MAX_OPERATIONS {
+        let mut values = Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+        values.next().and_then(Result::ok).ok_or_else(no_list)?;
+        let (step, after) = rest.split_at_checked(values.byte_offset()).ok_or_else(no_list)?;
+        if step.trim_ascii().len() > MAX_STEP_BYTES {
+            let error = s3_error!(
+                EntityTooLarge,
+                "it has {MAX_STEP_BYTES} bytes at most: upload more, and rename it"
+            );
+            return Err(in_step(steps.len(), error));
         }
-    };
+        steps.push(step);
+        match after.trim_ascii_start().strip_prefix(b",") {
+            Some(more) => rest = more,
+            None => return Ok(steps),
+        }
+    }
+    Err(no_list())
+}
+
+fn parse(body: &[u8], most_bytes: usize) -> S3Result<Vec<Step>> {
     let mut steps: Vec<Step> = Vec::new();
-    for (at, step) in given.into_iter().enumerate() {
-        let step = Step::parse(step, most_bytes).map_err(|error| in_step(at, error))?;
+    for (at, step) in split(body)?.into_iter().enumerate() {
+        let step =
+            serde_json::from_slice(step).map_err(not_json).and_then(|step| Step::parse(step, most_bytes));
+        let step = step.map_err(|error| in_step(at, error))?;
         if matches!(&step.kind, Kind::Copy(from, _) if steps.iter().any(|earlier| earlier.can_change(from))) {
             return Err(in_step(
                 at,
@@ -287,6 +313,18 @@ mod tests {
         );
         let kind = Kind::Rename("a".into(), Condition::Exists);
         assert_eq!(steps.unwrap(), [Step { key: "b".into(), condition: Condition::Absent, kind }]);
+    }
+
+    #[test]
+    fn steps_are_counted_and_measured_before_they_are_built() {
+        let step = r#" {"op": "delete", "key": "],"} "#;
+        assert_eq!(parsed(&[step; MAX_OPERATIONS].join(",")).map(|steps| steps.len()), Ok(MAX_OPERATIONS));
+        assert!(parsed(&[step; MAX_OPERATIONS + 1].join(",")).unwrap_err().contains("1 to 1000"));
+        let nested = format!("{step}, [{}0]", "0,".repeat(MAX_STEP_BYTES));
+        assert!(parsed(&nested).unwrap_err().starts_with("operation 2: it has 131072 bytes at most"));
+        for broken in [format!("{step},"), format!("{step} {step}"), format!("{step}] [")] {
+            assert!(parsed(&broken).unwrap_err().contains("not JSON"), "{broken}");
+        }
     }
 
     #[test]

@@ -16,21 +16,20 @@ use http::{HeaderValue, Method, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
+use quorate_budget::{Direction, Pace};
 use s3s::crypto::{Checksum as _, Sha256};
 use s3s::{Body, S3Error, S3Result, s3_error};
-use tokio::time::Sleep;
 
 use super::chunks::Chunks;
 use super::form::MAX_FORM_BYTES;
-use super::target::Kind;
+use super::target::{Kind, Target};
+use crate::admission::{Demand, Ticket, USUAL_CHUNK_BYTES};
 use crate::checksum::Verifier;
 use crate::error::custom;
 use crate::text::{from_hex, header};
 
 /// XML or JSON. It holds 10,000 parts with their checksums, or 1,000 keys of full length.
 pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
-
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_DRAINED_BYTES: u64 = 1 << 30;
@@ -44,8 +43,10 @@ struct State {
     /// The client waits for `100 Continue`, which the first read sends.
     is_held_back: bool,
     has_ended: bool,
-    /// Runs while nothing arrives.
-    silence: Option<Pin<Box<Sleep>>>,
+    pace: Pace,
+    has_stalled: bool,
+    /// Until the request is answered.
+    ticket: Option<Ticket>,
     /// How many more bytes it may have.
     room: u64,
     document: Option<Box<Document>>,
@@ -57,6 +58,8 @@ struct State {
 
 /// The checks of a body that is not an object. Those of an object are made where it is stored.
 struct Document {
+    /// Gathered here: `s3s` would keep each piece, and with it a whole buffer of the connection.
+    bytes: Vec<u8>,
     verifier: Verifier,
     /// With the value that is signed.
     sha256: Option<(Sha256, Vec<u8>)>,
@@ -68,12 +71,14 @@ pub fn sha256_mismatch() -> S3Error {
 }
 
 impl Intake {
-    pub fn new(request: &Parts, incoming: Incoming) -> Intake {
+    pub fn new(request: &Parts, incoming: Incoming, ticket: &Ticket) -> Intake {
         Intake(Arc::new(Mutex::new(State {
             is_held_back: request.headers.contains_key(http::header::EXPECT),
             has_ended: incoming.is_end_stream(),
             incoming,
-            silence: None,
+            pace: Pace::new(ticket.client(), Direction::FromClient),
+            has_stalled: false,
+            ticket: Some(ticket.clone()),
             room: u64::MAX,
             document: None,
             chunks: None,
@@ -104,7 +109,7 @@ impl Intake {
                 let verifier =
                     if is_completion { Verifier::of_md5 } else { Verifier::new }(&request.headers)?;
                 let sha256 = from_hex(sha256).filter(|sum| sum.len() == 32).map(|sum| (Sha256::new(), sum));
-                state.document = Some(Box::new(Document { verifier, sha256 }));
+                state.document = Some(Box::new(Document { bytes: Vec::new(), verifier, sha256 }));
                 state.room = MAX_DOCUMENT_BYTES as u64;
             }
         }
@@ -114,6 +119,18 @@ impl Intake {
         Ok(if state.has_ended { Body::empty() } else { Body::http_body(self.clone()) })
     }
 
+    /// What the request needs to be admitted. Call it after [`body`](Self::body), and before that is read.
+    pub fn demand(&self, kind: Kind, target: &Target) -> Demand {
+        let state = self.0.lock();
+        let most = if state.has_ended { 0 } else { state.incoming.size_hint().upper().unwrap_or(state.room) };
+        Demand {
+            kind,
+            bucket: target.bucket.clone(),
+            body_bytes: usize::try_from(most).unwrap_or(usize::MAX),
+            has_signed_chunks: state.chunks.as_ref().is_some_and(Chunks::is_signed),
+        }
+    }
+
     /// Once the request is answered: why its body failed, if it has.
     pub fn take_failure(&self) -> Option<S3Error> {
         self.0.lock().failure.take()
@@ -121,12 +138,12 @@ impl Intake {
 
     /// Disposes of what has not been read.
     pub fn finish(self, response: &mut http::Response<Body>) {
-        let state = self.0.lock();
+        let mut state = self.0.lock();
+        (state.ticket, state.document, state.chunks) = (None, None, None);
         if state.has_ended {
             return;
         }
-        let is_silent = state.silence.as_ref().is_some_and(|silence| silence.is_elapsed());
-        if state.is_held_back || is_silent || state.incoming.size_hint().lower() > MAX_DRAINED_BYTES {
+        if state.is_held_back || state.has_stalled || state.incoming.size_hint().lower() > MAX_DRAINED_BYTES {
             response.headers_mut().insert(http::header::CONNECTION, HeaderValue::from_static("close"));
             return;
         }
@@ -156,7 +173,12 @@ impl State {
                 return Poll::Ready(Ok(Some(piece)));
             }
             match &mut self.chunks {
-                Some(chunks) if !self.input.is_empty() => chunks.step(&mut self.input, &mut self.output)?,
+                Some(chunks) if !self.input.is_empty() => {
+                    chunks.step(&mut self.input, &mut self.output)?;
+                    if let Some(ticket) = &self.ticket {
+                        ticket.cover_body(chunks.signed_bytes_left().saturating_sub(USUAL_CHUNK_BYTES))?;
+                    }
+                }
                 None if !self.input.is_empty() => {
                     return Poll::Ready(Ok(Some(std::mem::take(&mut self.input))));
                 }
@@ -175,28 +197,29 @@ impl State {
     fn poll_input(&mut self, context: &mut Context) -> Poll<S3Result<()>> {
         self.is_held_back = false;
         let Poll::Ready(frame) = Pin::new(&mut self.incoming).poll_frame(context) else {
-            let silence = self.silence.get_or_insert_with(|| Box::pin(tokio::time::sleep(SILENCE_TIMEOUT)));
-            ready!(silence.as_mut().poll(context));
-            let seconds = SILENCE_TIMEOUT.as_secs();
-            return Poll::Ready(Err(s3_error!(
-                RequestTimeout,
-                "nothing of the body has arrived for {seconds} s"
-            )));
+            let too_slow = ready!(self.pace.poll_wait(context));
+            self.has_stalled = true;
+            return Poll::Ready(Err(s3_error!(RequestTimeout, "{too_slow}")));
         };
-        self.silence = None;
         self.has_ended = !matches!(frame, Some(Ok(_))) || self.incoming.is_end_stream();
         let frame = frame.transpose().map_err(|_| s3_error!(IncompleteBody, "the body has broken off"))?;
         self.input = frame.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
+        self.pace.advance(self.input.len());
         self.room = self.room.checked_sub(self.input.len() as u64).ok_or_else(|| self.too_large())?;
         if let Some(document) = &mut self.document {
             document.verifier.update(&self.input);
             document.sha256.iter_mut().for_each(|(hasher, _)| hasher.update(&self.input));
+            // Its lease covers it, unless it is read before the request is admitted, as for a signature over the body itself.
+            let most = (document.bytes.len() + self.input.len()).next_power_of_two();
+            self.ticket.iter().try_for_each(|ticket| ticket.cover_body(most))?;
+            document.bytes.extend_from_slice(&std::mem::take(&mut self.input));
         }
         if let Some(document) = self.document.take_if(|_| self.has_ended) {
             if document.sha256.is_some_and(|(hasher, signed)| signed != hasher.finalize()) {
                 return Poll::Ready(Err(sha256_mismatch()));
             }
             document.verifier.finish(None)?;
+            self.input = document.bytes.into();
         }
         Poll::Ready(Ok(()))
     }

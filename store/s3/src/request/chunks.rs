@@ -1,7 +1,7 @@
 //! Bounds the chunks of an `aws-chunked` body, each of which `s3s` keeps in memory until it is complete.
 //!
 //! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are cut anew, as their bytes arrive. A signed chunk cannot be
-//! cut, and a large one is refused.
+//! cut, and a large one is refused. Its small pieces are gathered: each would keep a whole buffer of the connection alive.
 
 use std::collections::VecDeque;
 
@@ -10,6 +10,9 @@ use s3s::{S3Error, S3Result, s3_error};
 
 /// SDKs sign chunks of 64 KiB to 1 MiB.
 const MAX_SIGNED_BYTES: u64 = 16 << 20;
+
+/// Pieces of a signed chunk are gathered until they have this size.
+const PIECE_BYTES: usize = 8 << 10;
 
 const MAX_LINE_BYTES: usize = 256;
 
@@ -29,6 +32,7 @@ pub struct Chunks {
     is_signed: bool,
     expected: Expected,
     line: Vec<u8>,
+    gathered: Vec<u8>,
 }
 
 fn malformed() -> S3Error {
@@ -37,11 +41,23 @@ fn malformed() -> S3Error {
 
 impl Chunks {
     pub fn new(is_signed: bool) -> Chunks {
-        Chunks { is_signed, expected: Expected::Header, line: Vec::new() }
+        Chunks { is_signed, expected: Expected::Header, line: Vec::new(), gathered: Vec::new() }
+    }
+
+    pub fn is_signed(&self) -> bool {
+        self.is_signed
     }
 
     pub fn is_complete(&self) -> bool {
         self.expected == Expected::Trailers
+    }
+
+    /// What is still to come of a chunk that `s3s` will keep.
+    pub fn signed_bytes_left(&self) -> usize {
+        match self.expected {
+            Expected::Data(left) if self.is_signed => left as usize,
+            _ => 0,
+        }
     }
 
     /// Takes bytes from the front of `input`, which must not be empty, and adds at most three pieces to `output`.
@@ -53,7 +69,15 @@ impl Chunks {
                 let left = left - data.len() as u64;
                 self.expected = if left == 0 { Expected::LineEnd } else { Expected::Data(left) };
                 match self.is_signed {
-                    true => output.push_back(data),
+                    true if self.gathered.is_empty() && (left == 0 || data.len() >= PIECE_BYTES) => {
+                        output.push_back(data);
+                    }
+                    true => {
+                        self.gathered.extend_from_slice(&data);
+                        if left == 0 || self.gathered.len() >= PIECE_BYTES {
+                            output.push_back(std::mem::take(&mut self.gathered).into());
+                        }
+                    }
                     false => output.extend([format!("{:x}\r\n", data.len()).into(), data, "\r\n".into()]),
                 }
             }
@@ -114,6 +138,15 @@ mod tests {
         for piece_bytes in 1..=body.len() {
             assert_eq!(passed(true, body, piece_bytes).unwrap(), (body.into(), true));
         }
+    }
+
+    #[test]
+    fn a_signed_chunk_that_trickles_is_passed_on_in_few_pieces() {
+        let (mut chunks, mut output) = (Chunks::new(true), VecDeque::new());
+        for byte in [b"4000;s\r\n".as_slice(), &[0; 2 * PIECE_BYTES]].concat() {
+            chunks.step(&mut vec![byte].into(), &mut output).unwrap();
+        }
+        assert_eq!(Vec::from_iter(output.iter().map(Bytes::len)), [8, PIECE_BYTES, PIECE_BYTES]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::screen::check_headers;
 pub const MAX_FORM_BYTES: usize = 32 << 20;
 
 /// Of the fields before the file, as at S3.
-const MAX_FIELD_BYTES: usize = 20 << 10;
+pub const MAX_FIELD_BYTES: usize = 20 << 10;
 
 /// What `${filename}` in the key stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,9 +5,8 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_budget::{Busy, Client, Slot};
 use tokio::sync::{mpsc, watch};
-
-use crate::node::descriptors::Slot;
 
 /// Held by everything that must end before the ports are closed.
 #[derive(Clone, Debug)]
@@ -15,7 +14,8 @@ pub struct DrainGuard {
     closing: watch::Receiver<bool>,
     held: mpsc::Sender<Infallible>,
     /// The room that a connection takes.
-    _slot: Option<Arc<Slot>>,
+    slot: Option<Arc<Slot>>,
+    _busy: Option<Arc<Busy>>,
 }
 
 impl DrainGuard {
@@ -25,7 +25,17 @@ impl DrainGuard {
 
     /// For a connection that takes this room until it has ended.
     pub fn with_slot(&self, slot: Slot) -> DrainGuard {
-        DrainGuard { _slot: Some(Arc::new(slot)), ..self.clone() }
+        DrainGuard { slot: Some(Arc::new(slot)), ..self.clone() }
+    }
+
+    /// The connection counts as busy until it has ended.
+    pub fn hold(&mut self, busy: Busy) {
+        self._busy = Some(Arc::new(busy));
+    }
+
+    /// Of a connection with a slot; otherwise one that no bound knows.
+    pub fn client(&self) -> Client {
+        self.slot.as_ref().map_or_else(Client::default, |slot| slot.client().clone())
     }
 
     /// Completes when the holder is to end.
@@ -58,7 +68,12 @@ pub struct WeakDrainGuard {
 
 impl WeakDrainGuard {
     pub fn open(&self) -> Option<DrainGuard> {
-        Some(DrainGuard { closing: self.closing.clone(), held: self.open.upgrade()?, _slot: None })
+        Some(DrainGuard {
+            closing: self.closing.clone(),
+            held: self.open.upgrade()?,
+            slot: None,
+            _busy: None,
+        })
     }
 }
 
@@ -72,7 +87,7 @@ pub struct Drain {
 pub fn open() -> (Drain, DrainGuard) {
     let (closing, is_closing) = watch::channel(false);
     let (held, open) = mpsc::channel(1);
-    (Drain { closing, open }, DrainGuard { closing: is_closing, held, _slot: None })
+    (Drain { closing, open }, DrainGuard { closing: is_closing, held, slot: None, _busy: None })
 }
 
 impl Drain {

@@ -30,6 +30,9 @@ use crate::services::connection::ConnectionInfo;
 /// How long a client may take for the headers of a request.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Of the first line and the headers of a request. A token can take some kilobytes.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+
 /// Bytes that are read before the library takes them.
 const BUFFER_BYTES: usize = 16 << 10;
 
@@ -52,7 +55,7 @@ pub async fn serve(
     let (received, buffer) = tokio::io::simplex(BUFFER_BYTES);
     let socket = tokio::io::join(io::Cursor::new(begun).chain(received), write);
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
+    builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT).max_header_size(MAX_HEAD_BYTES);
     let (held, mut holders) = mpsc::channel::<Infallible>(1);
     let weak = held.downgrade();
     let app = tower::service_fn(move |mut request: Request<Incoming>| {

@@ -6,6 +6,9 @@
 //! | anything else | HTTP/1, on the main runtime |
 //!
 //! Ports without gRPC speak HTTP/1 only. Those for clients accept nothing before the node is [ready](crate::node::readiness).
+//!
+//! When a port's share of descriptors is used up, a connection is closed for a new one if it has not begun to speak. At the S3 ports that
+//! holds until a request has a valid signature.
 
 use std::convert::Infallible;
 use std::io;
@@ -13,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use quorate_budget::{Connections, Slot, Standing};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -28,7 +32,6 @@ use super::socket::Socket;
 use super::tls::Acceptor;
 use super::worker::{self, Accepted};
 use crate::group::Group;
-use crate::node::descriptors::Slots;
 use crate::node::groups::GroupId;
 use crate::node::peers::tunnel::{Purpose, TakeTunnel};
 
@@ -41,10 +44,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
 /// How long a new client may take for its handshake and the beginning of its first request while the ports are closed.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How often S3 connections that are idle or have stalled are looked for while the ports are closed.
+const INACTIVE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The open client ports of a node. When this is dropped, they are closed at once.
 pub struct ClientPorts {
     ports: Drain,
     connections: Drain,
+    /// The same of S3, which are closed before the others.
+    s3_ports: Drain,
+    s3_connections: Drain,
+    s3_slots: Arc<Connections>,
     _server: Arc<Server>,
 }
 
@@ -83,7 +93,7 @@ impl PortOpener {
     /// Serve clients of a keyspace. Returns `None` if the node is closing its ports.
     pub fn open(&self, keyspace: &str, id: GroupId, port: Port) -> Option<AbortHandle> {
         let (ports, connections) = (self.ports.open()?, self.connections.open()?);
-        let slots = Arc::clone(&self.router.cluster.node.client_slots);
+        let slots = Arc::clone(&self.router.cluster.node.descriptors.clients);
         let service = Service::of(&port, &self.server, self.router.to(keyspace, id));
         let accepting = Accepting { service, slots, open: connections };
         Some(self.runtime.spawn(accepting.run(port, ports)).abort_handle())
@@ -115,14 +125,17 @@ impl ClientPorts {
         let server = Arc::new(Server { workers, accepted: 0.into() });
         let (port_closer, open_port) = open();
         let (connection_closer, open_connection) = open();
+        let ((s3_ports, open_s3_port), (s3_connections, open_s3)) = (open(), open());
+        let descriptors = &group.node.descriptors;
         for port in ports {
-            let slots = match port.content {
-                Content::Clients | Content::Http | Content::S3 => &group.node.client_slots,
-                Content::Metrics => &group.node.monitor_slots,
+            let (slots, of_port, of_connections) = match port.content {
+                Content::Clients | Content::Http => (&descriptors.clients, &open_port, &open_connection),
+                Content::Metrics => (&descriptors.monitors, &open_port, &open_connection),
+                Content::S3 => (&descriptors.s3, &open_s3_port, &open_s3),
             };
             let service = Service::of(&port, &server, router.clone());
-            let accepting = Accepting { service, slots: Arc::clone(slots), open: open_connection.clone() };
-            runtime.spawn(accepting.run(port, open_port.clone()));
+            let accepting = Accepting { service, slots: Arc::clone(slots), open: of_connections.clone() };
+            runtime.spawn(accepting.run(port, of_port.clone()));
         }
         let tunnels = Service {
             server: Arc::clone(&server),
@@ -139,11 +152,30 @@ impl ClientPorts {
             ports: open_port.downgrade(),
             connections: open_connection.downgrade(),
         };
-        let ports = ClientPorts { ports: port_closer, connections: connection_closer, _server: server };
-        (ports, opener, threads)
+        let (ports, connections, s3_slots) = (port_closer, connection_closer, Arc::clone(&descriptors.s3));
+        (
+            ClientPorts { ports, connections, s3_ports, s3_connections, s3_slots, _server: server },
+            opener,
+            threads,
+        )
     }
 
-    /// Close the ports gracefully: accept no more connections, tell clients to make new calls elsewhere (GOAWAY), and wait
+    /// Close the S3 ports, and wait for the requests in progress there. Returns false if some have not finished after `timeout`.
+    pub async fn close_s3(&mut self, timeout: Duration) -> bool {
+        self.s3_ports.close(BEGIN_TIMEOUT).await;
+        let end_inactive = async {
+            loop {
+                tokio::time::sleep(INACTIVE_INTERVAL).await;
+                self.s3_slots.end_inactive();
+            }
+        };
+        tokio::select! {
+            has_finished = self.s3_connections.close(timeout) => has_finished,
+            never = end_inactive => never,
+        }
+    }
+
+    /// Close the other ports gracefully: accept no more connections, tell clients to make new calls elsewhere (GOAWAY), and wait
     /// until the running ones have finished. Returns false if some have not after `timeout`: their connections are closed when
     /// this is dropped.
     pub async fn close(&mut self, timeout: Duration) -> bool {
@@ -169,7 +201,7 @@ fn take_tunnels(service: Service, runtime: Handle, open: WeakDrainGuard) -> Take
 /// The accept loop of a port.
 struct Accepting {
     service: Service,
-    slots: Arc<Slots>,
+    slots: Arc<Connections>,
     open: DrainGuard,
 }
 
@@ -190,7 +222,7 @@ impl Accepting {
         }
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, self.accept(&port)).await;
         while let Ok(socket) = port.accept_waiting() {
-            self.serve(socket);
+            self.serve(socket, self.slots.try_admit());
         }
         // Before `open`: who waits for that relies on it.
         drop(port);
@@ -199,7 +231,7 @@ impl Accepting {
     async fn accept(&self, port: &Port) -> Infallible {
         loop {
             match port.accept().await {
-                Ok(socket) => self.serve(socket),
+                Ok(socket) => self.serve(socket, self.slots.admit().await),
                 Err(error) => {
                     // Out of file descriptors, for example: existing connections continue, new ones wait a little.
                     tracing::warn!("a client's connection cannot be accepted: {error}");
@@ -209,9 +241,9 @@ impl Accepting {
         }
     }
 
-    fn serve(&self, socket: Socket) {
+    fn serve(&self, socket: Socket, slot: Option<Slot>) {
         // Without a slot it is closed.
-        if let Some(slot) = self.slots.take() {
+        if let Some(slot) = slot {
             tokio::spawn(connect(self.service.clone(), socket, self.open.with_slot(slot)));
         }
     }
@@ -224,6 +256,7 @@ async fn connect(service: Service, socket: Socket, mut open: DrainGuard) {
         let begun = if content == Content::Clients { read_preface(&mut socket).await? } else { Vec::new() };
         Ok::<_, io::Error>((socket, info, begun))
     };
+    let client = open.client();
     let timeout = tokio::time::sleep(BEGIN_TIMEOUT);
     let too_late = async {
         open.closing().await;
@@ -232,7 +265,13 @@ async fn connect(service: Service, socket: Socket, mut open: DrainGuard) {
     let begun = tokio::select! {
         begun = begin => begun,
         () = too_late => return,
+        () = client.ended() => return,
     };
+    if content != Content::S3 {
+        // It may watch for hours, so it never counts as idle.
+        client.set_standing(Standing::Known);
+        open.hold(client.begin_request());
+    }
     match begun {
         Ok((socket, info, begun)) if begun == PREFACE => {
             let turn = server.accepted.fetch_add(1, Ordering::Relaxed);
@@ -241,7 +280,7 @@ async fn connect(service: Service, socket: Socket, mut open: DrainGuard) {
         }
         Ok((socket, ..)) if content == Content::S3 => {
             if let Some(store) = router.cluster.object_store() {
-                s3::serve(&store, socket, open);
+                s3::serve(&store, socket, client, open);
             }
         }
         Ok((socket, info, begun)) => http1::serve(router, content, socket, info, begun, open).await,

@@ -3,6 +3,7 @@
 //! Prometheus has two text formats, and a scraper names those it takes. They differ in what a counter is called: its samples
 //! end in `_total` in both, its description in the older one only.
 
+mod budgets;
 mod calls;
 mod family;
 mod files;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use quorate_budget::{Client, Paced};
 
 use super::drain::DrainGuard;
 use super::socket::Socket;
@@ -16,18 +17,31 @@ use crate::files::ObjectStore;
 /// do not send a request on one that is being closed.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// Of the first line and the headers of a request, which anybody can make the member keep. S3 takes 8 KiB of headers.
+const MAX_HEAD_BYTES: usize = 32 << 10;
+
+/// What the system keeps for a client before it can send it. Without a bound that is megabytes, and a slow reader seems to stall
+/// while it works through them.
+const MAX_UNSENT_BYTES: u32 = 512 << 10;
+
 /// Serve a connection until it ends.
-pub fn serve(store: &Arc<ObjectStore>, socket: Socket, mut open: DrainGuard) {
+pub fn serve(store: &Arc<ObjectStore>, socket: Socket, client: Client, mut open: DrainGuard) {
     let s3 = store.s3.clone();
     store.runtime.spawn(async move {
         let Ok(socket) = socket.adopt() else { return };
-        let service = service_fn(|request| async { Ok::<_, Infallible>(s3.call(request).await) });
+        socket.limit_unsent(MAX_UNSENT_BYTES);
+        let service = service_fn(|request| async { Ok::<_, Infallible>(s3.call_from(&client, request).await) });
         let mut builder = http1::Builder::new();
         // Vectored writes, or every block of a download would be copied.
         builder.writev(true).timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
-        let connection = builder.serve_connection(TokioIo::new(socket), service);
-        if let Err(error) = open.run(connection, http1::Connection::graceful_shutdown).await {
-            tracing::debug!("an S3 client's connection ends: {error}");
+        builder.max_header_size(MAX_HEAD_BYTES);
+        let connection = builder.serve_connection(TokioIo::new(Paced::new(socket, &client)), service);
+        tokio::select! {
+            biased;
+            result = open.run(connection, http1::Connection::graceful_shutdown) => if let Err(error) = result {
+                tracing::debug!("an S3 client's connection ends: {error}");
+            },
+            () = client.ended() => tracing::debug!("an S3 client's connection is closed to make room"),
         }
     });
 }

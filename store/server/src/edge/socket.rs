@@ -56,6 +56,16 @@ impl Socket {
         })
     }
 
+    /// Have writes wait while the system holds so many bytes that it cannot send yet. Where it has no such option, nothing changes.
+    pub fn limit_unsent(&self, bytes: u32) {
+        match self {
+            #[cfg(target_os = "linux")]
+            Socket::Tcp(stream) => _ = SockRef::from(stream).set_tcp_notsent_lowat(bytes),
+            Socket::Tls(stream) => stream.get_ref().0.limit_unsent(bytes),
+            _ => {}
+        }
+    }
+
     /// Register the socket with the runtime that calls this, so that its events cross no threads.
     ///
     /// # Errors

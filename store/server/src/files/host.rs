@@ -12,7 +12,7 @@ use quorate_files::{
 };
 use quorate_group::Now;
 use quorate_keyspace::request::level_of;
-use quorate_kv::{Directory, KeyspaceChange, Members};
+use quorate_kv::{Directory, GroupKind, KeyspaceChange, Members};
 use quorate_protocol::NodeId;
 use tokio::runtime::Handle;
 
@@ -22,6 +22,7 @@ use super::folder::Folder;
 use super::links::Links;
 use super::scrub_file;
 use crate::group::Group;
+use crate::node::Shortage;
 use crate::node::groups::FIRST_GROUP;
 use crate::replica::ticks;
 
@@ -66,6 +67,17 @@ impl NodeHost {
     fn bucket(&self, id: u32) -> Result<Arc<BucketReplica>, Error> {
         self.buckets.read().get(&id).cloned().ok_or(Error::NotHere)
     }
+
+    async fn check_room(&self, change: &KeyspaceChange) -> Result<(), Error> {
+        let KeyspaceChange::CreateAll { kind: GroupKind::Bucket, groups, .. } = change else { return Ok(()) };
+        for (_, members) in groups {
+            self.cluster.check_room(members).await.map_err(|refusal| match refusal.shortage {
+                Shortage::Descriptors => Error::NoDescriptors,
+                Shortage::Threads => Error::NoThreads,
+            })?;
+        }
+        Ok(())
+    }
 }
 
 impl Host for NodeHost {
@@ -87,6 +99,7 @@ impl Host for NodeHost {
 
     fn change_directory(&self, change: KeyspaceChange) -> Task<'_, Result<(), Error>> {
         Box::pin(async {
+            self.check_room(&change).await?;
             let (cluster, command) = (&self.cluster, quorate_kv::Command::Keyspace(change));
             let deadline = cluster.deadline(Some(LEVEL_TIMEOUT));
             while cluster.node.level.get() < level_of(&command) {

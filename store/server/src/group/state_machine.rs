@@ -145,6 +145,7 @@ impl Host for Group {
             },
             PeerRequest::HashKv { applied, revision } => self.hash_here(applied, revision),
             PeerRequest::Levels => PeerResponse::Levels(self.levels()),
+            PeerRequest::Room => self.room_here(),
             PeerRequest::Rest { .. } | PeerRequest::InGroup { .. } => PeerResponse::Unsupported,
         }
     }

@@ -1,12 +1,17 @@
 //! File descriptors, shared out so that no number of connections can take those that the log and the state need.
 //!
-//! A node that cannot open the next segment of its log must stop. So connections are counted against the process's limit,
-//! and what is above their share is closed at once, with one warning.
+//! A node that cannot open the next segment of its log must stop. So everything that takes descriptors in numbers is counted against the
+//! process's limit. Fixed shares go to the node itself, to threads that read blocks, to peers and to monitors. Of the rest the groups take
+//! what they need, up to three quarters, and connections get what they leave. The S3 ports have half of that, so that their clients and
+//! those of the keyspaces cannot shut each other out.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use quorate_budget::{Connections, Timeouts, Usage};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::config::Config;
 
 /// For the log, the state, images, links to peers, listeners and the runtime.
 const RESERVED: usize = 64;
@@ -21,31 +26,88 @@ const PER_PEER: usize = 2;
 /// have taken theirs is not restarted for its silence.
 const MAX_MONITORS: usize = 64;
 
+/// Blocks that are read at a time, at most. Each read opens a file.
+const MAX_FOR_DISK: usize = 64;
+
+/// Connections to the S3 ports without a verified signature, at most. Each can make the node keep some 100 KB.
+const MAX_S3_STRANGERS: usize = 2048;
+
+/// A node that no client can reach is of no use, whatever the limit.
+const MIN_CONNECTIONS: usize = 8;
+
 #[derive(Debug)]
 pub struct Descriptors {
-    pub clients: Arc<Slots>,
+    pub clients: Arc<Connections>,
+    pub s3: Arc<Connections>,
     /// Whoever asks for metrics and health on `--listen-metrics-urls`.
-    pub monitors: Arc<Slots>,
+    pub monitors: Arc<Connections>,
     pub peers: Arc<Slots>,
+    /// For groups, clients and S3.
+    pool: usize,
+    has_s3: bool,
+    of_groups: AtomicUsize,
 }
 
 impl Descriptors {
-    /// Raise the process's limit as far as it may, and take the share of one of its `nodes`.
-    pub fn of_process(nodes: usize) -> Self {
-        Descriptors::within(raise_file_limit() / nodes.max(1))
+    /// Raise the process's limit as far as it may, and take the share of one of its nodes.
+    pub fn of_process(config: &Config) -> Self {
+        let mut timeouts = Timeouts::default();
+        if !config.s3_stall_timeout.is_zero() {
+            timeouts.stall = config.s3_stall_timeout;
+        }
+        let has_s3 = !config.files.listen_s3_urls.is_empty();
+        Descriptors::within(limit_of_node(config.nodes_in_process), has_s3, timeouts)
     }
 
-    fn within(limit: usize) -> Self {
-        let peers = (limit / 16).clamp(8, MAX_PEERS);
-        // A node that no client can reach is of no use, whatever the limit.
-        let monitors = (limit / 64).clamp(8, MAX_MONITORS);
-        let clients = limit.saturating_sub(RESERVED + PER_PEER * peers + monitors).max(8);
-        Descriptors {
-            clients: Slots::new("clients", clients),
-            monitors: Slots::new("monitors", monitors),
+    fn within(limit: usize, has_s3: bool, s3_timeouts: Timeouts) -> Self {
+        let peers = (limit / 16).clamp(MIN_CONNECTIONS, MAX_PEERS);
+        let monitors = (limit / 64).clamp(MIN_CONNECTIONS, MAX_MONITORS);
+        let descriptors = Descriptors {
+            clients: Connections::new("clients", 0, usize::MAX, Timeouts::default()),
+            s3: Connections::new("S3 clients", 0, MAX_S3_STRANGERS, s3_timeouts),
+            monitors: Connections::new("monitors", monitors, usize::MAX, Timeouts::default()),
             peers: Slots::new("peers", peers),
-        }
+            pool: limit.saturating_sub(RESERVED + disk_share(limit) + PER_PEER * peers + monitors),
+            has_s3,
+            of_groups: 0.into(),
+        };
+        descriptors.set_of_groups(0);
+        descriptors
     }
+
+    /// The groups other than the first have so many files and ports open.
+    pub fn set_of_groups(&self, count: usize) {
+        self.of_groups.store(count, Ordering::Relaxed);
+        // Kept free, so that a new group need not wait until connections have ended.
+        let spare = (self.pool / 32).max(8);
+        let connections = self.pool.saturating_sub(count + spare);
+        let s3 = if self.has_s3 { (connections / 2).max(MIN_CONNECTIONS) } else { 0 };
+        self.s3.set_limit(s3);
+        self.clients.set_limit(connections.saturating_sub(s3).max(MIN_CONNECTIONS));
+    }
+
+    pub fn of_groups(&self) -> Usage {
+        Usage { used: self.of_groups.load(Ordering::Relaxed), limit: self.pool / 4 * 3, ..Usage::default() }
+    }
+
+    /// Returns true if the groups may open so many more.
+    pub fn has_room(&self, more: usize) -> bool {
+        let Usage { used, limit, .. } = self.of_groups();
+        used + more <= limit && used + more + self.clients.usage().used + self.s3.usage().used <= self.pool
+    }
+}
+
+/// Blocks that one of the process's `nodes` may read at a time.
+pub fn for_disk(nodes: usize) -> usize {
+    disk_share(limit_of_node(nodes))
+}
+
+fn disk_share(limit: usize) -> usize {
+    (limit / 16).clamp(4, MAX_FOR_DISK)
+}
+
+fn limit_of_node(nodes: usize) -> usize {
+    raise_file_limit() / nodes.max(1)
 }
 
 /// The soft limit of open files becomes the hard one, as in programs written in Go. Returns it.
@@ -57,7 +119,7 @@ pub fn raise_file_limit() -> usize {
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// Room for a number of connections.
+/// Room for a number of connections that threads serve.
 #[derive(Debug)]
 pub struct Slots {
     of: &'static str,
@@ -107,14 +169,33 @@ impl Drop for Slot {
 mod tests {
     use super::*;
 
+    fn within(limit: usize) -> Descriptors {
+        Descriptors::within(limit, true, Timeouts::default())
+    }
+
     #[test]
     fn connections_leave_descriptors_for_everything_else() {
-        for limit in [100, 256, 1_024, 65_536] {
-            let Descriptors { clients, monitors, peers } = Descriptors::within(limit);
-            assert!(clients.max + monitors.max + PER_PEER * peers.max + RESERVED <= limit, "{limit}");
+        for (limit, groups) in [(256, 0), (256, 100), (1_024, 250), (65_536, 10_000)] {
+            let all = within(limit);
+            assert!(all.has_room(groups), "{limit}");
+            all.set_of_groups(groups);
+            let connections: usize =
+                [all.clients, all.s3, all.monitors].map(|it| it.usage().limit).iter().sum();
+            assert!(
+                connections + groups + PER_PEER * all.peers.max + disk_share(limit) + RESERVED <= limit,
+                "{limit}"
+            );
         }
-        assert_eq!(Descriptors::within(usize::MAX).peers.max, MAX_PEERS);
-        assert_eq!(Descriptors::within(20).clients.max, 8);
+        assert_eq!(within(usize::MAX).peers.max, MAX_PEERS);
+        assert_eq!(within(20).clients.usage().limit, MIN_CONNECTIONS);
+    }
+
+    #[test]
+    fn groups_take_no_descriptor_that_a_connection_has() {
+        let all = within(1_024);
+        assert!(all.has_room(500) && !all.has_room(600));
+        let _open: Vec<_> = (0..1_024).map_while(|_| all.clients.try_admit()).collect();
+        assert!(all.has_room(250) && !all.has_room(500));
     }
 
     #[test]

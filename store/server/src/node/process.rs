@@ -19,10 +19,7 @@ pub struct Usage {
 
 /// Reads Linux's `/proc`.
 pub fn usage() -> Usage {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The second field is the command in parentheses and may hold spaces.
-    let fields: Vec<&str> = stat.rsplit(") ").next().unwrap_or_default().split(' ').collect();
-    let field = |n: usize| fields.get(n - 3).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
+    let field = stat();
     let seconds = |ticks: i64| ticks as f64 / rustix::param::clock_ticks_per_second().max(1) as f64;
     let limit = |of| getrlimit(of).current.map_or(i64::MAX, |limit| limit.min(i64::MAX as u64) as i64);
     Usage {
@@ -34,6 +31,19 @@ pub fn usage() -> Usage {
         open_files: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as i64),
         max_files: limit(Resource::Nofile),
     }
+}
+
+pub fn thread_count() -> usize {
+    usize::try_from(stat()(20)).unwrap_or(0)
+}
+
+/// The fields of `/proc/self/stat`, by their numbers in proc(5), from the third on.
+fn stat() -> impl Fn(usize) -> i64 {
+    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // The second field is the command in parentheses and may hold spaces.
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
+    let fields: Vec<i64> = fields.map(|text| text.parse().unwrap_or(0)).collect();
+    move |n| fields.get(n - 3).copied().unwrap_or(0)
 }
 
 /// When the system was started, in unix time.

@@ -14,6 +14,7 @@ use quorate_storage::{ImageReader, StorageError};
 use super::Replica;
 use super::checkpoint::checkpoint;
 use super::handles::AnyMachine;
+use crate::node::threads;
 
 /// How long to wait for a disconnected peer before the core is told that no image can be sent.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,8 +22,8 @@ const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Stage an image for a peer, on a thread of its own, and tell the core which entry it ends with.
 pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId) {
-    let (replica, machine) = (Arc::clone(replica), Arc::clone(machine));
-    std::thread::spawn(move || {
+    let (asking, replica, machine) = (replica, Arc::clone(replica), Arc::clone(machine));
+    let started = threads::spawn(move || {
         let pinned = if wait_connected(&replica, to) { pin(&replica, &machine) } else { Ok(None) };
         match pinned {
             Ok(Some((image, id, membership))) => {
@@ -37,6 +38,10 @@ pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId
             }
         }
     });
+    if let Err(error) = started {
+        tracing::warn!(to = to.0, "a snapshot is made later: {error}");
+        asking.orderer().image_staged(to, None);
+    }
 }
 
 /// Without this, every new entry would cost a checkpoint for as long as a peer is down that needs a snapshot.

@@ -33,7 +33,7 @@ pub(super) fn status_of(error: Error) -> Status {
         Error::NoSuchBucket | Error::NoSuchKey => Code::NotFound,
         Error::BucketExists => Code::AlreadyExists,
         Error::Overlap | Error::InvalidKey | Error::TooLarge => Code::InvalidArgument,
-        Error::Full | Error::Overloaded => Code::ResourceExhausted,
+        Error::Full | Error::Overloaded | Error::NoDescriptors | Error::NoThreads => Code::ResourceExhausted,
         Error::Unavailable | Error::NotHere | Error::Unreadable => Code::Unavailable,
         Error::Damaged => Code::DataLoss,
         _ => Code::FailedPrecondition,

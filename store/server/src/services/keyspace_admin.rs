@@ -175,6 +175,11 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let (caller, pb::KeyspaceCreateRequest { name, settings }) = self.admit(request)?;
         let (settings, write_quorum) = (self::settings(settings)?, caller.as_node().view.write_quorum());
         let replicas = placement::choose(&caller.members(), &caller.directory(), settings.wanted_replicas());
+        caller.check_cluster()?;
+        if caller.directory().get(&name).is_none() {
+            let room = caller.as_node().check_room(&replicas).await;
+            room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
+        }
         let change = KeyspaceChange::Create { name: name.clone(), settings, write_quorum, replicas };
         let created = caller.change_keyspace(&name, change).await?;
         let keyspace = caller.wait_for_leader(created).await?;

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use crossbeam_channel::{bounded, unbounded};
 use parking_lot::Mutex;
+use quorate_budget::Memory;
 use quorate_protocol::NodeId;
 use quorate_wal::{RealDisk, Wal};
 use tokio::runtime::Handle;
@@ -26,7 +27,7 @@ use crate::config::{AuthToken, Config};
 use crate::edge::listener::ClientPorts;
 use crate::files::{self, Folder, RunningFiles};
 use crate::group::Scope;
-use crate::node::descriptors::Descriptors;
+use crate::node::descriptors::{Descriptors, raise_file_limit};
 use crate::node::identity::Identity;
 use crate::node::jwt::Jwt;
 use crate::node::level::Level;
@@ -39,6 +40,7 @@ use crate::node::peers::registry::{Local, Peers};
 use crate::node::peers::stream::PeerTls;
 use crate::node::readiness::Readiness;
 use crate::node::stop_signal::{StopReason, StopSignal};
+use crate::node::threads::ThreadBudget;
 use crate::node::{KeyspacesInput, NodeContext};
 use crate::replica::consensus::Core;
 
@@ -48,6 +50,8 @@ pub fn start<C: Core>(config: Config) -> Result<Node, StartError> {
 }
 
 fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> Result<Node, StartError> {
+    // Before the states of all groups are opened.
+    raise_file_limit();
     let signer = signer(&config)?;
     // A node that has to ask others does so before they can reach it.
     let asked = match config.has_run() {
@@ -62,7 +66,8 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     let Ports { runtime, clients, peers, handshakes } = Ports::bind(&config)?;
     let found = asked.map_or_else(|| bootstrap(&config, protocol), Ok)?;
     let (Opened { identity, wal, groups, promises, .. }, folder) = open_disks(&config, protocol, found)?;
-    let files_runtime = files::runtime().map_err(io("cannot start the threads of the object store"))?;
+    let files_runtime =
+        files::runtime(&config).map_err(io("cannot start the threads of the object store"))?;
 
     let level = Arc::new(Level::new(wal.level()));
     let (node, inputs) = context(config, protocol, identity, level, signer, peer_tls, runtime.handle());
@@ -136,7 +141,10 @@ fn context(
     let ((log, log_inputs), (keyspaces, keyspaces_inputs)) = (mailbox(), mailbox());
     let (reasons, stop_reasons) = unbounded();
     let known_groups = Arc::default();
-    let descriptors = Descriptors::of_process(config.nodes_in_process);
+    let descriptors = Descriptors::of_process(&config);
+    let memory = Some(config.request_memory_bytes)
+        .filter(|bytes| *bytes > 0)
+        .map_or_else(Memory::default, Memory::new);
     let metrics = Metrics::new(config.has_extensive_metrics);
     let node = Arc::new(NodeContext {
         peers: Arc::new(Peers::new(
@@ -144,8 +152,9 @@ fn context(
             Arc::clone(&known_groups),
             peer_tls,
             config.snapshot_rate_bytes,
-            descriptors.peers,
+            Arc::clone(&descriptors.peers),
         )),
+        threads: ThreadBudget::new(config.nodes_in_process),
         config,
         identity,
         level,
@@ -158,8 +167,9 @@ fn context(
         stop_signal: StopSignal::new(reasons),
         readiness: Readiness::default(),
         shutdown: Arc::default(),
-        client_slots: descriptors.clients,
-        monitor_slots: descriptors.monitors,
+        descriptors,
+        memory,
+        waiting_replicas: 0.into(),
         started: Instant::now(),
     });
     (node, Inputs { log: log_inputs, keyspaces: keyspaces_inputs, stop_reasons })

@@ -97,6 +97,10 @@ impl RunningGroup {
         RunningGroup { replica, stop, threads: threads.list, tasks }
     }
 
+    pub fn thread_count(&self) -> usize {
+        self.threads.len()
+    }
+
     /// Tell its threads and tasks to end.
     pub fn stop(&self) {
         self.tasks.iter().for_each(AbortHandle::abort);
@@ -120,6 +124,8 @@ pub struct Threads {
 }
 
 impl Threads {
+    /// # Panics
+    /// The system has no thread. Before a replica starts, the node's budget has made sure that it has.
     pub fn spawn(&mut self, name: &str, work: impl FnOnce() + Send + 'static) {
         let work: Job = Box::new(work);
         let name = format!("{name} {}", self.member);

@@ -8,12 +8,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
 use quorate_group::cluster::{Action, Balancer, Cluster, Origin, Replicas, Stored};
 use quorate_kv::{Command, Directory, GroupKind, Keyspace, KeyspaceChange};
 use quorate_protocol::{Index, NodeId, Recovered};
+use quorate_storage::StorageError;
+use rustix::io::Errno;
 use tokio::task::{AbortHandle, JoinHandle};
 
 use super::data_dir::{self, OpenedGroup};
@@ -21,15 +24,16 @@ use super::error::StartError;
 use super::groups::{RunningGroups, StartGroup};
 use super::kinds;
 use super::ports::bind_keyspace;
+use super::waiting::Waiting;
 use crate::edge::listener::PortOpener;
 use crate::edge::tls::Handshakes;
 use crate::files::BucketReplicas;
 use crate::group::Group;
 use crate::group::routes::RemoteKeyspace;
-use crate::node::KeyspacesInput;
 use crate::node::groups::{FIRST_GROUP, GroupId};
 use crate::node::log_input::LogInput;
 use crate::node::mailbox::Receiver;
+use crate::node::{KeyspacesInput, Shortage};
 use crate::replica::consensus::run_clock;
 use crate::replica::ticks::TICK;
 
@@ -56,6 +60,7 @@ pub struct KeyspaceManager {
     directory: Arc<Directory>,
     /// Found in the data directory, and not started yet.
     found: BTreeMap<GroupId, OpenedGroup>,
+    waiting: Waiting,
     /// Of replicas that were here.
     promises: BTreeMap<GroupId, Recovered>,
     /// Of all keyspaces, by name.
@@ -80,6 +85,8 @@ impl KeyspaceManager {
     ) -> Self {
         let found: BTreeMap<_, _> = found.map(|group| (group.id, group)).collect();
         let stored = found.values().map(|group| (group.id, Stored::of(&group.recovered, true)));
+        cluster.node.threads.measure();
+        cluster.node.descriptors.set_of_groups(found.len());
         KeyspaceManager {
             cluster: Arc::clone(cluster),
             buckets: Arc::clone(buckets),
@@ -92,6 +99,7 @@ impl KeyspaceManager {
             balancer: Balancer::default(),
             directory: Arc::default(),
             found,
+            waiting: Waiting::default(),
             promises,
             ports: BTreeMap::new(),
             opener,
@@ -165,28 +173,32 @@ impl KeyspaceManager {
                 .keyspaces
                 .set_elsewhere(name, Some(elsewhere(name, keyspace.id, keyspace.serving().collect(), own)));
         }
-        let leaders = self.in_cluster(|cluster, _| cluster.leaders());
         let names: BTreeMap<GroupId, _> =
             directory.iter().map(|(name, keyspace)| (keyspace.id, (name, keyspace))).collect();
         for (id, action) in
             self.replicas.follow(&directory, Index(meta.applied_index), meta.members.is_removed(own))
         {
             match action {
-                Action::Start(origin) => {
-                    self.start(names[&id], origin, leaders.get(&id) == Some(&NodeId(own)))?
-                }
+                Action::Start(origin) => self.waiting.insert(id, origin),
                 Action::Retarget => _ = cluster.other(id).inspect(|replica| replica.update_target()),
                 Action::Suspend(is_suspended) => {
-                    _ = cluster.other(id).inspect(|replica| replica.orderer().suspend(is_suspended))
+                    self.waiting.suspend(id, is_suspended);
+                    cluster.other(id).inspect(|replica| replica.orderer().suspend(is_suspended));
                 }
                 Action::Leave => self.leave(names[&id].0, id)?,
                 Action::Delete => self.delete(id)?,
             }
         }
-        here.iter().for_each(|(name, _)| cluster.keyspaces.set_elsewhere(name, None));
+        self.start_waiting(&names)?;
+        for (name, keyspace) in here {
+            let others =
+                || elsewhere(name, keyspace.id, keyspace.serving().filter(|id| *id != own).collect(), own);
+            cluster.keyspaces.set_elsewhere(name, self.waiting.contains(keyspace.id).then(others));
+        }
         directory
             .of_kind(GroupKind::Keyspace)
             .for_each(|(name, keyspace)| self.apply_settings(name, keyspace));
+        self.count_descriptors();
         cluster.object_store().inspect(|store| store.files.on_directory());
         if self.replicas.begin_read() {
             self.cluster.node.runtime.spawn(async move {
@@ -198,6 +210,48 @@ impl KeyspaceManager {
             });
         }
         Ok(())
+    }
+
+    /// Start as many replicas as there is room for.
+    fn start_waiting(&mut self, names: &BTreeMap<GroupId, (&str, &Keyspace)>) -> Result<(), StartError> {
+        let (node, own) = (Arc::clone(&self.cluster.node), NodeId(self.cluster.member()));
+        let (leaders, mut shortage) = (self.in_cluster(|cluster, _| cluster.leaders()), None);
+        for (at, (id, origin)) in self.waiting.startable().into_iter().enumerate() {
+            // Other processes may have taken threads since they were last measured.
+            if at == 0 || !node.threads.has_room_for_replica() {
+                node.threads.measure();
+            }
+            if !node.threads.has_room_for_replica() {
+                shortage = Some(Shortage::Threads);
+                break;
+            }
+            self.count_descriptors();
+            let is_open = origin == Origin::Stored;
+            if !is_open && !node.descriptors.has_room(1) {
+                shortage = Some(Shortage::Descriptors);
+                continue;
+            }
+            match self.start(names[&id], origin, leaders.get(&id) == Some(&own)) {
+                Ok(()) => self.waiting.remove(id),
+                Err(error) if !is_open && is_out_of_descriptors(&error) => {
+                    shortage = Some(Shortage::Descriptors)
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if shortage.is_none() && node.threads.is_near_limit() {
+            node.threads.measure();
+        }
+        self.waiting.log(shortage);
+        node.waiting_replicas.store(self.waiting.count(), Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Each state is a file, and each port of a keyspace a socket.
+    fn count_descriptors(&self) {
+        let listeners: usize = self.ports.values().map(|port| port.listeners.len()).sum();
+        let states = self.cluster.others.read().len() + self.found.len();
+        self.cluster.node.descriptors.set_of_groups(states + listeners);
     }
 
     fn start(
@@ -221,6 +275,7 @@ impl KeyspaceManager {
             service,
             begins,
         );
+        node.threads.take(running.thread_count());
         self.groups.lock().push(running);
         first.others.write().insert(id, Arc::clone(&replica));
         replica.update_target();
@@ -286,6 +341,7 @@ impl KeyspaceManager {
     /// End the replica of a group, whether it runs or was only opened.
     fn end(&mut self, id: GroupId) {
         self.found.remove(&id);
+        self.waiting.remove(id);
         self.cluster.keyspaces.remove(id);
         self.cluster.others.write().remove(&id);
         let Some(mut running) = self.groups.lock().extract_if(.., |running| running.replica.id == id).next()
@@ -294,6 +350,7 @@ impl KeyspaceManager {
         };
         running.replica.fail_requests();
         running.stop();
+        self.cluster.node.threads.give_back(running.thread_count());
         running.join();
         self.cluster.node.groups.remove(id);
         running.replica.update_links();
@@ -345,6 +402,15 @@ impl KeyspaceManager {
             }
         }));
     }
+}
+
+/// Returns true if a new state could not be created although the budget had room: the system as a whole has a limit, too.
+fn is_out_of_descriptors(error: &StartError) -> bool {
+    let (StartError::State(StorageError::Io { source: error, .. }) | StartError::Io { error, .. }) = error
+    else {
+        return false;
+    };
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Members take turns to be the first choice, so that not one of them has all the work.

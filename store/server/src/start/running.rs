@@ -175,8 +175,21 @@ impl Node {
         self.all_groups().iter().for_each(|group| group.fail_requests());
     }
 
-    /// Stop in order: transfer the leadership, finish what is in progress, and make everything durable.
+    /// Transfers can take much longer than other requests. They are finished first, while the node still does all else.
+    fn finish_transfers(&mut self) {
+        let timeout = self.node.config.s3_stop_timeout;
+        if let (Some(runtime), Some(clients)) = (&self.runtime, &mut self.clients)
+            && !runtime.block_on(clients.close_s3(timeout))
+        {
+            tracing::warn!(
+                "S3 transfers have not finished within {timeout:?} (--s3-stop-timeout), and are cut"
+            );
+        }
+    }
+
+    /// Stop in order: finish transfers, transfer the leadership, finish what is in progress, and make everything durable.
     pub fn shutdown(mut self) {
+        self.finish_transfers();
         self.node.keyspaces.send(KeyspacesInput::Stop);
         if let Some(manager) = self.manager.take() {
             let _ = manager.join();

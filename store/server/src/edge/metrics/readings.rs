@@ -9,7 +9,7 @@ use quorate_api::version::{CLUSTER_VERSION, VERSION};
 use quorate_kv::Storage;
 
 use super::family::{Family, Labels, Value, one};
-use super::{calls, files, peers, replicas};
+use super::{budgets, calls, files, peers, replicas};
 use crate::group::Group;
 use crate::group::capacity::shown_bytes;
 use crate::node::NodeContext;
@@ -26,6 +26,7 @@ impl Readings {
         families.extend(files::families(group));
         families.extend(node(&group.node));
         families.extend(peers::families(&group.node));
+        families.extend(budgets::families(&group.node));
         families.extend(usage());
         families.extend(calls::families(&group.node.metrics.rpcs));
         families.iter_mut().for_each(Family::sort);

@@ -17,6 +17,7 @@ use super::sender::dial;
 use super::socket::{read_some, write_all};
 use super::stream::Stream;
 use crate::node::groups::GroupId;
+use crate::node::threads;
 
 /// Between two attempts to send an image.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
@@ -38,22 +39,31 @@ impl Peers {
         *images.sending.entry(group).or_default() += 1;
         drop(images);
         let peers = Arc::clone(self);
-        std::thread::spawn(move || {
+        let started = threads::spawn(move || {
             let gone = || io::Error::new(io::ErrorKind::NotConnected, "it is no longer a peer");
             let addresses = peers.link(to).map(|link| link.addresses()).ok_or_else(gone);
             let sent = addresses.and_then(|at| peers.stream_image(group, to, &at, staged, &message));
             if let Err(error) = &sent {
                 tracing::warn!(to = to.0, "a snapshot did not arrive: {error}");
             }
-            if let Some(count) = peers.images.lock().sending.get_mut(&group) {
-                *count -= 1;
-            }
+            peers.end_sending(group);
             if sent.is_err() {
                 // The core tries again as soon as it is told.
                 std::thread::sleep(RETRY_INTERVAL);
             }
             peers.report_sent(group, to, sent.is_ok());
         });
+        if let Err(error) = started {
+            tracing::warn!(to = to.0, "a snapshot is sent later: {error}");
+            self.end_sending(group);
+            self.report_sent(group, to, false);
+        }
+    }
+
+    fn end_sending(&self, group: GroupId) {
+        if let Some(count) = self.images.lock().sending.get_mut(&group) {
+            *count -= 1;
+        }
     }
 
     fn report_sent(&self, group: GroupId, to: NodeId, ok: bool) {

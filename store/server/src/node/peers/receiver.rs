@@ -22,6 +22,7 @@ use super::tunnel::{Purpose, Tunnel};
 use crate::node::groups::{FIRST_GROUP, GroupHandle, GroupId};
 
 const READ_BYTES: usize = 64 << 10;
+use crate::node::threads;
 
 /// The largest frame from a node that is not a member.
 const MAX_QUESTION_BYTES: usize = 64 << 10;
@@ -45,7 +46,7 @@ pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
             continue;
         };
         let peers = Arc::clone(peers);
-        std::thread::spawn(move || {
+        let started = threads::spawn(move || {
             let _slot = slot;
             let from = socket.peer_addr().map_or("unknown".into(), |address| address.to_string());
             if let Err(error) = serve(&peers, socket)
@@ -54,6 +55,9 @@ pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
                 tracing::warn!(from, "a connection on the peer port ends: {error}");
             }
         });
+        if let Err(error) = started {
+            tracing::warn!("a connection on the peer port is closed: {error}");
+        }
     }
 }
 
@@ -213,8 +217,7 @@ impl InboundConnection<'_> {
                     && ask.is_long()
                 {
                     let (peers, from, ask) = (Arc::clone(self.peers), self.from, ask.clone());
-                    std::thread::spawn(move || peers.send_answer(from, token, &answer(&peers, ask)));
-                    return Ok(());
+                    return threads::spawn(move || peers.send_answer(from, token, &answer(&peers, ask)));
                 }
                 let answer = ask.map_or(PeerResponse::Unsupported, |ask| answer(self.peers, ask));
                 // Nobody waits for the answer to what was only told.

@@ -20,6 +20,7 @@ use super::registry::Peers;
 use super::sender::dial;
 use super::socket::{read_some, write_all};
 use super::stream::Stream;
+use crate::node::threads;
 
 /// Bytes that are sealed or opened at a time; a record of TLS has as many at most.
 const PIECE_BYTES: usize = 16 << 10;
@@ -78,17 +79,17 @@ impl Tunnel {
         outer.set_nonblocking(true)?;
         let tls = Arc::new(Mutex::new(*tls));
         let sealing = (Arc::clone(&tls), inner.try_clone()?, socket.try_clone()?);
-        std::thread::spawn(move || {
+        threads::spawn(move || {
             let (tls, mut inner, mut socket) = sealing;
             let _ = seal(&tls, &mut inner, &mut socket);
             let _ = socket.shutdown(Shutdown::Write);
-        });
-        std::thread::spawn(move || {
+        })?;
+        threads::spawn(move || {
             let (mut socket, mut inner) = (socket, inner);
             let _ = open(&tls, &mut socket, &mut inner);
             let _ = inner.shutdown(Shutdown::Both);
             let _ = socket.shutdown(Shutdown::Both);
-        });
+        })?;
         Ok(Tunnel::Unix(outer))
     }
 }

@@ -1,0 +1,192 @@
+//! A connection as the bounds see it: whose it is, and for how long the member has been waiting for it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::pace::Direction;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Every connection begins so.
+    Stranger,
+    /// The port has verified its credentials, or needs none.
+    Known,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// How far a transfer may fall behind `least_bytes_per_second`. One that moves nothing ends after this time.
+    pub stall: Duration,
+    pub least_bytes_per_second: u32,
+    /// How far a stranger may fall behind while others wait for what it holds.
+    pub contended_stranger: Duration,
+    /// The same for a known client.
+    pub contended_known: Duration,
+    /// How long a connection is safe from being closed for another, when it is new or has just been answered.
+    pub grace: Duration,
+    /// How long a request waits for memory.
+    pub queue: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Timeouts {
+            stall: Duration::from_secs(60),
+            least_bytes_per_second: 1 << 10,
+            contended_stranger: Duration::from_secs(2),
+            contended_known: Duration::from_secs(10),
+            grace: Duration::from_millis(500),
+            queue: Duration::from_secs(20),
+        }
+    }
+}
+
+/// See the [module](self). The default belongs to no port.
+#[derive(Clone, Debug)]
+pub struct Client(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    timeouts: Timeouts,
+    activity: Mutex<Activity>,
+    is_ended: watch::Sender<bool>,
+    /// Of its port.
+    strangers: Arc<AtomicUsize>,
+}
+
+#[derive(Debug)]
+struct Activity {
+    stranger_since: Option<Instant>,
+    requests: usize,
+    /// When the last request ended.
+    idle_since: Instant,
+    /// By [`Direction`].
+    behind_since: [Option<Instant>; 2],
+}
+
+/// A client at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Condition {
+    /// `None` for a known client.
+    pub stranger_for: Option<Duration>,
+    /// How long it has been idle, or how far it is behind.
+    pub delay: Duration,
+    /// It has had no request for longer than the grace.
+    pub is_idle: bool,
+    /// It is so far behind that it must give way to others.
+    pub is_stalled: bool,
+}
+
+/// A request is in progress until this is dropped.
+#[derive(Debug)]
+pub struct Busy(Client);
+
+impl Default for Client {
+    fn default() -> Self {
+        Client::new(Timeouts::default())
+    }
+}
+
+impl Client {
+    /// One that belongs to no port.
+    pub fn new(timeouts: Timeouts) -> Client {
+        Client::counted(timeouts, Arc::default())
+    }
+
+    pub(crate) fn counted(timeouts: Timeouts, strangers: Arc<AtomicUsize>) -> Client {
+        let now = Instant::now();
+        let activity =
+            Activity { stranger_since: Some(now), requests: 0, idle_since: now, behind_since: [None; 2] };
+        strangers.fetch_add(1, Ordering::Relaxed);
+        Client(Arc::new(Shared {
+            timeouts,
+            activity: activity.into(),
+            is_ended: watch::Sender::new(false),
+            strangers,
+        }))
+    }
+
+    pub fn timeouts(&self) -> &Timeouts {
+        &self.0.timeouts
+    }
+
+    pub fn standing(&self) -> Standing {
+        if self.0.activity.lock().stranger_since.is_some() { Standing::Stranger } else { Standing::Known }
+    }
+
+    pub fn set_standing(&self, standing: Standing) {
+        let mut activity = self.0.activity.lock();
+        match (standing, activity.stranger_since) {
+            (Standing::Stranger, None) => {
+                activity.stranger_since = Some(Instant::now());
+                self.0.strangers.fetch_add(1, Ordering::Relaxed);
+            }
+            (Standing::Known, Some(_)) => {
+                activity.stranger_since = None;
+                self.0.strangers.fetch_sub(1, Ordering::Relaxed);
+            }
+            _ => {}
+        }
+    }
+
+    pub fn begin_request(&self) -> Busy {
+        self.0.activity.lock().requests += 1;
+        Busy(self.clone())
+    }
+
+    /// Completes when the connection has to make room. Whoever serves it then drops it, with all that it holds.
+    pub async fn ended(&self) {
+        // An error would mean that the sender, which `self` holds, is gone.
+        _ = self.0.is_ended.subscribe().wait_for(|is_ended| *is_ended).await;
+    }
+
+    pub(crate) fn is_ended(&self) -> bool {
+        *self.0.is_ended.borrow()
+    }
+
+    /// Returns false if it was ended before.
+    pub(crate) fn end(&self) -> bool {
+        !self.0.is_ended.send_replace(true)
+    }
+
+    pub(crate) fn set_behind_since(&self, direction: Direction, since: Option<Instant>) {
+        self.0.activity.lock().behind_since[direction as usize] = since;
+    }
+
+    pub(crate) fn condition(&self, now: Instant) -> Condition {
+        let (activity, timeouts) = (self.0.activity.lock(), &self.0.timeouts);
+        let elapsed = |since: Instant| now.saturating_duration_since(since);
+        let behind = activity.behind_since.into_iter().flatten().map(elapsed).max();
+        let idle = (activity.requests == 0).then(|| elapsed(activity.idle_since));
+        let allowed = match activity.stranger_since {
+            Some(_) => timeouts.contended_stranger,
+            None => timeouts.contended_known,
+        };
+        Condition {
+            stranger_for: activity.stranger_since.map(elapsed),
+            delay: behind.max(idle).unwrap_or_default(),
+            is_idle: idle.is_some_and(|idle| idle >= timeouts.grace),
+            is_stalled: behind.is_some_and(|behind| behind >= allowed),
+        }
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        if self.activity.get_mut().stranger_since.is_some() {
+            self.strangers.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        let mut activity = self.0.0.activity.lock();
+        activity.requests -= 1;
+        activity.idle_since = Instant::now();
+    }
+}

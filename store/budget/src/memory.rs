@@ -1,0 +1,305 @@
+//! Bytes that requests may hold in memory.
+//!
+//! A request takes its lease before it allocates, and for the most that it will hold: if it took them piece by piece, many requests
+//! that are half done could wait for each other. Those that wait are served in order. A stranger first waits for the strangers' share,
+//! so no more than that share is ever in line before a known client.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::Usage;
+use crate::client::{Client, Standing};
+
+/// How often a request that waits looks for holders that have stalled.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Strangers together get one in so many bytes.
+const STRANGERS_DIVISOR: usize = 8;
+
+/// The budgets of a member, which all its ports share.
+#[derive(Clone, Debug)]
+pub struct Memory {
+    /// Requests and answers that are held whole.
+    pub bodies: Budget,
+    /// What streams hold on their way to or from the disks.
+    pub blocks: Budget,
+}
+
+impl Memory {
+    pub const DEFAULT_BYTES: usize = 1 << 30;
+
+    /// A quarter is for bodies.
+    pub fn new(bytes: usize) -> Memory {
+        Memory { bodies: Budget::new("bodies", bytes / 4), blocks: Budget::new("blocks", bytes - bytes / 4) }
+    }
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Memory::new(Memory::DEFAULT_BYTES)
+    }
+}
+
+/// See the [module](self).
+#[derive(Clone, Debug)]
+pub struct Budget(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    name: &'static str,
+    all: Share,
+    strangers: Share,
+    /// With their bytes, by the numbers of their leases.
+    holders: Mutex<HashMap<u64, (Client, usize)>>,
+    next_lease: AtomicU64,
+    refusals: AtomicU64,
+    evictions: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Share {
+    limit: usize,
+    free: Arc<Semaphore>,
+}
+
+/// Nothing was taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the member's memory for {0} is in use by other requests: try again")]
+pub struct Exhausted(&'static str);
+
+/// Bytes of a budget, until this is dropped.
+#[derive(Debug)]
+pub struct Lease {
+    budget: Budget,
+    number: u64,
+    of_all: OwnedSemaphorePermit,
+    of_strangers: Option<OwnedSemaphorePermit>,
+}
+
+impl Share {
+    fn new(limit: usize) -> Share {
+        let limit = limit.min(Semaphore::MAX_PERMITS);
+        Share { limit, free: Arc::new(Semaphore::new(limit)) }
+    }
+
+    /// A request for more than there is gets all of it, so that a small budget still serves one request at a time.
+    fn permits(&self, bytes: usize) -> u32 {
+        u32::try_from(bytes.min(self.limit)).unwrap_or(u32::MAX)
+    }
+
+    fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.free).try_acquire_many_owned(self.permits(bytes)).ok()
+    }
+
+    async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.free).acquire_many_owned(self.permits(bytes)).await.ok()
+    }
+
+    fn has_half_free_after(&self, bytes: usize) -> bool {
+        self.free.available_permits().saturating_sub(bytes) >= self.limit / 2
+    }
+}
+
+impl Budget {
+    pub fn new(name: &'static str, bytes: usize) -> Budget {
+        Budget(Arc::new(Shared {
+            name,
+            all: Share::new(bytes),
+            strangers: Share::new(bytes / STRANGERS_DIVISOR),
+            holders: Mutex::default(),
+            next_lease: 0.into(),
+            refusals: 0.into(),
+            evictions: 0.into(),
+        }))
+    }
+
+    /// Waits for its turn, and meanwhile ends holders that have stalled. It needs a runtime with timers.
+    ///
+    /// # Errors
+    /// The turn has not come within [`Timeouts::queue`](crate::Timeouts::queue).
+    pub async fn acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
+        if let Some(lease) = self.take_now(client, bytes) {
+            return Ok(lease);
+        }
+        let (share, begun) = (self.share_of(client), Instant::now());
+        let mut turn = pin!(async {
+            let of_strangers = match share {
+                Some(share) => Some(share.take(bytes).await?),
+                None => None,
+            };
+            let of_all = self.0.all.take(of_strangers.as_ref().map_or(bytes, |it| it.num_permits())).await?;
+            Some(self.lease(client, of_all, of_strangers))
+        });
+        while begun.elapsed() < client.timeouts().queue {
+            self.evict(client.standing(), bytes, Instant::now());
+            if let Ok(lease) = tokio::time::timeout(EVICTION_INTERVAL, &mut turn).await {
+                return lease.ok_or_else(|| self.refuse());
+            }
+        }
+        Err(self.refuse())
+    }
+
+    /// For bytes that are in memory already, so that waiting would not spare them.
+    ///
+    /// # Errors
+    /// They are not free now.
+    pub fn try_acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
+        self.take_now(client, bytes).ok_or_else(|| {
+            self.evict(client.standing(), bytes, Instant::now());
+            self.refuse()
+        })
+    }
+
+    /// For what a request can do without, such as reading ahead: granted only while half of the budget stays free.
+    pub fn acquire_spare(&self, client: &Client, bytes: usize) -> Option<Lease> {
+        let mut shares = self.share_of(client).into_iter().chain([&self.0.all]);
+        shares.all(|share| share.has_half_free_after(bytes)).then(|| self.take_now(client, bytes))?
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.0.name
+    }
+
+    pub fn usage(&self) -> Usage {
+        let Shared { all, refusals, evictions, .. } = &*self.0;
+        Usage {
+            used: all.limit - all.free.available_permits(),
+            limit: all.limit,
+            refusals: refusals.load(Ordering::Relaxed),
+            evictions: evictions.load(Ordering::Relaxed),
+        }
+    }
+
+    fn share_of(&self, client: &Client) -> Option<&Share> {
+        (client.standing() == Standing::Stranger).then_some(&self.0.strangers)
+    }
+
+    fn take_now(&self, client: &Client, bytes: usize) -> Option<Lease> {
+        let of_strangers = match self.share_of(client) {
+            Some(share) => Some(share.try_take(bytes)?),
+            None => None,
+        };
+        let of_all = self.0.all.try_take(of_strangers.as_ref().map_or(bytes, |it| it.num_permits()))?;
+        Some(self.lease(client, of_all, of_strangers))
+    }
+
+    fn lease(
+        &self,
+        client: &Client,
+        of_all: OwnedSemaphorePermit,
+        of_strangers: Option<OwnedSemaphorePermit>,
+    ) -> Lease {
+        let number = self.0.next_lease.fetch_add(1, Ordering::Relaxed);
+        self.0.holders.lock().insert(number, (client.clone(), of_all.num_permits()));
+        Lease { budget: self.clone(), number, of_all, of_strangers }
+    }
+
+    fn refuse(&self) -> Exhausted {
+        self.0.refusals.fetch_add(1, Ordering::Relaxed);
+        Exhausted(self.0.name)
+    }
+
+    /// End stalled holders of so many bytes: strangers first, and of those the one that is furthest behind.
+    fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
+        let stalled = |(client, held): &(Client, usize)| {
+            let condition = client.condition(now);
+            let is_stranger = condition.stranger_for.is_some();
+            (condition.is_stalled && (is_stranger || waiter == Standing::Known))
+                .then(|| (Reverse((is_stranger, condition.delay)), client.clone(), *held))
+        };
+        let mut victims: Vec<_> = self.0.holders.lock().values().filter_map(stalled).collect();
+        victims.sort_unstable_by_key(|(order, ..)| *order);
+        for (_, client, held) in victims {
+            if bytes > 0 && client.end() {
+                self.0.evictions.fetch_add(1, Ordering::Relaxed);
+                bytes = bytes.saturating_sub(held);
+            }
+        }
+    }
+}
+
+impl Lease {
+    pub fn bytes(&self) -> usize {
+        self.of_all.num_permits()
+    }
+
+    /// Give back what it has beyond these bytes.
+    pub fn shrink_to(&mut self, bytes: usize) {
+        let excess = self.bytes().saturating_sub(bytes);
+        self.of_strangers.iter_mut().chain([&mut self.of_all]).for_each(|permit| drop(permit.split(excess)));
+        self.budget.0.holders.lock().entry(self.number).and_modify(|(_, held)| *held -= excess);
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.budget.0.holders.lock().remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Direction, Timeouts};
+
+    fn client(standing: Standing) -> Client {
+        let client = Client::new(Timeouts { queue: Duration::from_millis(1), ..Timeouts::default() });
+        client.set_standing(standing);
+        client
+    }
+
+    #[tokio::test]
+    async fn strangers_leave_the_rest_to_known_clients() {
+        let (budget, stranger, known) =
+            (Budget::new("tests", 80), client(Standing::Stranger), client(Standing::Known));
+        let mut held = budget.acquire(&stranger, 1_000).await.expect("all of the share");
+        assert_eq!(budget.acquire(&stranger, 1).await.map(drop), Err(Exhausted("tests")));
+        let _rest = budget.acquire(&known, 70).await.expect("the rest");
+        assert_eq!(budget.usage(), Usage { used: 80, limit: 80, refusals: 1, evictions: 0 });
+        held.shrink_to(4);
+        assert!(budget.try_acquire(&stranger, 7).is_err() && budget.try_acquire(&stranger, 6).is_ok());
+    }
+
+    #[test]
+    fn what_is_optional_takes_half_at_most() {
+        let (budget, known) = (Budget::new("tests", 80), client(Standing::Known));
+        let held: Vec<_> = (0..8).map_while(|_| budget.acquire_spare(&known, 10)).collect();
+        assert_eq!(held.len(), 4);
+    }
+
+    #[test]
+    fn only_stalled_holders_are_ended_and_no_known_one_for_a_stranger() {
+        let budget = Budget::new("tests", 80);
+        let clients = [Standing::Known, Standing::Known, Standing::Stranger].map(client);
+        let _held = clients.each_ref().map(|client| budget.try_acquire(client, 10).expect("room"));
+        let now = Instant::now();
+        clients[1..].iter().for_each(|client| client.set_behind_since(Direction::ToClient, Some(now)));
+        let ended_after = |waiter, seconds| {
+            budget.evict(waiter, 80, now + Duration::from_secs(seconds));
+            clients.each_ref().map(Client::is_ended)
+        };
+        assert_eq!(ended_after(Standing::Known, 1), [false, false, false]);
+        assert_eq!(ended_after(Standing::Stranger, 30), [false, false, true]);
+        assert_eq!(ended_after(Standing::Known, 30), [false, true, true]);
+    }
+
+    #[tokio::test]
+    async fn a_request_that_waits_gets_what_a_stalled_one_held() {
+        let timeouts = Timeouts { contended_stranger: Duration::ZERO, ..Timeouts::default() };
+        let (budget, stalled) = (Budget::new("tests", 80), Client::new(timeouts));
+        let held = budget.try_acquire(&stalled, 10).expect("room");
+        stalled.set_behind_since(Direction::FromClient, Some(Instant::now()));
+        tokio::spawn(async move {
+            stalled.ended().await;
+            drop(held);
+        });
+        assert!(budget.acquire(&Client::default(), 10).await.is_ok());
+    }
+}

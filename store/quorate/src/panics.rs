@@ -1,0 +1,61 @@
+//! A thread or a task that panics ends the process.
+//!
+//! Otherwise a member would live on without the part that has failed, and answer as if it were well. It ends as after a failure of its
+//! disk: at once, and without writing anything more.
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::{panic, process, thread};
+
+use crate::logging;
+
+/// For a process that runs nodes, once its log is set up.
+pub(crate) fn end_process() {
+    let print = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        // That one is reported as a damaged file, with the remedy.
+        if quorate_server::is_panic_expected() {
+            return;
+        }
+        let thread = thread::current();
+        let name = thread.name().unwrap_or("without a name");
+        if name == logging::THREAD_NAME {
+            print(panic);
+        } else {
+            let trace = Some(Backtrace::capture()).filter(|it| it.status() == BacktraceStatus::Captured);
+            let trace = trace.map_or(String::new(), |trace| format!("\n{trace}"));
+            let why =
+                format!("the process ends because of a bug, please report it: thread {name} {panic}{trace}");
+            tracing::error!("{why}");
+            logging::last_words(&format!("quorate: {why}"));
+        }
+        process::exit(1);
+    }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Set for the process in which the test panics.
+    const PLACE: &str = "QUORATE_TEST_PANIC_IN";
+
+    #[test]
+    fn a_panic_in_a_thread_or_a_task_ends_the_process() {
+        if let Ok(place) = std::env::var(PLACE) {
+            end_process();
+            let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+            match place.as_str() {
+                "thread" => drop(thread::spawn(|| panic!("planted")).join()),
+                _ => drop(runtime.block_on(runtime.spawn(async { panic!("planted") }))),
+            }
+            return;
+        }
+        for place in ["thread", "task"] {
+            let mut again = process::Command::new(std::env::current_exe().expect("a path"));
+            let output =
+                again.arg("a_panic_in_a_thread_or_a_task").env(PLACE, place).output().expect("it runs");
+            assert_eq!(output.status.code(), Some(1), "{output:?}");
+            assert!(String::from_utf8_lossy(&output.stderr).contains("planted"), "{output:?}");
+        }
+    }
+}

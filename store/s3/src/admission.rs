@@ -1,0 +1,219 @@
+//! What a request may hold in memory.
+//!
+//! A request is admitted once `s3s` has verified its signature, and before its body is read. It takes leases for the most that it will
+//! hold, and keeps them until its answer is written to the connection. Small requests need none: the bound on connections covers them.
+//!
+//! | request | of the budget for | takes |
+//! |---|---|---|
+//! | with XML or JSON | bodies | its length, several times: it is parsed, made a command, and answered |
+//! | a form | bodies, blocks | its length, and as an upload |
+//! | a listing | bodies | an estimate, and then the length of its answer |
+//! | an upload, a copy | blocks | the blocks that are on their way |
+//! | a download | blocks | the blocks that it reads ahead, or one small piece if memory is short |
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Extensions, Response};
+use http_body::Frame;
+use http_body_util::BodyExt;
+use parking_lot::Mutex;
+use quorate_budget::{Budget, Busy, Client, Exhausted, Lease, Memory, Standing};
+use quorate_files::Writer;
+use s3s::{Body, S3Error, S3Result, s3_error};
+
+use crate::access::{Caller, Gate};
+use crate::keys::Access;
+use crate::request::Kind;
+
+/// A body or an answer of at most this size needs no lease.
+pub const SMALL_BYTES: usize = 16 << 10;
+
+/// An upload's lease covers a signed chunk of this size. SDKs send no larger ones.
+pub const USUAL_CHUNK_BYTES: usize = 1 << 20;
+
+/// What the HTTP library reads from a connection at a time, at most.
+const READ_BYTES: usize = 512 << 10;
+
+const DOCUMENT_COPIES: usize = 4;
+
+/// A page of 1,000 long keys, and its XML.
+const LISTING_BYTES: usize = 2 << 20;
+
+/// The leases of a request. The request counts as in progress until the last clone is dropped.
+#[derive(Clone)]
+pub struct Ticket(Arc<Held>);
+
+struct Held {
+    client: Client,
+    memory: Memory,
+    leases: Mutex<Leases>,
+    _busy: Busy,
+}
+
+#[derive(Default)]
+struct Leases {
+    bodies: Vec<Lease>,
+    /// What those were taken for. They have less if the whole budget is smaller.
+    body_bytes: usize,
+    blocks: Vec<Lease>,
+}
+
+/// In the extensions of a request that is yet to be admitted.
+#[derive(Clone)]
+pub struct Demand {
+    pub kind: Kind,
+    pub bucket: String,
+    /// At most.
+    pub body_bytes: usize,
+    pub has_signed_chunks: bool,
+}
+
+/// Bytes that keep something else alive until the connection has written them.
+struct Guarded<T> {
+    bytes: Bytes,
+    _guard: T,
+}
+
+impl<T> AsRef<[u8]> for Guarded<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+pub fn guarded(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(Guarded { bytes, _guard: guard })
+}
+
+fn slow_down(error: Exhausted) -> S3Error {
+    s3_error!(SlowDown, "{error}")
+}
+
+/// Does nothing for a request that is admitted already. `operation`: its name, if `s3s` routes it.
+pub async fn admit(
+    gate: &Gate,
+    caller: Caller<'_>,
+    operation: &str,
+    extensions: &mut Extensions,
+) -> S3Result {
+    let (Some(demand), Some(ticket)) = (extensions.remove::<Demand>(), extensions.get::<Ticket>()) else {
+        return Ok(());
+    };
+    if caller.is_some() {
+        ticket.client().set_standing(Standing::Known);
+    }
+    let body_bytes = if demand.body_bytes > SMALL_BYTES { demand.body_bytes } else { 0 };
+    if body_bytes > 0 && !demand.bucket.is_empty() {
+        // The operation decides exactly. A transaction may only read, and `DeleteObjects` refuses a known caller key by key.
+        let least =
+            if caller.is_some() || demand.kind == Kind::Transaction { Access::Read } else { Access::Write };
+        gate.rights(caller, &demand.bucket).await?.check_any(least)?;
+    }
+    let options = gate.options();
+    let upload =
+        |bytes: usize| bytes.min(Writer::MAX_BLOCKS * options.block_bytes as usize) + bytes.min(READ_BYTES);
+    let chunk = if demand.has_signed_chunks { body_bytes.min(USUAL_CHUNK_BYTES) } else { 0 };
+    let (bodies, blocks) = match demand.kind {
+        Kind::Put | Kind::PutPart => (0, upload(body_bytes) + chunk),
+        Kind::Form => (body_bytes, upload(body_bytes)),
+        Kind::Copy | Kind::CopyPart => {
+            (0, upload(usize::MAX) + options.read_blocks * options.block_bytes as usize)
+        }
+        Kind::ListVersions => (LISTING_BYTES, 0),
+        Kind::Other if operation.starts_with("List") => (LISTING_BYTES, 0),
+        _ => (DOCUMENT_COPIES * body_bytes, 0),
+    };
+    if let Some(lease) = ticket.acquire(&ticket.0.memory.bodies, bodies).await? {
+        *ticket.0.leases.lock() = Leases { bodies: vec![lease], body_bytes: bodies, blocks: Vec::new() };
+    }
+    ticket.hold_blocks(blocks).await
+}
+
+impl Ticket {
+    /// The caller is a stranger until the request is admitted: a proxy sends requests of many callers on one connection.
+    pub fn new(client: &Client, memory: &Memory) -> Ticket {
+        let (_busy, leases) = (client.begin_request(), Mutex::default());
+        client.set_standing(Standing::Stranger);
+        Ticket(Arc::new(Held { client: client.clone(), memory: memory.clone(), leases, _busy }))
+    }
+
+    pub fn client(&self) -> &Client {
+        &self.0.client
+    }
+
+    async fn acquire(&self, budget: &Budget, bytes: usize) -> S3Result<Option<Lease>> {
+        if bytes == 0 {
+            return Ok(None);
+        }
+        // Boxed, so that the future of a small request stays small.
+        Box::pin(budget.acquire(self.client(), bytes)).await.map(Some).map_err(slow_down)
+    }
+
+    pub async fn hold_blocks(&self, bytes: usize) -> S3Result {
+        let lease = self.acquire(&self.0.memory.blocks, bytes).await?;
+        self.0.leases.lock().blocks.extend(lease);
+        Ok(())
+    }
+
+    /// Returns false if memory is short.
+    pub fn hold_spare_blocks(&self, bytes: usize) -> bool {
+        let lease = self.0.memory.blocks.acquire_spare(self.client(), bytes);
+        lease.map(|lease| self.0.leases.lock().blocks.push(lease)).is_some()
+    }
+
+    /// Makes its leases for bodies cover these bytes, without waiting.
+    pub fn cover_body(&self, bytes: usize) -> S3Result {
+        if bytes <= SMALL_BYTES {
+            return Ok(());
+        }
+        let mut leases = self.0.leases.lock();
+        if bytes > leases.body_bytes {
+            let lease = self.0.memory.bodies.try_acquire(self.client(), bytes - leases.body_bytes);
+            leases.bodies.push(lease.map_err(slow_down)?);
+            leases.body_bytes = bytes;
+        }
+        Ok(())
+    }
+
+    /// Exchanges the leases for one that lasts until a large answer is written. If there is none to be had, a read is refused. The
+    /// answer to a change is always sent: the change has been made, and its answer is about as long as the request that was admitted.
+    pub fn cover_answer(&self, response: &mut Response<Body>, is_read: bool) -> S3Result {
+        let answer = match response.body().bytes() {
+            Some(answer) if answer.len() > SMALL_BYTES => answer,
+            Some(_) => return Ok(()),
+            // The work goes on while it is sent, and keeps its leases.
+            None => {
+                let (body, ticket) = (std::mem::take(response.body_mut()), self.clone());
+                let guard = move |frame: Frame<Bytes>| frame.map_data(|data| guarded(data, ticket.clone()));
+                *response.body_mut() = Body::http_body_unsync(body.map_frame(guard));
+                return Ok(());
+            }
+        };
+        self.cover_body(answer.len()).or_else(|refusal| if is_read { Err(refusal) } else { Ok(()) })?;
+        let mut leases = self.0.leases.lock();
+        leases.blocks.clear();
+        leases.bodies.iter_mut().for_each(|lease| lease.shrink_to(answer.len()));
+        *response.body_mut() = guarded(answer, self.clone()).into();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_takes_memory_until_it_is_written() {
+        let memory = Memory::new(32 * 3 * SMALL_BYTES);
+        let answer = |is_read| {
+            let mut response = Response::new(Body::from(vec![0; 2 * SMALL_BYTES]));
+            Ticket::new(&Client::default(), &memory).cover_answer(&mut response, is_read).map(|()| response)
+        };
+        let unread = answer(true).expect("there is room");
+        assert_eq!(memory.bodies.usage().used, 2 * SMALL_BYTES);
+        assert_eq!(answer(true).map(drop).expect_err("there is none").code().as_str(), "SlowDown");
+        assert!(answer(false).is_ok());
+        drop(unread);
+        assert_eq!(memory.bodies.usage().used, 0);
+    }
+}

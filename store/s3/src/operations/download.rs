@@ -1,0 +1,77 @@
+//! The body of a GetObject.
+//!
+//! A download reads several blocks ahead while the member has memory to spare. Otherwise it holds one small piece at a time, and reads the
+//! next when the connection has taken that: so thousands of slow readers fit where a hundred would.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use quorate_files::{Bucket, Content, Download, Error, Options};
+use s3s::{Body, S3Result};
+use tokio::sync::Semaphore;
+
+use crate::admission::{SMALL_BYTES, Ticket, guarded};
+use crate::error::OrS3;
+
+/// Of a piece while memory is short.
+const PIECE_BYTES: u32 = 128 << 10;
+
+/// What TLS keeps of a piece that the connection has not taken.
+const TLS_BYTES: usize = 64 << 10;
+
+struct Pieces {
+    download: Download,
+    ticket: Ticket,
+    /// Held by the one piece that there may be, if memory is short.
+    turn: Option<Arc<Semaphore>>,
+}
+
+impl Pieces {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        let turn = match &self.turn {
+            Some(turn) => Arc::clone(turn).acquire_owned().await.ok(),
+            None => None,
+        };
+        Ok(self.download.next().await?.map(|piece| guarded(piece, (self.ticket.clone(), turn))))
+    }
+}
+
+/// Waits for the first bytes, so that an object which cannot be read gets an error and not a broken 200.
+pub async fn body(
+    bucket: &Bucket,
+    content: &Content,
+    range: Range<u64>,
+    options: &Options,
+    ticket: &Ticket,
+) -> S3Result<Body> {
+    let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
+    let mut download = bucket.download(content, range);
+    if length <= SMALL_BYTES {
+        // Copied: a few bytes of a block would keep all that was read to verify them.
+        let mut bytes = Vec::with_capacity(length);
+        while let Some(piece) = download.next().await.or_s3()? {
+            bytes.extend_from_slice(&piece);
+        }
+        return Ok(bytes.into());
+    }
+    // One more block than it reads at a time: the connection is still writing the last one.
+    let ahead = length.min((options.read_blocks + 1) * options.block_bytes as usize);
+    let (list, mut turn) = (size_of_val(content.blobs()), None);
+    if !ticket.hold_spare_blocks(list + ahead) {
+        ticket.hold_blocks(list + PIECE_BYTES as usize + TLS_BYTES).await?;
+        (download, turn) = (download.in_pieces(PIECE_BYTES), Some(Arc::new(Semaphore::new(1))));
+    }
+    let mut pieces = Pieces { download, ticket: ticket.clone(), turn };
+    let first = pieces.next().await.or_s3()?.unwrap_or_default();
+    if first.len() == length {
+        return Ok(first.into());
+    }
+    let rest = stream::try_unfold(pieces, |mut pieces| async {
+        Ok::<_, Error>(pieces.next().await?.map(|piece| (piece, pieces)))
+    });
+    Ok(Body::http_body_unsync(StreamBody::new(stream::iter([Ok(first)]).chain(rest).map_ok(Frame::data))))
+}

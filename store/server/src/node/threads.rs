@@ -1,0 +1,167 @@
+//! Threads, shared out so that replicas cannot take those that peers and disks need.
+//!
+//! The system has several limits, and some are shared with other processes. So the lowest that can be read is divided, and then a few
+//! threads are really started to see whether it holds. The limits are read each time: one that is raised needs no restart.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::{fs, io};
+
+use parking_lot::RwLock;
+use rustix::process::{Resource, getrlimit};
+
+use super::process;
+
+/// Of a replica, at most.
+const PER_REPLICA: usize = 4;
+
+/// For the log, peers, images and the runtimes, beside one for each processor and those for the disk.
+const RESERVED: usize = 64;
+
+/// Threads that wait for the disk with the blocks, at most.
+const MAX_FOR_DISK: usize = 64;
+
+/// How many are promised to replicas at a time. As many again must be free beyond them.
+const BATCH: usize = 4 * PER_REPLICA;
+
+/// A thread has a stack and a stack for signals, each with a guard page.
+const MAPPINGS_PER_THREAD: usize = 4;
+const OTHER_MAPPINGS: usize = 4096;
+
+#[derive(Debug)]
+pub struct ThreadBudget {
+    /// Of the process.
+    nodes: usize,
+    of_replicas: AtomicUsize,
+    /// That further replicas may take, as last measured.
+    spare: AtomicUsize,
+    is_near_limit: AtomicBool,
+}
+
+impl ThreadBudget {
+    /// The share of one of the process's `nodes`. It has no room before it is [measured](Self::measure).
+    pub fn new(nodes: usize) -> Self {
+        ThreadBudget {
+            nodes: nodes.max(1),
+            of_replicas: 0.into(),
+            spare: 0.into(),
+            is_near_limit: false.into(),
+        }
+    }
+
+    /// What all replicas together may have.
+    pub fn limit(&self) -> usize {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let limit = system_limit() / self.nodes;
+        limit.saturating_sub(RESERVED + cores + disk_share(limit))
+    }
+
+    pub fn used(&self) -> usize {
+        self.of_replicas.load(Ordering::Relaxed)
+    }
+
+    /// Takes a millisecond or two.
+    pub fn measure(&self) {
+        let allowed = self.limit().saturating_sub(self.used()).min(BATCH);
+        let spare = if allowed == 0 { 0 } else { probe(allowed + BATCH).saturating_sub(BATCH) };
+        self.spare.store(spare, Ordering::Relaxed);
+        self.is_near_limit.store(spare < BATCH, Ordering::Relaxed);
+    }
+
+    /// Returns true if the last measurement found room for only a few replicas. That is kept for those that are being created.
+    pub fn is_near_limit(&self) -> bool {
+        self.is_near_limit.load(Ordering::Relaxed)
+    }
+
+    pub fn has_room_for_replica(&self) -> bool {
+        self.spare.load(Ordering::Relaxed) >= PER_REPLICA
+    }
+
+    /// Only the thread that starts and ends replicas calls this, [`give_back`](Self::give_back) and [`measure`](Self::measure).
+    pub fn take(&self, threads: usize) {
+        self.of_replicas.fetch_add(threads, Ordering::Relaxed);
+        self.spare.store(self.spare.load(Ordering::Relaxed).saturating_sub(threads), Ordering::Relaxed);
+    }
+
+    pub fn give_back(&self, threads: usize) {
+        self.of_replicas.fetch_sub(threads, Ordering::Relaxed);
+    }
+}
+
+/// Threads that may wait for the disk with the blocks, for one of the process's `nodes`.
+pub fn for_disk(nodes: usize) -> usize {
+    disk_share(system_limit() / nodes.max(1))
+}
+
+fn disk_share(limit: usize) -> usize {
+    (limit / 8).clamp(4, MAX_FOR_DISK)
+}
+
+/// Start a thread that nobody waits for. Unlike the standard library's function, this does not panic if the system has none.
+///
+/// # Errors
+/// It has none; `work` is dropped.
+pub fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let explain = |error: io::Error| {
+        io::Error::new(error.kind(), format!("cannot start a thread: {error}: raise the limit of threads"))
+    };
+    std::thread::Builder::new().spawn(work).map(drop).map_err(explain)
+}
+
+/// How many of `wanted` threads can run at the same time now.
+fn probe(wanted: usize) -> usize {
+    let gate = RwLock::new(());
+    std::thread::scope(|scope| {
+        let _closed = gate.write();
+        let start = |_| std::thread::Builder::new().spawn_scoped(scope, || drop(gate.read())).ok();
+        (0..wanted).map_while(start).count()
+    })
+}
+
+fn number(path: impl AsRef<Path>) -> Option<usize> {
+    fs::read_to_string(path).ok()?.trim().parse().ok()
+}
+
+/// The lowest limit on the threads of this process. That of the user counts for root, too, whom Linux exempts.
+fn system_limit() -> usize {
+    let of_user = getrlimit(Resource::Nproc).current.and_then(|limit| usize::try_from(limit).ok());
+    let mappings = number("/proc/sys/vm/max_map_count");
+    let of_mappings = mappings.map(|limit| limit.saturating_sub(OTHER_MAPPINGS) / MAPPINGS_PER_THREAD);
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let of_groups = control_group_limit(Path::new("/sys/fs/cgroup"), &groups, process::thread_count());
+    [of_user, of_mappings, of_groups].into_iter().flatten().min().unwrap_or(usize::MAX)
+}
+
+/// What the control groups of the process leave it (cgroups(7), versions 1 and 2), if it has `own` threads now.
+fn control_group_limit(root: &Path, groups: &str, own: usize) -> Option<usize> {
+    let limits = groups.lines().filter_map(|line| {
+        let (controller, path) = line.split_once(':')?.1.split_once(':')?;
+        let left = |group: &Path| {
+            let folder = root.join(controller).join(group);
+            let (max, current) = (number(folder.join("pids.max"))?, number(folder.join("pids.current"))?);
+            Some(max.saturating_sub(current.saturating_sub(own)))
+        };
+        Path::new(path.trim_start_matches('/')).ancestors().filter_map(left).min()
+    });
+    limits.min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tightest_control_group_counts_less_what_others_have() {
+        let root = tempfile::tempdir().expect("a directory");
+        for (folder, max, current) in [("a", "500", "320"), ("a/b", "max", "20"), ("pids", "100", "20")] {
+            let folder = root.path().join(folder);
+            fs::create_dir_all(&folder).expect("a directory");
+            fs::write(folder.join("pids.max"), format!("{max}\n")).expect("written");
+            fs::write(folder.join("pids.current"), current).expect("written");
+        }
+        let limit = |groups| control_group_limit(root.path(), groups, 20);
+        assert_eq!(limit("0::/a/b\n"), Some(200));
+        assert_eq!(limit("4:memory:/x\n3:pids:/not/mounted\n"), Some(100));
+        assert_eq!(limit("0::/\n"), None);
+    }
+}

@@ -1,0 +1,58 @@
+//! The replicas that a node is to start, until it has a descriptor and threads for each.
+//!
+//! To its group, a replica that waits is a member that is down. Nothing of it is removed, and it starts as soon as there is room.
+
+use std::collections::BTreeMap;
+
+use quorate_group::cluster::Origin;
+
+use crate::node::Shortage;
+use crate::node::groups::GroupId;
+
+#[derive(Default)]
+pub struct Waiting {
+    /// With whether each is suspended: then it must answer nobody, and so does not start.
+    replicas: BTreeMap<GroupId, (Origin, bool)>,
+    /// How many waited when that was last logged.
+    logged: usize,
+}
+
+impl Waiting {
+    pub fn insert(&mut self, id: GroupId, origin: Origin) {
+        self.replicas.insert(id, (origin, false));
+    }
+
+    pub fn remove(&mut self, id: GroupId) {
+        self.replicas.remove(&id);
+    }
+
+    pub fn suspend(&mut self, id: GroupId, is_suspended: bool) {
+        self.replicas.entry(id).and_modify(|(_, known)| *known = is_suspended);
+    }
+
+    pub fn contains(&self, id: GroupId) -> bool {
+        self.replicas.contains_key(&id)
+    }
+
+    pub fn count(&self) -> usize {
+        self.replicas.len()
+    }
+
+    /// Those that may start, the oldest group first.
+    pub fn startable(&self) -> Vec<(GroupId, Origin)> {
+        let awake = self.replicas.iter().filter(|(_, (_, is_suspended))| !is_suspended);
+        awake.map(|(id, (origin, _))| (*id, origin.clone())).collect()
+    }
+
+    /// Say why replicas wait, if their number has changed.
+    pub fn log(&mut self, shortage: Option<Shortage>) {
+        let replicas = if shortage.is_some() { self.count() } else { 0 };
+        match (std::mem::replace(&mut self.logged, replicas), shortage) {
+            (before, _) if before == replicas => {}
+            (_, Some(shortage)) => {
+                tracing::error!(replicas, "this member cannot start all its replicas: {shortage}")
+            }
+            (_, None) => tracing::info!("all replicas that waited have started"),
+        }
+    }
+}
