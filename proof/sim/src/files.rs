@@ -10,17 +10,23 @@
 //! | module | subject |
 //! |---|---|
 //! | `recovery` | the course of a run, and what must hold once the faults have ended |
-//! | `nemesis`, `operator`, `clients` | faults, changes of the cluster, load |
-//! | `host` | a member's process, and its calls to others |
+//! | `nemesis`, `status` | faults; what members say of themselves |
+//! | `removal`, `refounding` | removals without a drain; a new cluster beside old blocks |
+//! | `operator`, `clients`, `disks` | changes of the cluster, load, faults of disks |
+//! | `host`, `folder` | a member's process, its calls to others, and its folder of blocks |
 //! | `groups` | the model of consensus |
-//! | `copies` | how many copies each block has, and must have |
-//! | `world` | the state that all these share |
+//! | `copies`, `expiry` | how many copies each block has, and must have; what may expire |
+//! | `world`, `member`, `records` | the state that all these share |
 //! | `settings`, `plant`, `executor` | what a seed draws, planted bugs, tasks in virtual time |
 //!
 //! | property | what it demands |
 //! |---|---|
 //! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
-//! | CopiesKept | while a record names a blob, only a fault of a disk takes a block below that |
+//! | CopiesKept | while a record names a blob, only a flipped bit or a lost disk takes a block below that |
+//! | RemovalSafe | nor does the removal of a member that answers |
+//! | ForeignKept | a cluster removes no block of another |
+//! | ExpiryDue | what expires is due at that moment: by true time, and by its bucket's rules, its tags and its rank |
+//! | StatusTrue | members that say that they miss nothing have their blocks |
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
 //! | MoveComplete | when a move settles, the new replicas have what was committed before they joined |
 //! | ReadWhole | a download gives the bytes of one version, or a prefix of them and an error |
@@ -28,20 +34,29 @@
 //! | OneRevision | the pages of a listing have one revision, unless that was compacted |
 //! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
 //! | BucketFound | a bucket that exists throughout a request is found |
-//! | Available | no request fails because of moves, flipped bits, duplicates or slowness alone, unless a volume returns during its hand-over |
-//! | Liveness | after the faults, moves settle, every replica has every block, and all is readable at every member |
+//! | Available | no request fails because of moves, flipped bits, duplicates, wrong clocks or one disk alone, unless a volume returns during its hand-over. A member starts on any disk, and reads from one that is full or read-only |
+//! | Prompt | no upload waits for a member that has hung for two seconds, if all else is well |
+//! | Liveness | after the faults, moves settle, what is due expires, every replica has every block, and all is readable at every member |
 //! | NoGarbage | then two sweeps leave nothing else on any disk |
 
 mod clients;
 mod copies;
+mod disks;
 mod executor;
+mod expiry;
+mod folder;
 mod groups;
 mod host;
+mod member;
 mod nemesis;
 mod operator;
 mod plant;
+mod records;
 mod recovery;
+mod refounding;
+mod removal;
 mod settings;
+mod status;
 mod world;
 
 use std::collections::BTreeMap;

@@ -15,7 +15,7 @@
 //! - Files that were open can no longer be used.
 //!
 //! A caller can also flip bits ([`MemoryDisk::flip`]) and make sectors unreadable ([`MemoryDisk::spoil`]) without the
-//! log's knowledge.
+//! log's knowledge, and make the file system read-only ([`MemoryDisk::set_read_only`]).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -95,6 +95,7 @@ pub(crate) struct State {
     pub(crate) life: u64,
     pub(crate) capacity: u64,
     halted: bool,
+    is_read_only: bool,
     hook: Option<Hook>,
 }
 
@@ -103,6 +104,12 @@ impl State {
     pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Injection> {
         if self.halted {
             return Err(io::Error::other("the power is off"));
+        }
+        match operation {
+            // Opening is judged by its mode.
+            Operation::List | Operation::Open | Operation::Read => {}
+            Operation::Sync if self.is_read_only => return Ok(Injection::IoError),
+            _ => self.require_writable()?,
         }
         match self.hook.as_mut().map_or(Injection::Pass, |hook| hook(operation, file, offset)) {
             Injection::IoError if operation != Operation::Sync => Err(io_error()),
@@ -132,6 +139,10 @@ impl State {
     /// Returns true if the files may grow by `more` bytes.
     pub(crate) fn has_room(&self, more: u64) -> bool {
         self.used_bytes() + more <= self.capacity
+    }
+
+    fn require_writable(&self) -> io::Result<()> {
+        if self.is_read_only { Err(io::ErrorKind::ReadOnlyFilesystem.into()) } else { Ok(()) }
     }
 
     fn used_bytes(&self) -> u64 {
@@ -178,6 +189,7 @@ impl Default for MemoryDisk {
             life: 0,
             capacity: u64::MAX,
             halted: false,
+            is_read_only: false,
             hook: None,
         };
         MemoryDisk { state: Arc::new(Mutex::new(state)) }
@@ -227,6 +239,12 @@ impl MemoryDisk {
     /// Limit the total size of all files.
     pub fn set_capacity(&self, bytes: u64) {
         self.lock().capacity = bytes;
+    }
+
+    /// While it is read-only, as after `errors=remount-ro`, no file can be opened for writing, and whatever would change the disk
+    /// fails, also through a file that is open. A crash does not end that.
+    pub fn set_read_only(&self, is_read_only: bool) {
+        self.lock().is_read_only = is_read_only;
     }
 
     /// The total size of all files, without punched holes.
@@ -353,6 +371,11 @@ impl Disk for MemoryDisk {
     }
 
     fn open(&self, file: &str) -> io::Result<MemoryFile> {
+        self.lock().require_writable()?;
+        self.open_read_only(file)
+    }
+
+    fn open_read_only(&self, file: &str) -> io::Result<MemoryFile> {
         let mut state = self.lock();
         state.judge(Operation::Open, file, 0)?;
         let id = state.find(file)?;

@@ -3,16 +3,18 @@
 //! A request runs as a task of its member, as it does behind the S3 port, and ends with that member's process. A bucket that
 //! does not exist counts as an empty one in the history.
 
+mod versions;
+
 use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_checker::objects::{self, Change, Step};
 use quorate_files::{
     Attributes, Bucket, Command, Completion, Condition, Delete, Error, Files, List, NewObject, Object,
-    Operation, Outcome, Part, Versioning, Writer,
+    Operation, Outcome, Part, Writer,
 };
 
-use super::groups::tag;
+use super::groups::{tag, version_of};
 use super::settings::Fault;
 use super::world::{Sim, World, note};
 use crate::draw::one_of;
@@ -23,11 +25,20 @@ pub const KEYS: [&str; 5] = ["a/1", "a/2", "b/1", "b/2", "c"];
 /// No request takes longer, whatever fails.
 const REQUEST_MS: u64 = 600_000;
 
+/// After this time, the others must have noticed that a member hangs.
+const NOTICED_MS: u64 = 2_000;
+
+/// More than all messages and syncs of an upload take, and less than any timeout.
+const PROMPT_MS: u64 = 450;
+
 /// Sends requests until the faults end.
 pub async fn run(sim: Sim) {
     while sim.with(|world| world.is_faulty) {
         let (bucket, member) = sim.with(|world| {
-            (one_of(&mut world.random, &BUCKETS[..sim.settings.buckets]), world.pick(&world.up()))
+            // Or all clients would soon wait for the same member.
+            let (now, mut members) = (sim.runtime.now(), world.up());
+            members.retain(|id| !world.members[id].hang.contains(&now));
+            (one_of(&mut world.random, &BUCKETS[..sim.settings.buckets]), world.pick(&members))
         });
         if let Some(member) = member {
             Request::send(&sim, member, bucket, Request::any).await;
@@ -39,6 +50,7 @@ pub async fn run(sim: Sim) {
 #[derive(Clone)]
 pub struct Request {
     sim: Sim,
+    member: u64,
     files: Files,
     bucket: &'static str,
     /// Its number, which is also the stamp of its invocation.
@@ -55,7 +67,7 @@ impl Request {
     ) -> Option<Result<(), Error>> {
         let (files, id) = sim.with(|world| Some((world.files(member)?, world.stamp())))?;
         sim.with(|world| note!(world, "request {id} for {bucket} at member {member}"));
-        let request = Request { sim: sim.clone(), files, bucket, id };
+        let request = Request { sim: sim.clone(), member, files, bucket, id };
         let result =
             sim.runtime.within(REQUEST_MS, sim.runtime.run(Some(member), act(request.clone()))).await;
         let mut world = sim.world();
@@ -83,7 +95,7 @@ impl Request {
             }
             Error::BucketExists | Error::BucketNotEmpty | Error::NoSuchKey | Error::PreconditionFailed => {}
             Error::Unavailable if world.refused_at > id => world.count("requests failed"),
-            _ if world.settings.faults.iter().all(|fault| fault.is_masked()) => {
+            _ if world.must_be_available() => {
                 world.fail("Available", format!("request {id} has failed: {error}"))
             }
             _ => world.count("requests failed"),
@@ -102,7 +114,7 @@ impl Request {
         let mut world = self.sim.world();
         let answered = world.stamp();
         note!(world, "request {}: [{invoked}..{answered}] {step:?}", self.id);
-        world.history.answered.entry(self.bucket).or_default().push(objects::Operation {
+        world.history.answered.entry(self.bucket.into()).or_default().push(objects::Operation {
             invoked,
             answered,
             step,
@@ -110,7 +122,7 @@ impl Request {
     }
 
     async fn any(self) -> Result<(), Error> {
-        let result = match self.below(100) {
+        let result = match self.below(if self.sim.settings.has_lifecycle { 150 } else { 100 }) {
             0..26 => self.put().await,
             26..32 => self.multipart().await,
             32..38 => self.copy().await,
@@ -120,7 +132,9 @@ impl Request {
             74..92 => self.list().await,
             92..98 if self.sim.settings.has_versions => self.tend_versions().await,
             92..98 => self.put().await,
-            _ => self.delete_bucket().await,
+            98..100 => self.delete_bucket().await,
+            100..110 => self.delete().await,
+            _ => self.tend_lifecycle().await,
         };
         if result == Err(Error::NoSuchBucket) {
             self.record(
@@ -128,7 +142,7 @@ impl Request {
                 Step::Listed { prefix: String::new(), has_folders: false, entries: Vec::new() },
             );
             self.sim.with(|world| self.judge(world, Error::NoSuchBucket));
-            return self.files.create_bucket(self.bucket).await;
+            return self.create_bucket().await;
         }
         result
     }
@@ -143,7 +157,7 @@ impl Request {
             Err(Error::NoSuchKey) => None,
             object => Some(object?).filter(|object| !object.summary.is_delete_marker),
         };
-        let found = object.map(|object| (version(&object.summary.etag), object));
+        let found = object.map(|object| (version_of(&object.summary.etag), object));
         self.record(invoked, Step::Read { key: key.into(), value: found.as_ref().map(|(value, _)| *value) });
         Ok(found)
     }
@@ -192,8 +206,8 @@ impl Request {
         let operation = |change: &Change| match change.clone() {
             Change::Put { key, value, condition } => {
                 let content = content.clone().expect("a put has content");
-                let object =
-                    NewObject { etag: value.to_string(), attributes: Attributes::default(), content };
+                let attributes = Attributes { tags: self.draw_tags(), ..Attributes::default() };
+                let object = NewObject { etag: value.to_string(), attributes, content };
                 Operation::Put { key, object, condition: translate(condition) }
             }
             Change::Delete { key, condition } => {
@@ -235,7 +249,10 @@ impl Request {
         let (mut bucket, key) = (self.open().await?, self.key());
         let condition = self.condition(&mut bucket, &key).await?;
         let (writer, data) = self.upload(bucket).await?;
-        let (mut bucket, content) = writer.finish().await?;
+        let began_ms = self.sim.runtime.now();
+        let finished = writer.finish().await;
+        self.sim.with(|world| world.check_prompt(self.member, began_ms));
+        let (mut bucket, content) = finished?;
         self.stall().await;
         self.sim.world().history.contents.insert(self.id, data);
         let mut changes = vec![Change::Put { key, value: self.id, condition }];
@@ -246,22 +263,31 @@ impl Request {
         self.change(&mut bucket, changes, Some(content)).await
     }
 
-    /// Parts may be uploaded twice or left out, and the upload may be aborted or abandoned.
     async fn multipart(&self) -> Result<(), Error> {
         let (mut bucket, key) = (self.open().await?, self.key());
         let begin = Command::BeginUpload { key: key.clone(), attributes: Attributes::default() };
         let Outcome::Upload(upload) = bucket.execute(begin).await? else { return Err(Error::Damaged) };
+        let result = self.upload_parts(bucket, key, upload).await;
+        let has_expired = self.sim.world().history.expired.contains(&(self.bucket.into(), upload));
+        if result == Err(Error::NoSuchUpload) && has_expired { Ok(()) } else { result }
+    }
+
+    /// Parts may be uploaded twice or left out, and the upload may be aborted or abandoned.
+    async fn upload_parts(&self, mut bucket: Bucket, key: String, upload: u64) -> Result<(), Error> {
         let mut parts = std::collections::BTreeMap::new();
         for attempt in 0..=self.below(3) {
             let (writer, data) = self.upload(bucket.clone()).await?;
-            let (number, etag, blob) =
-                (1 + self.below(3) as u32, attempt.to_string(), writer.finish_part().await?.1);
+            let (number, etag) = (1 + self.below(3) as u32, attempt.to_string());
+            let (mut handle, blob) = writer.finish_part().await?;
             let part = Part { number, modified_ms: 0, etag: etag.clone(), checksum: None, blob };
-            bucket.execute(Command::PutPart { key: key.clone(), upload, part }).await?;
+            handle.execute(Command::PutPart { key: key.clone(), upload, part }).await?;
             parts.insert(number, (etag, data));
         }
         match self.below(8) {
-            0 => return bucket.execute(Command::Abort { key, upload }).await.map(drop),
+            0 => {
+                self.sim.world().history.aborted.insert((self.bucket.into(), upload));
+                return bucket.execute(Command::Abort { key, upload }).await.map(drop);
+            }
             1 => return Ok(()),
             2 if parts.len() > 1 => _ = parts.pop_first(),
             _ => {}
@@ -345,7 +371,7 @@ impl Request {
                 return Ok(());
             }
             let (known, objects) = (entries.len(), page.entries.into_iter());
-            entries.extend(objects.map(|(key, summary)| (key, Some(version(&summary.etag)))));
+            entries.extend(objects.map(|(key, summary)| (key, Some(version_of(&summary.etag)))));
             entries.extend(page.folders.into_iter().map(|folder| (folder, None)));
             entries[known..].sort();
             let Some((after, _)) = page.next else { break };
@@ -367,26 +393,6 @@ impl Request {
         }
     }
 
-    /// Enables or suspends versioning, or removes noncurrent versions. None of this changes what is current.
-    async fn tend_versions(&self) -> Result<(), Error> {
-        let mut bucket = self.open().await?;
-        let command = match self.below(4) {
-            0 | 1 => Command::SetVersioning(Versioning::Enabled),
-            2 => Command::SetVersioning(Versioning::Suspended),
-            _ => {
-                let versions = bucket.versions(List { limit: 100, ..List::default() }).await?.entries;
-                let deletes =
-                    versions.into_iter().filter(|(_, entry)| !entry.is_latest).map(|(key, entry)| Delete {
-                        key,
-                        version: Some(entry.summary.version()),
-                        condition: Condition::Sequence(entry.summary.sequence),
-                    });
-                Command::DeleteEach(deletes.collect())
-            }
-        };
-        bucket.execute(command).await.map(drop)
-    }
-
     /// Usually empties it first.
     async fn delete_bucket(&self) -> Result<(), Error> {
         if self.below(4) > 0 {
@@ -398,10 +404,6 @@ impl Request {
     }
 }
 
-fn version(etag: &str) -> u64 {
-    etag.parse().expect("an ETag is the number of a request")
-}
-
 fn translate(condition: objects::Condition) -> Condition {
     match condition {
         objects::Condition::Always => Condition::Always,
@@ -411,6 +413,31 @@ fn translate(condition: objects::Condition) -> Condition {
 }
 
 impl World {
+    /// After a member has stored the last blocks of an upload.
+    fn check_prompt(&mut self, member: u64, began_ms: u64) {
+        let (now, victim) = (self.runtime.now(), self.settings.victim.filter(|victim| *victim != member));
+        let Some(hang) = victim.map(|victim| self.members[&victim].hang.clone()) else { return };
+        // A call that is given up sooner does not show a hang.
+        let is_noticeable = self.settings.timeout_ms >= NOTICED_MS && self.settings.founders >= 3;
+        if is_noticeable && hang.start + NOTICED_MS <= began_ms && began_ms < hang.end {
+            self.count("uploads beside a hang");
+            if now >= began_ms + PROMPT_MS {
+                self.fail("Prompt", format!("an upload at member {member} has waited since {began_ms} ms"));
+            }
+        }
+    }
+
+    /// Returns true if all faults so far are masked. So is any trouble of one disk, unless another has lost a copy.
+    fn must_be_available(&self) -> bool {
+        let is_one_of_three =
+            self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;
+        let is_masked = |fault: Fault| match fault {
+            Fault::ReadError | Fault::ReadOnly | Fault::DiskFull => is_one_of_three,
+            fault => fault.is_masked(),
+        };
+        self.faults_so_far().all(is_masked)
+    }
+
     /// Once no command is on its way. The buckets' logs tell which of the unanswered changes were made, and by when.
     pub fn check_history(&mut self) {
         let mut history = std::mem::take(&mut self.history);
@@ -428,7 +455,7 @@ impl World {
                 answered: *answered,
                 step: Step::Changed(changes),
             });
-            history.answered.entry(bucket).or_default().extend(operation);
+            history.answered.entry(bucket.into()).or_default().extend(operation);
         }
         for (bucket, operations) in history.answered {
             if let Err(violation) = objects::check(&operations) {

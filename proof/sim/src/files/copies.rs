@@ -5,65 +5,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use quorate_files::bucket::query;
-use quorate_files::{Answer, Blob, BlockId, List, MAX_PAGE, Query};
-use quorate_kv::{GroupKind, Keyspace, MemoryStorage, State};
-use quorate_wal::{Disk, DiskFile};
+use quorate_files::{Answer, BlockId, Query};
+use quorate_kv::{GroupKind, Keyspace};
 
-use super::world::{Member, World};
+use super::world::{Moment, World, note};
 
 /// Copies of one block that faults destroy in a run, at most.
 const MAX_LOSSES: usize = 2;
-
-impl Member {
-    /// A block as it is on the disk, unchecked.
-    pub fn raw(&self, block: BlockId) -> Option<Bytes> {
-        let (file, place) = self.blocks.locate(block.to_key())?;
-        let mut data = vec![0; (place.end - place.start) as usize];
-        self.disk.open(&file).ok()?.read_at(&mut data, place.start).ok()?;
-        Some(data.into())
-    }
-
-    /// Returns true if the member has the block, and has not noticed that it is damaged.
-    pub fn has_damaged(&self, block: BlockId) -> bool {
-        self.flipped.get(&block).is_some_and(|right| self.raw(block).is_some_and(|raw| raw != *right))
-    }
-
-    pub fn has_sound(&self, block: BlockId) -> bool {
-        self.blocks.contains(block.to_key()) && !self.has_damaged(block)
-    }
-}
-
-/// The blobs of all versions and parts.
-fn named_blobs(state: &State<MemoryStorage>) -> Vec<Blob> {
-    let (all, mut blobs) = (List { limit: MAX_PAGE, ..List::default() }, Vec::new());
-    if let Ok(Answer::Versions(page)) = query(state, &Query::Versions(all.clone())) {
-        for (key, entry) in page.entries {
-            let version = Some(entry.summary.version());
-            if let Ok(Answer::Object(object)) = query(state, &Query::Object { key, version }) {
-                blobs.extend(object.content.blobs());
-            }
-        }
-    }
-    if let Ok(Answer::Uploads(page)) = query(state, &Query::Uploads(all)) {
-        for (key, upload) in page.entries {
-            let parts = Query::Parts { key, upload: upload.id, after: 0, limit: MAX_PAGE };
-            if let Ok(Answer::Parts { parts, .. }) = query(state, &parts) {
-                blobs.extend(parts.iter().map(|part| part.blob));
-            }
-        }
-    }
-    blobs
-}
 
 impl World {
     pub fn volumes(&self) -> impl Iterator<Item = &Keyspace> {
         self.view().directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume)
     }
 
-    /// The blocks that records name, each with the stamp since which.
-    pub fn named(&self) -> impl Iterator<Item = (BlockId, u64)> {
+    /// The blocks that records name, each with since when.
+    pub fn named(&self) -> impl Iterator<Item = (BlockId, Moment)> {
         self.buckets.values().flat_map(|bucket| bucket.named.iter().map(|(block, since)| (*block, *since)))
     }
 
@@ -85,12 +42,16 @@ impl World {
         self.losses.get(&block).copied().unwrap_or(0)
     }
 
+    /// The smallest that its volume has had. None has more than three replicas.
+    fn majority(&self, block: BlockId) -> usize {
+        self.fewest_replicas.get(&block.volume).map_or(1, |replicas| 2.min(*replicas))
+    }
+
     /// Checks blocks that may have lost a copy, as far as they are named.
     pub fn check_copies(&mut self, property: &'static str, blocks: impl IntoIterator<Item = BlockId>) {
-        // No volume has fewer replicas than that, or more than three.
-        let majority = self.settings.founders.min(2) as usize;
         for block in blocks {
-            let (holders, losses) = (self.holders(block), self.losses_of(block));
+            let (holders, losses, majority) =
+                (self.holders(block), self.losses_of(block), self.majority(block));
             if self.is_named(block) && (holders.is_empty() || holders.len() + losses < majority) {
                 let detail = format!(
                     "{block:?} is on the disks of {holders:?}; faults have destroyed {losses} copies"
@@ -102,15 +63,15 @@ impl World {
 
     /// After a bucket has applied a command.
     pub fn check_records(&mut self, id: u32) {
-        let (stamp, volumes) =
-            (self.stamp(), self.volumes().map(|volume| volume.id).collect::<BTreeSet<_>>());
+        let now = Moment { stamp: self.stamp(), ms: self.runtime.now() };
+        let volumes: BTreeSet<_> = self.volumes().map(|volume| volume.id).collect();
         let Some(bucket) = self.buckets.get_mut(&id) else { return };
-        let blobs = named_blobs(&bucket.state).into_iter().filter(|blob| blob.size > 0);
+        let blobs = bucket.records.blobs.iter().filter(|blob| blob.size > 0);
         let blobs: BTreeMap<_, _> = blobs.map(|blob| (blob.id, blob.block_count())).collect();
         let blocks = blobs.iter().flat_map(|(blob, count)| (0..*count).map(|index| blob.block(id, index)));
-        bucket.named = blocks.map(|block| (block, *bucket.named.get(&block).unwrap_or(&stamp))).collect();
+        bucket.named = blocks.map(|block| (block, *bucket.named.get(&block).unwrap_or(&now))).collect();
         let new: Vec<_> =
-            bucket.named.iter().filter(|(_, since)| **since == stamp).map(|(block, _)| *block).collect();
+            bucket.named.iter().filter(|(_, since)| **since == now).map(|(block, _)| *block).collect();
         let listed =
             query(&bucket.state, &Query::Blobs { volumes: volumes.into_iter().collect(), after: None });
         if bucket.open_since.is_some() && listed != Ok(Answer::Blobs(blobs.clone().into_iter().collect())) {
@@ -134,14 +95,24 @@ impl World {
             let (Some(member), joined) = (self.members.get(id), self.joined[&(after.id, *id)]) else {
                 continue;
             };
-            let is_due = |(block, since): &(BlockId, u64)| block.volume == after.id && *since < joined;
-            let is_missing =
-                |block: &BlockId| !member.has_sound(*block) && !member.flipped.contains_key(block);
+            let is_due =
+                |(block, since): &(BlockId, Moment)| block.volume == after.id && since.stamp < joined;
+            let is_missing = |block: &BlockId| !member.has_sound(*block) && !member.flipped.contains(block);
             let missing = self.named().filter(is_due).map(|(block, _)| block).find(is_missing);
             if let Some(block) = missing {
                 self.fail("MoveComplete", format!("{before:?} has settled, but member {id} lacks {block:?}"));
             }
         }
+    }
+
+    /// Ends a member for good, and returns its blocks. Those that are `lost` count as destroyed by a fault.
+    pub fn discard(&mut self, id: u64, lost: &[BlockId]) -> Option<Vec<BlockId>> {
+        let blocks = self.members.remove(&id)?.block_ids();
+        note!(self, "member {id} is gone with {blocks:?}, of which {} count as lost", lost.len());
+        self.runtime.kill(id);
+        self.crashed_at = self.stamp();
+        lost.iter().for_each(|block| *self.losses.entry(*block).or_default() += 1);
+        Some(blocks)
     }
 
     /// Returns true if three replicas must bear the loss of one more copy.
@@ -150,6 +121,6 @@ impl World {
         let has_spare = self.holders(block).len() >= 2
             && self.losses_of(block) < MAX_LOSSES
             && !self.members.values().any(|member| member.has_damaged(block));
-        self.settings.founders >= 3 && (is_first_of_upload || has_spare)
+        self.settings.founders >= 3 && self.majority(block) == 2 && (is_first_of_upload || has_spare)
     }
 }

@@ -82,8 +82,14 @@ impl Runtime {
     }
 
     pub fn pause(&self, member: u64, ms: u64) {
-        let until = self.now() + ms;
-        lock(&self.0).paused_until.insert(member, until);
+        let (until, mut queues) = (self.now() + ms, lock(&self.0));
+        let paused_until = queues.paused_until.entry(member).or_default();
+        *paused_until = until.max(*paused_until);
+    }
+
+    /// The end of a member's last pause; 0 if it has had none.
+    pub fn paused_until(&self, member: u64) -> u64 {
+        lock(&self.0).paused_until.get(&member).copied().unwrap_or(0)
     }
 
     /// Counted from this call.

@@ -5,12 +5,17 @@
 //! own, and may be further behind after a restart. A leader that is cut off goes on believing that it leads.
 
 use bytes::Bytes;
-use quorate_files::{Answer, Command, Condition, Error, List, Operation, Outcome, Query, bucket};
+use quorate_checker::objects::{self, Change, Step};
+use quorate_files::{
+    Answer, Candidate, Command, Condition, Delete, Error, List, Operation, Outcome, Query, VersionId, bucket,
+};
 use quorate_group::FIRST_GROUP;
 use quorate_kv::{self as kv, GroupKind, MemoryStorage, Principal, State};
 use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
+use super::expiry::Lifecycle;
 use super::plant::Plant;
+use super::records::Records;
 use super::settings::Fault;
 use super::world::{BucketGroup, Sim, View, World, note};
 
@@ -25,6 +30,24 @@ pub fn transmitted<T: Encode + Decode>(value: &T) -> T {
 /// An operation without effect, by which a change can be told from all others.
 pub fn tag(request: u64) -> Operation {
     Operation::Check { key: request.to_string(), condition: Condition::Always }
+}
+
+/// A deletion without effect, by which a client's deletions of versions can be told from expiry.
+pub fn tag_of_deletes() -> Delete {
+    Delete { key: "client".into(), version: Some(VersionId::Null), condition: Condition::Always }
+}
+
+/// When a command was proposed.
+#[derive(Clone, Copy)]
+pub struct Proposed {
+    /// By the clock of its member.
+    pub time_ms: u64,
+    pub true_ms: u64,
+}
+
+/// The number of the request that wrote a version.
+pub fn version_of(etag: &str) -> u64 {
+    etag.parse().expect("an ETag is the number of a request")
 }
 
 fn request_of(command: &Command) -> Option<u64> {
@@ -75,6 +98,7 @@ impl World {
         if self.member(id).applied < view {
             note!(self, "member {id} has directory {view}");
             self.member(id).applied = view;
+            self.member(id).applied_ms = self.runtime.now();
             self.files(id).inspect(|files| files.on_directory());
         }
     }
@@ -98,21 +122,30 @@ impl World {
                 state: State::found(MemoryStorage::default(), [], Bytes::new()),
                 index: 0,
                 open_since,
+                records: Records::default(),
+                rules: Vec::new(),
                 named: Default::default(),
                 hidden_sweeps: 0,
             });
         }
         for (_, after) in view.directory.of_kind(GroupKind::Volume) {
+            let fewest = self.fewest_replicas.entry(after.id).or_insert(usize::MAX);
+            *fewest = after.replicas.len().min(*fewest);
             before.group(after.id).inspect(|before| self.check_move(before, after));
         }
         applied.outcome.map(drop)
     }
 
-    fn apply_to_bucket(&mut self, id: u32, command: Command) -> Result<Outcome, Error> {
-        let (now, stamp) = (self.runtime.now(), self.stamp());
+    fn apply_to_bucket(&mut self, id: u32, command: Command, proposed: Proposed) -> Result<Outcome, Error> {
+        let stamp = self.stamp();
         let group = self.buckets.get_mut(&id).ok_or(Error::NotHere)?;
         group.index += 1;
-        let outcome = bucket::apply(&mut group.state, group.index, now, transmitted(&command));
+        let outcome = bucket::apply(&mut group.state, group.index, proposed.time_ms, transmitted(&command));
+        let after = group.records.after(&group.state, proposed.true_ms);
+        let before = std::mem::replace(&mut group.records, after);
+        if let (Command::SetLifecycle(rules), Ok(_)) = (&command, &outcome) {
+            group.rules.clone_from(rules);
+        }
         if outcome.is_ok() && command == Command::Close {
             group.open_since = None;
             self.count("buckets deleted");
@@ -123,8 +156,51 @@ impl World {
         {
             self.fail("AppliedOnce", format!("request {request} was applied twice: {command:?}"));
         }
+        let name = self.buckets[&id].name.clone();
+        match &command {
+            _ if request_of(&command).is_some() => {}
+            Command::Close => {}
+            Command::Abort { upload, .. } if self.history.aborted.contains(&(name, *upload)) => {}
+            Command::DeleteEach(deletes) if deletes.contains(&tag_of_deletes()) => {
+                self.record_effect(id, &before)
+            }
+            _ => {
+                self.check_expiry(id, &before);
+                self.record_effect(id, &before);
+            }
+        }
         self.check_records(id);
         outcome
+    }
+
+    fn check_expiry(&mut self, id: u32, before: &Records) {
+        let (now_ms, group) = (self.true_ms(), &self.buckets[&id]);
+        let ended = before.uploads.keys().filter(|upload| !group.records.uploads.contains_key(upload));
+        self.history.expired.extend(ended.map(|upload| (group.name.clone(), *upload)));
+        match (Lifecycle { rules: &group.rules, now_ms }).check(before, &group.records) {
+            Ok((versions, uploads)) => {
+                (0..versions).for_each(|_| self.count("versions expired"));
+                (0..uploads).for_each(|_| self.count("uploads expired"));
+            }
+            Err(detail) => self.fail("ExpiryDue", format!("in bucket {id}, {detail}")),
+        }
+    }
+
+    /// Adds to the history how a command has changed the current objects, if no client records that.
+    fn record_effect(&mut self, id: u32, before: &Records) {
+        let (stamp, group) = (self.stamp(), &self.buckets[&id]);
+        let (after, condition) = (&group.records, objects::Condition::Always);
+        let changed = before.versions.keys().filter(|key| before.current(key) != after.current(key));
+        let change = |key: &String| match after.current(key) {
+            Some(etag) => Change::Put { key: key.clone(), value: version_of(etag), condition },
+            None => Change::Delete { key: key.clone(), condition },
+        };
+        let changes: Vec<Change> = changed.map(change).collect();
+        if !changes.is_empty() {
+            let operation =
+                objects::Operation { invoked: stamp, answered: stamp, step: Step::Changed(changes) };
+            self.history.answered.entry(group.name.clone()).or_default().push(operation);
+        }
     }
 }
 
@@ -193,7 +269,7 @@ impl Sim {
     }
 
     /// Applies a committed command to a bucket, as the planted bug would.
-    pub async fn apply(self, id: u32, mut command: Command) -> Result<Outcome, Error> {
+    pub async fn apply(self, id: u32, mut command: Command, proposed: Proposed) -> Result<Outcome, Error> {
         match (self.plant, &mut command) {
             (Some(Plant::CommitWithoutFence), Command::Sweep) if self.world().is_faulty => {
                 self.world().buckets.entry(id).and_modify(|bucket| bucket.hidden_sweeps += 1);
@@ -207,23 +283,35 @@ impl Sim {
             }
             (Some(Plant::RenameInSteps), Command::Change(operations)) => {
                 if let Some(Operation::RenameFolder { from, to, .. }) = operations.first() {
-                    self.rename_one(id, from, to).await;
+                    self.rename_one(id, from, to, proposed).await;
                 }
+            }
+            (Some(Plant::RankNotChecked), Command::ExpireVersions { candidates, .. }) => {
+                let noncurrent = candidates.extract_if(.., |candidate| candidate.successor.is_some());
+                let mut world = self.world();
+                let delete = |Candidate { key, sequence, .. }| {
+                    let version =
+                        Some(world.buckets.get(&id)?.records.version(&key, sequence)?.summary.version());
+                    Some(Delete { key, version, condition: Condition::Sequence(sequence) })
+                };
+                let deletes = noncurrent.filter_map(delete).collect();
+                _ = world.apply_to_bucket(id, Command::DeleteEach(deletes), proposed);
             }
             _ => {}
         }
-        self.world().apply_to_bucket(id, command)
+        self.world().apply_to_bucket(id, command, proposed)
     }
 
     /// Renames the first object of a folder that has several.
-    async fn rename_one(&self, id: u32, from: &str, to: &str) {
+    async fn rename_one(&self, id: u32, from: &str, to: &str, proposed: Proposed) {
         let list = Query::Objects(List { prefix: from.into(), limit: 2, ..List::default() });
         let Ok(Answer::Objects(page)) = self.with(|world| self.answer(world, id, list)) else { return };
         if let [(key, _), _] = &page.entries[..] {
             let (source, condition) = (Condition::Always, Condition::Always);
             let rename =
                 Operation::Rename { from: key.clone(), to: key.replacen(from, to, 1), source, condition };
-            _ = self.world().apply_to_bucket(id, Command::Change(vec![rename]));
+            let tag = tag(self.with(World::stamp));
+            _ = self.world().apply_to_bucket(id, Command::Change(vec![rename, tag]), proposed);
             self.idle(100).await;
         }
     }

@@ -1,21 +1,23 @@
 //! A member's process: the [`Host`] of its [`Files`], from its start to its crash.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use quorate_blocks::{Appended, BlockError};
 use quorate_files::{
-    Answer, BlockId, Command, Error, Files, Host, Outcome, Query, Request, Response, Room, Shared, Task,
+    Answer, BlockId, Command, DiskState, Error, Files, Host, Outcome, Query, Request, Response, Room,
+    Severity, Shared, Task,
 };
 use quorate_group::{FIRST_GROUP, Now};
 use quorate_kv::{self as kv, Directory, KeyspaceChange, Members};
 
 use super::executor::lock;
-use super::groups::transmitted;
+use super::groups::{Proposed, transmitted};
 use super::plant::Plant;
 use super::settings::Fault;
-use super::world::{Sim, World, note, open_blocks};
+use super::world::{Sim, World, note};
 
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 1_000;
@@ -26,8 +28,6 @@ struct Process {
     sim: Sim,
     id: u64,
     started_ms: u64,
-    /// By how much its wall clock is ahead.
-    skew_ms: u64,
     shared: Mutex<Shared>,
     /// What [`Plant::AckBeforeSync`] claims to have.
     unsynced: Arc<Mutex<BTreeSet<BlockId>>>,
@@ -37,17 +37,23 @@ impl Sim {
     /// Starts a member, unless it runs or its disk is gone.
     pub fn start(&self, id: u64) {
         let mut world = self.world();
-        if world.is_up(id) || !world.members.contains_key(&id) {
+        if world.is_up(id) || world.members.get(&id).is_none_or(|member| member.is_away) {
             return;
         }
         note!(world, "member {id} starts");
-        let (started_ms, skew_ms, (shared, unsynced)) =
-            (self.runtime.now(), world.random.below(10_000), Default::default());
-        let process = Process { sim: self.clone(), id, started_ms, skew_ms, shared, unsynced };
+        if let Err(reason) = self.open_folder(&mut world, id) {
+            return world.fail("Available", format!("member {id} does not start: {reason}"));
+        }
+        world.member(id).started_at = world.stamp();
+        let most_skew_ms = if world.random.percent(10) { 10_000 } else { 1_000 };
+        world.member(id).skew_ms = world.random.below(most_skew_ms);
+        let (started_ms, (shared, unsynced)) = (self.runtime.now(), Default::default());
+        let process = Process { sim: self.clone(), id, started_ms, shared, unsynced };
         let files = Files::new(Arc::new(process), self.settings.files);
         world.member(id).files = Some(files.clone());
         drop(world);
         files.tasks().into_iter().for_each(|task| self.runtime.spawn(Some(id), task));
+        self.runtime.spawn(Some(id), self.clone().watch_folder(id));
         self.follow(id);
     }
 
@@ -74,6 +80,7 @@ impl Sim {
             (Some(Plant::SettledEarly), Request::Moved { joining, leaving }) => {
                 Ok(Response::Volumes([joining, leaving].concat()))
             }
+            (Some(Plant::RemovalUnconfirmed), Request::PrepareRemoval { .. }) => Ok(Response::Done),
             (_, request) => files.serve(request).await,
         };
         if let (Request::Store { block, .. }, Err(Error::NotHere)) = (&request, &reply) {
@@ -82,14 +89,19 @@ impl Sim {
                 world.refused_at = world.stamp();
             }
         }
-        if !matches!(request, Request::Query { .. } | Request::Execute { .. } | Request::Full { .. }) {
+        if let (Request::PrepareRemoval { .. }, Ok(_)) = (&request, &reply) {
+            self.with(|world| world.member(id).agreed_at = world.stamp());
+        }
+        let is_routine = matches!(request, Request::Full { .. } | Request::Clock)
+            || matches!(&request, Request::Heartbeat { missed } if missed.is_empty());
+        if !is_routine && !matches!(request, Request::Query { .. } | Request::Execute { .. }) {
             self.with(|world| note!(world, "member {id} serves {request:?} -> {reply:?}"));
         }
         reply
     }
 
     /// The reply as the planted bug makes the caller see it.
-    fn misread(&self, request: &Request, reply: Reply) -> Reply {
+    fn misread(&self, caller: u64, request: &Request, reply: Reply) -> Reply {
         match (self.plant, request, &reply) {
             (Some(Plant::OneAckSuffices), Request::Store { block, .. }, Err(_))
                 if self.world().members.values().any(|member| member.has_sound(*block)) =>
@@ -98,6 +110,9 @@ impl Sim {
             }
             (Some(Plant::CommandRepeated), Request::Execute { .. }, Err(Error::OutcomeUnknown)) => {
                 Err(Error::Unavailable)
+            }
+            (Some(Plant::OwnClockTrusted), Request::Clock, Ok(_)) => {
+                Ok(Response::Clock { wall_ms: self.world().wall_ms(caller) })
             }
             _ => reply,
         }
@@ -109,21 +124,29 @@ impl World {
     pub fn crash(&mut self, id: u64, power: bool) {
         note!(self, "member {id} {}", if power { "loses power" } else { "is killed" });
         self.runtime.kill(id);
+        self.crashed_at = self.stamp();
         let (now, mut random) = (self.runtime.now(), self.random.fork());
         let member = self.member(id);
         let held = member.block_ids();
-        member.disk.clear_hook();
         if power {
             member.disk.crash(|bound| random.below(bound));
         }
-        (member.files, member.down_since, member.blocks) = (None, now, open_blocks(&member.disk));
+        (member.files, member.down_since, member.blocks) = (None, now, None);
+        member.survey(&held);
         member.applied = member.applied.saturating_sub(random.below(4) as usize);
         member.leads.clear();
         self.check_copies("CopiesKept", held);
     }
 
     fn sync(&mut self, id: u64, appended: Appended) -> Result<(), Error> {
-        self.member(id).blocks.sync(appended).map_err(from_disk)
+        let member = self.member(id);
+        member.open().sync(appended).inspect_err(|error| member.folder.report(error)).map_err(from_disk)
+    }
+
+    fn wall_ms(&self, id: u64) -> u64 {
+        // A task may read the clock while it is dropped, after its member is gone.
+        let Some(member) = self.members.get(&id) else { return self.true_ms() };
+        (self.true_ms() + member.skew_ms).saturating_add_signed(member.clock_error_ms)
     }
 }
 
@@ -136,6 +159,10 @@ fn from_disk(error: BlockError) -> Error {
 }
 
 impl Process {
+    fn wall_ms(&self) -> u64 {
+        self.sim.world().wall_ms(self.id)
+    }
+
     fn require_replica(&self, bucket: u32) -> Result<(), Error> {
         let has_replica =
             self.sim.world().view_of(self.id).group(bucket).is_some_and(|group| group.is_held_by(self.id));
@@ -145,11 +172,20 @@ impl Process {
     fn append(&self, block: BlockId, data: Bytes) -> Result<Appended, Error> {
         let mut world = self.sim.world();
         note!(world, "member {} appends {block:?}", self.id);
+        let store = world.view_of(self.id).directory.store_id();
         let member = world.member(self.id);
+        if member.folder.failure.is_some() {
+            return Err(Error::Unavailable);
+        }
         if !member.room.for_blocks && !member.has_sound(block) {
             return Err(Error::Full);
         }
-        member.blocks.append(block.to_key(), data).map_err(from_disk)
+        member.folder.begin_write(store);
+        member.written.insert(block, data.clone());
+        let appended =
+            member.open().append(block.to_key(), data).inspect_err(|error| member.folder.report(error));
+        world.check_copies("CopiesKept", [block]);
+        appended.map_err(from_disk)
     }
 }
 
@@ -212,9 +248,14 @@ impl Host for Process {
     }
 
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
+        self.execute_at(bucket, command, self.wall_ms())
+    }
+
+    fn execute_at(&self, bucket: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
         Box::pin(async move {
             self.require_replica(bucket)?;
-            self.sim.propose(self.id, bucket, self.sim.clone().apply(bucket, command)).await
+            let proposed = Proposed { time_ms, true_ms: self.sim.with(|world| world.true_ms()) };
+            self.sim.propose(self.id, bucket, self.sim.clone().apply(bucket, command, proposed)).await
         })
     }
 
@@ -229,6 +270,10 @@ impl Host for Process {
             Some(files) if to == from => {
                 let served = sim.runtime.run(Some(to), sim.clone().serve(files, to, request.clone()));
                 Box::pin(async { served.await.unwrap_or(Err(Error::OutcomeUnknown)) })
+            }
+            Some(_) if sim.has(Plant::HangUnnoticed) && matches!(request, Request::Heartbeat { .. }) => {
+                drop(sim.runtime.run(None, sim.clone().deliver(from, to, request.clone())));
+                Box::pin(async { Ok(Response::Done) })
             }
             Some(_) if self.is_connected(to) => {
                 if !matches!(request, Request::Execute { .. })
@@ -247,7 +292,7 @@ impl Host for Process {
             }
             _ => Box::pin(async { Err(Error::Unavailable) }),
         };
-        Box::pin(async move { sim.misread(&request, reply.await) })
+        Box::pin(async move { sim.misread(from, &request, reply.await) })
     }
 
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {
@@ -278,7 +323,17 @@ impl Host for Process {
                 let raw = member.raw(block).ok_or(Error::NotHere)?;
                 return Ok(raw.into_iter().skip(offset as usize).take(length as usize).collect());
             }
-            member.blocks.read(block.to_key(), offset, length).map_err(from_disk)?.ok_or(Error::NotHere)
+            let read = member.open().read(block.to_key(), offset, length);
+            if let Err(error) = &read {
+                if self.sim.has(Plant::ReadErrorDropsBlock) {
+                    _ = member.open().remove(&[block.to_key()]);
+                } else if !member.has_io_errors && member.has_sound(block) {
+                    world.fail("Available", format!("member {} does not read {block:?}: {error}", self.id));
+                }
+                world.count("reads failed");
+                world.check_copies("CopiesKept", [block]);
+            }
+            read.map_err(from_disk)?.ok_or(Error::NotHere)
         })
     }
 
@@ -288,7 +343,11 @@ impl Host for Process {
             let mut world = self.sim.world();
             note!(world, "member {} removes {blocks:?}", self.id);
             let keys: Vec<_> = blocks.iter().map(|block| block.to_key()).collect();
-            let removed = world.member(self.id).blocks.remove(&keys);
+            let member = world.member(self.id);
+            if member.folder.failure.is_some() {
+                return Err(Error::Unavailable);
+            }
+            let removed = member.open().remove(&keys).inspect_err(|error| member.folder.report(error));
             *world.counts.entry("blocks removed").or_default() += keys.len() as u64;
             world.check_copies("CopiesKept", blocks);
             removed.map_err(from_disk)
@@ -296,17 +355,16 @@ impl Host for Process {
     }
 
     fn has_block(&self, block: BlockId) -> bool {
-        self.sim.world().member(self.id).blocks.contains(block.to_key())
-            || lock(&self.unsynced).contains(&block)
+        self.sim.world().member(self.id).confirms(block) || lock(&self.unsynced).contains(&block)
     }
 
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
-        let keys = self.sim.world().member(self.id).blocks.keys(from.to_key(), limit);
+        let keys = self.sim.world().member(self.id).open().keys(from.to_key(), limit);
         keys.into_iter().map(BlockId::from_key).collect()
     }
 
     fn usage(&self) -> (u64, u64) {
-        let usage = self.sim.world().member(self.id).blocks.usage();
+        let usage = self.sim.world().member(self.id).open().usage();
         (usage.blocks, usage.bytes)
     }
 
@@ -314,13 +372,22 @@ impl Host for Process {
         self.sim.world().member(self.id).room
     }
 
+    fn disk(&self) -> DiskState {
+        let mut world = self.sim.world();
+        let member = world.member(self.id);
+        DiskState { failure: member.folder.failure.clone(), used_bytes: member.open().usage().bytes }
+    }
+
+    fn log(&self, severity: Severity, message: fmt::Arguments<'_>) {
+        self.sim.with(|world| note!(world, "member {} logs {severity:?}: {message}", self.id));
+    }
+
     fn sleep(&self, ms: u64) -> Task<'static, ()> {
         Box::pin(self.sim.runtime.sleep(ms))
     }
 
     fn now(&self) -> Now {
-        let now = self.sim.runtime.now();
-        Now { monotonic_ms: now - self.started_ms, wall_us: (now + self.skew_ms) * 1000 }
+        Now { monotonic_ms: self.sim.runtime.now() - self.started_ms, wall_us: self.wall_ms() * 1000 }
     }
 
     fn nonce(&self) -> u64 {

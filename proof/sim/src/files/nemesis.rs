@@ -1,10 +1,8 @@
 //! The nemesis: at random times it causes one of the faults that are on. Those of single messages are drawn where they are sent.
 
-use quorate_files::Room;
-use quorate_wal::{Injection, Operation};
-
+use super::expiry::{DAY_MS, LEAP_MS};
 use super::settings::Fault;
-use super::world::{LATE_MS, ROOM, Sim, World, note};
+use super::world::{LATE_MS, Sim, World, note};
 use crate::draw::one_of;
 
 pub async fn run(sim: Sim) {
@@ -15,10 +13,23 @@ pub async fn run(sim: Sim) {
         }
         let drawn = sim.with(|world| world.pick(&sim.settings.faults).zip(world.pick(&world.up())));
         if let Some((fault, member)) = drawn
-            && sim.cause(fault, member).is_some()
+            && sim.cause(fault, sim.settings.victim.unwrap_or(member)).is_some()
         {
             sim.world().count(fault.name());
         }
+    }
+}
+
+/// Lets days pass while there are clients.
+pub async fn leap(sim: Sim) {
+    loop {
+        sim.idle(sim.settings.faults_ms / 4).await;
+        let mut world = sim.world();
+        if !world.is_faulty {
+            return;
+        }
+        note!(world, "a day passes");
+        world.leapt_ms += LEAP_MS;
     }
 }
 
@@ -33,13 +44,17 @@ impl Sim {
                 self.with(|world| world.up()).into_iter().for_each(|member| self.crash(member, true))
             }
             Fault::Pause => self.world().pause(member),
+            Fault::Hang => self.world().hang(member)?,
+            Fault::Clock => self.set_clock(member)?,
             Fault::BitFlip => self.world().flip(member)?,
             Fault::DiskError => self.world().fail_disk(member),
-            Fault::DiskFull => self.fill_disk(member),
+            Fault::ReadError | Fault::ReadOnly | Fault::DiskFull => self.trouble_disks(fault, member),
             Fault::SlowDisk => self.slow_disk(member),
             Fault::Wipe => self.wipe(member)?,
             Fault::Move => self.move_group()?,
             Fault::Drain => self.drain(member)?,
+            Fault::Remove => self.remove_members(member),
+            Fault::Refound => self.refound(member)?,
             Fault::Grow => self.grow()?,
             Fault::Sweep => self.administer(member)?,
         }
@@ -81,16 +96,46 @@ impl Sim {
         });
     }
 
-    /// The member knows it, or only finds that its writes fail.
-    fn fill_disk(&self, id: u64) {
-        self.with(|world| {
-            note!(world, "the disk of member {id} is full");
-            let (is_known, for_records) = (world.random.percent(70), world.random.percent(60));
-            let member = world.member(id);
-            member.disk.set_capacity(member.disk.used_bytes());
-            member.room = if is_known { Room { for_records, for_blocks: false } } else { ROOM };
+    /// One disk, or several that share their storage. Their members may be restarted meanwhile.
+    fn trouble_disks(&self, fault: Fault, member: u64) {
+        let (members, is_restarted) = self.with(|world| {
+            let (percent, mut members) = (one_of(&mut world.random, &[0, 0, 0, 50, 100]), world.up());
+            members.retain(|id| {
+                *id == member || (self.settings.victim.is_none() && world.random.percent(percent))
+            });
+            members.iter().for_each(|id| world.trouble_disk(*id, fault));
+            (members, self.settings.faults.contains(&Fault::Crash) && world.random.percent(40))
         });
-        self.later(move |sim| sim.world().free_disk(id));
+        if is_restarted {
+            for id in &members {
+                self.with(|world| {
+                    let power = world.random.percent(30);
+                    world.crash(*id, power);
+                    world.count(Fault::Crash.name());
+                });
+                self.start(*id);
+            }
+        }
+        self.later(move |sim| members.into_iter().for_each(|id| sim.world().mend_disk(id, fault)));
+    }
+
+    /// It stays wrong for a while, or until the faults end. Those that have ever been wrong are a minority: answers can be old.
+    fn set_clock(&self, id: u64) -> Option<()> {
+        let mut world = self.world();
+        let count = world.wrong_clocks.len() + usize::from(!world.wrong_clocks.contains(&id));
+        let fewest_voters = world.views.iter().map(|view| view.members.voters().count()).min()?;
+        (2 * count < fewest_voters).then_some(())?;
+        let error_ms = one_of(&mut world.random, &[365, -365]) * DAY_MS as i64;
+        note!(world, "the clock of member {id} is {error_ms} ms ahead");
+        world.wrong_clocks.insert(id);
+        world.member(id).clock_error_ms = error_ms;
+        if world.random.percent(30) {
+            drop(world);
+            self.later(move |sim| {
+                _ = sim.world().members.entry(id).and_modify(|member| member.clock_error_ms = 0)
+            });
+        }
+        Some(())
     }
 
     fn slow_disk(&self, id: u64) {
@@ -127,33 +172,15 @@ impl World {
         self.late_until = self.late_until.max(self.runtime.now() + ms);
     }
 
-    fn flip(&mut self, id: u64) -> Option<()> {
-        let block = self.pick(&self.members[&id].block_ids())?;
-        if !self.members[&id].has_sound(block) || !self.can_lose_copy(block) {
-            return None;
-        }
-        note!(self, "a bit of {block:?} is flipped at member {id}");
-        let mut random = self.random.fork();
-        let member = self.member(id);
-        let (file, place) = member.blocks.locate(block.to_key())?;
-        member.flipped.insert(block, member.raw(block)?);
-        member.disk.flip(&file, random.between(place.start, place.end), random.below(8) as u8);
-        *self.losses.entry(block).or_default() += 1;
+    /// Not before all members know of volumes, for until then they do not watch each other.
+    fn hang(&mut self, id: u64) -> Option<()> {
+        let (ms, now) = (self.random.between(LATE_MS / 2, 2 * LATE_MS), self.runtime.now());
+        let are_watching = self.members.keys().all(|id| !self.view_of(*id).directory.is_empty());
+        (are_watching && !self.member(id).hang.contains(&now)).then_some(())?;
+        note!(self, "member {id} hangs for {ms} ms");
+        self.runtime.pause(id, ms);
+        self.member(id).hang = now..now + ms;
+        self.late_until = self.late_until.max(now + ms);
         Some(())
-    }
-
-    fn fail_disk(&mut self, id: u64) {
-        let operation =
-            one_of(&mut self.random, &[Operation::Write, Operation::Sync, Operation::Sync, Operation::Punch]);
-        let nth = self.random.below(4);
-        note!(self, "at member {id}, {operation:?} number {nth} from now fails");
-        self.member(id).disk.strike(operation, nth, Injection::IoError);
-    }
-
-    pub fn free_disk(&mut self, id: u64) {
-        if let Some(member) = self.members.get_mut(&id) {
-            member.disk.set_capacity(u64::MAX);
-            member.room = ROOM;
-        }
     }
 }

@@ -2,11 +2,13 @@
 //!
 //! These commands are committed at once. A cluster that begins with three members or more keeps three that may have replicas.
 
+use quorate_files::folder::Origin;
 use quorate_group::FIRST_GROUP;
 use quorate_group::cluster::placement;
 use quorate_kv::{Command, GroupKind, KeyspaceChange, MemberChange, Move, NodeSettings, Placed, Publish};
 
-use super::world::{Member, Sim, World, note, published};
+use super::member::Member;
+use super::world::{Sim, World, published};
 
 /// Between two looks at the leaders and the placement.
 const LOOK_MS: u64 = 250;
@@ -14,7 +16,7 @@ const LOOK_MS: u64 = 250;
 /// Members that there ever are in a run, beyond its founders.
 const MAX_NEW_MEMBERS: u64 = 3;
 
-/// Elects leaders, places replicas as the balancer does, and ends the moves of buckets.
+/// Elects leaders, places replicas as the balancer does, ends the moves of buckets, and gives the store its id.
 pub async fn lead(sim: Sim) {
     let mut planned_for = None;
     loop {
@@ -27,6 +29,11 @@ pub async fn lead(sim: Sim) {
             (moved, world.elect(FIRST_GROUP))
         });
         if let Some(leader) = leader {
+            let id = sim.with(|world| {
+                let is_due = world.volumes().next().is_some() && world.view().directory.store_id().is_none();
+                is_due.then(|| world.random.next_u64())
+            });
+            id.inspect(|id| _ = sim.commit(&Command::Keyspace(KeyspaceChange::IdentifyStore { id: *id })));
             if !buckets.is_empty() {
                 _ = sim.commit(&Command::Keyspace(KeyspaceChange::SettleMoves(buckets)));
             }
@@ -57,7 +64,7 @@ impl World {
     }
 
     /// The voters that are not drained.
-    fn usable(&self) -> Vec<u64> {
+    pub fn usable(&self) -> Vec<u64> {
         let view = self.view();
         view.members
             .voters()
@@ -77,11 +84,7 @@ impl World {
         if self.view().groups().any(is_needed) || !blocks.iter().all(|block| self.can_lose_copy(*block)) {
             return None;
         }
-        note!(self, "member {id} is gone with {blocks:?}");
-        self.runtime.kill(id);
-        self.members.remove(&id);
-        blocks.into_iter().for_each(|block| *self.losses.entry(block).or_default() += 1);
-        Some(())
+        self.discard(id, &blocks).map(drop)
     }
 
     fn next_member(&self) -> Option<u64> {
@@ -108,7 +111,7 @@ impl Sim {
     /// Starts a learner with an empty disk, and promotes it a little later.
     fn join(&self, id: u64) {
         self.with(|world| {
-            world.members.insert(id, Member::new(world.views.len() - 1));
+            world.members.insert(id, Member::new(world.views.len() - 1, Origin::Joined));
             world.last_member = id;
         });
         self.start(id);

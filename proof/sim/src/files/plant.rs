@@ -41,6 +41,14 @@ plants! {
     PagesOfThePresent "pages-of-the-present" "each page of a listing is read at the newest revision",
     RenameInSteps "rename-in-steps" "a folder is renamed object by object",
     CommandRepeated "command-repeated" "a command whose answer was lost is sent again",
+    ReadErrorDropsBlock "read-error-drops-block" "a block is removed when a read of it fails",
+    StartDropsPacks "start-drops-packs" "a start deletes the packs that it cannot read",
+    RemovalUnconfirmed "removal-unconfirmed" "a member agrees to its removal without the others' confirmation of its blocks",
+    RankNotChecked "rank-not-checked" "a version expires by the rank that it had when it was listed",
+    ForeignFolderTaken "foreign-folder-taken" "a member starts on any folder that has its cluster's id",
+    OwnClockTrusted "own-clock-trusted" "a member takes its own clock for the cluster's time",
+    HangUnnoticed "hang-unnoticed" "a member that is connected is taken to answer",
+    UnknownTakenForNone "unknown-taken-for-none" "a member that has not counted its missing blocks reports none",
 }
 
 impl Plant {

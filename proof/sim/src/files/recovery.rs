@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use quorate_files::{BlockId, Error, Files};
 
 use super::clients::{self, BUCKETS, KEYS, Request};
+use super::expiry::Lifecycle;
+use super::settings::Fault;
 use super::world::{Sim, World, note};
-use super::{nemesis, operator};
+use super::{folder, nemesis, operator, status};
 
 /// For each stage of the recovery.
 const DEADLINE_MS: u64 = 90_000;
@@ -21,6 +23,10 @@ pub async fn direct(sim: Sim) {
     (1..=sim.settings.founders).for_each(|member| sim.start(member));
     sim.runtime.spawn(None, operator::lead(sim.clone()));
     sim.runtime.spawn(None, nemesis::run(sim.clone()));
+    sim.runtime.spawn(None, status::audit(sim.clone()));
+    if sim.settings.has_lifecycle {
+        sim.runtime.spawn(None, nemesis::leap(sim.clone()));
+    }
     let clients: Vec<_> =
         (0..sim.settings.clients).map(|_| sim.runtime.run(None, clients::run(sim.clone()))).collect();
     sim.runtime.sleep(sim.settings.faults_ms).await;
@@ -49,14 +55,22 @@ fn end_faults(sim: &Sim) {
     });
     for id in members {
         sim.with(|world| {
-            world.member(id).disk.clear_hook();
-            world.free_disk(id);
+            for fault in [Fault::ReadError, Fault::ReadOnly, Fault::DiskFull] {
+                world.mend_disk(id, fault);
+            }
+            world.member(id).clock_error_ms = 0;
         });
         sim.start(id);
     }
 }
 
 async fn recover(sim: &Sim) -> Verdict {
+    until(sim, |world| match world.members.iter().find(|(_, member)| member.files.is_none()) {
+        Some((id, _)) => Err(("Liveness", format!("member {id} does not start"))),
+        None => Ok(()),
+    })
+    .await?;
+    restart_incomplete(sim).await;
     let moves_settle = |world: &World| match world.view().groups().find(|group| !group.is_settled()) {
         Some(group) => Err(("Liveness", format!("the move of {group:?} does not settle"))),
         None => Ok(()),
@@ -66,6 +80,7 @@ async fn recover(sim: &Sim) -> Verdict {
         until(sim, moves_settle).await?;
         sim.runtime.sleep(2 * CHECK_MS).await;
     }
+    until(sim, World::check_expired).await?;
     if sim.settings.is_attended {
         administer(sim, |files| async move {
             files.scrub_all().await;
@@ -80,6 +95,21 @@ async fn recover(sim: &Sim) -> Verdict {
     until(sim, |world| world.check_no_garbage(&BTreeSet::new()).and_then(|()| world.check_handed_over()))
         .await?;
     read_everything(sim).await
+}
+
+/// Entries of a pack that a start could not read are tried again only by the next start, as the member's log says.
+async fn restart_incomplete(sim: &Sim) {
+    let incomplete = |world: &mut World| {
+        world.up().into_iter().filter(|id| world.members[id].has_dormant()).collect::<Vec<_>>()
+    };
+    if !sim.with(incomplete).is_empty() {
+        // Whole packs are loaded without that.
+        sim.runtime.sleep(2 * folder::CHECK_MS).await;
+    }
+    for id in sim.with(incomplete) {
+        sim.world().crash(id, false);
+        sim.start(id);
+    }
 }
 
 async fn until(sim: &Sim, check: impl Fn(&World) -> Verdict) -> Verdict {
@@ -150,9 +180,23 @@ impl World {
         self.view().group(block.volume).map_or(&[], |volume| &volume.replicas)
     }
 
+    fn check_expired(&self) -> Verdict {
+        for (id, bucket) in &self.buckets {
+            let lifecycle = Lifecycle { rules: &bucket.rules, now_ms: self.true_ms() };
+            if let Some(what) = lifecycle.overdue(&bucket.records) {
+                return Err((
+                    "Liveness",
+                    format!("in bucket {id}, {what} does not expire under {:?}", bucket.rules),
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn check_replicas(&self) -> Verdict {
         for (block, _) in self.named() {
-            if let Some(id) = self.replicas(block).iter().find(|id| !self.members[id].has_sound(block)) {
+            let has_copy = |id: &u64| self.members[id].has_sound(block) && self.members[id].confirms(block);
+            if let Some(id) = self.replicas(block).iter().find(|id| !has_copy(id)) {
                 return Err(("Liveness", format!("member {id} does not get a sound copy of {block:?}")));
             }
         }

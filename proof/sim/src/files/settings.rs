@@ -36,13 +36,19 @@ faults! {
     Crash "crash" "a member is killed or loses power, with torn writes, and may return after it was replaced",
     Blackout "blackout" "the power of all members fails at once",
     Pause "pause" "a member stops for some seconds",
+    Hang "hang" "a member stays connected, but does nothing, for so long that others take its place as leader",
+    Clock "clock" "the clocks of a minority are a year ahead or behind",
     BitFlip "bit-flip" "a bit of a block is flipped",
     DiskError "disk-error" "a write, a sync or the punching of a hole fails",
-    DiskFull "disk-full" "a disk is full for a while",
+    ReadError "read-error" "reads of one or several disks fail for a while, also during a start",
+    ReadOnly "read-only" "one or several file systems are read-only for a while, also during a start",
+    DiskFull "disk-full" "one or several disks are full for a while, also during a start",
     SlowDisk "slow-disk" "a disk is slow for a while, so that rounds of repair overlap with moves",
     Wipe "wipe" "a disk is lost, and its member replaced or removed",
     Move "move" "a volume or a bucket is placed elsewhere, also during a move, and back",
     Drain "drain" "a member is drained, then removed or used again",
+    Remove "remove" "members are removed one after the other without being drained, as far as the guard allows",
+    Refound "refound" "a member is started with a new data directory beside its blocks, and later with its own again",
     Grow "grow" "a member is added",
     Sweep "sweep" "an operator sweeps, repairs or scrubs",
     Stall "stall" "a client stops for several sweeps in the middle of a transfer",
@@ -51,7 +57,8 @@ faults! {
 impl Fault {
     /// Returns true if no request may fail because of it.
     pub(super) fn is_masked(self) -> bool {
-        matches!(self, Fault::Duplicates | Fault::BitFlip | Fault::Move | Fault::Drain | Fault::Grow)
+        use Fault::{BitFlip, Clock, Drain, Duplicates, Grow, Move};
+        matches!(self, Duplicates | BitFlip | Move | Drain | Grow | Clock)
     }
 
     pub fn named(name: &str) -> Option<Fault> {
@@ -96,6 +103,8 @@ pub struct Settings {
     pub files: quorate_files::Options,
     /// The nemesis picks from these, so one that is named several times is more frequent.
     pub faults: Vec<Fault>,
+    /// The only member that faults hit, in some runs.
+    pub victim: Option<u64>,
     /// For how long there are clients and faults.
     pub faults_ms: u64,
     /// The longest time between two actions of the nemesis.
@@ -113,6 +122,8 @@ pub struct Settings {
     pub clients: u64,
     pub buckets: usize,
     pub has_versions: bool,
+    /// Buckets have lifecycle rules, and days pass.
+    pub has_lifecycle: bool,
     /// At the end an operator scrubs and sweeps. Otherwise the members' periodic work must suffice.
     pub is_attended: bool,
 }
@@ -129,15 +140,22 @@ impl Settings {
             faults.extend(random.percent(50).then_some(Fault::SlowDisk));
             faults.extend(vec![Fault::Move; faults.len() + 1]);
         }
+        // Among other faults, the cost of one member's trouble could not be told.
+        let has_one_victim = !is_restless && founders == 3 && random.percent(25);
+        if has_one_victim {
+            let choices = [Fault::Hang, Fault::Hang, Fault::ReadError, Fault::ReadOnly, Fault::DiskFull];
+            faults = vec![one_of(random, &choices)];
+        }
+        let (is_attended, has_lifecycle) = (random.percent(60), random.percent(25));
+        faults.extend((has_lifecycle && random.percent(50)).then_some(Fault::Clock));
         faults.retain(|fault| options.faults.as_ref().is_none_or(|allowed| allowed.contains(fault)));
-        let is_attended = random.percent(60);
         let files = quorate_files::Options {
             inline_bytes: 4,
             block_bytes: one_of(random, &[8, 16, 32]),
             volumes: one_of(random, &[1, 2, 4]),
             sweep_ms: one_of(random, &[900, 1_500, 3_000]),
             repair_ms: one_of(random, if is_attended { &[500, 2_000, 15_000] } else { &[500, 1_000, 2_000] }),
-            expiry_ms: 20_000,
+            expiry_ms: if has_lifecycle { one_of(random, &[300, 1_000]) } else { 20_000 },
             read_blocks: 2,
             scrub_ms: if is_attended { 3_600_000 } else { 6_000 },
         };
@@ -145,7 +163,8 @@ impl Settings {
             founders: options.nodes.map_or(founders, |nodes| nodes as u64),
             files,
             faults,
-            faults_ms: one_of(random, &[2_000, 5_000, 10_000]),
+            victim: has_one_victim.then_some(1),
+            faults_ms: if has_one_victim { 10_000 } else { one_of(random, &[2_000, 5_000, 10_000]) },
             nemesis_ms: one_of(random, &[150, 600, 2_000]),
             mishap_percent: one_of(random, &[1, 3, 10]),
             network_ms: one_of(random, &[1, 4, 15]),
@@ -155,7 +174,8 @@ impl Settings {
             dead_ms: one_of(random, &[500, 3_000, 60_000]),
             clients: random.between(2, 5),
             buckets: one_of(random, &[1, 1, 2]),
-            has_versions: random.percent(25),
+            has_versions: random.percent(if has_lifecycle { 75 } else { 20 }),
+            has_lifecycle,
             is_attended,
         }
     }

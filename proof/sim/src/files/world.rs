@@ -4,23 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use quorate_blocks::Blocks;
 use quorate_checker::{Violation, objects};
-use quorate_files::{BlockId, Files, Room};
+use quorate_files::folder::Origin;
+use quorate_files::{BlockId, Files, Rule};
 use quorate_kv::{Command, Directory, Keyspace, Members, MemoryStorage, Principal, State};
 use quorate_protocol::Random;
 use quorate_protocol::level::Levels;
-use quorate_wal::MemoryDisk;
 
 use super::executor::{Runtime, lock};
+use super::member::Member;
 use super::plant::Plant;
+use super::records::Records;
 use super::settings::{Fault, Options, Settings};
 use crate::story::trace::Trace;
 
 /// The longest delay of anything that is late.
 pub const LATE_MS: u64 = 4_000;
 
-pub const ROOM: Room = Room { for_records: true, for_blocks: true };
+/// The true time at which a run begins, since 1970.
+const BEGIN_MS: u64 = 1_800_000_000_000;
 
 /// Records a remark: `note!(world, "member {id} crashes")`.
 macro_rules! note {
@@ -33,54 +35,19 @@ macro_rules! note {
 }
 pub(super) use note;
 
-pub struct Member {
-    /// `None` while its process is down.
-    pub files: Option<Files>,
-    pub down_since: u64,
-    pub disk: MemoryDisk,
-    /// Opened again at once after a crash, so that the checks see what has survived.
-    pub blocks: Blocks<MemoryDisk>,
-    pub room: Room,
-    pub is_slow: bool,
-    /// Its place in [`World::views`].
-    pub applied: usize,
-    /// The groups that it believes to lead.
-    pub leads: BTreeSet<u32>,
-    /// Blocks in which a bit was flipped here at some time, with their right bytes.
-    pub flipped: BTreeMap<BlockId, Bytes>,
-}
-
-impl Member {
-    pub fn new(applied: usize) -> Self {
-        let (disk, (leads, flipped)) = (MemoryDisk::new(), Default::default());
-        Member {
-            files: None,
-            down_since: 0,
-            blocks: open_blocks(&disk),
-            disk,
-            room: ROOM,
-            is_slow: false,
-            applied,
-            leads,
-            flipped,
-        }
-    }
-
-    pub fn block_ids(&self) -> Vec<BlockId> {
-        self.blocks.keys([0; 24], usize::MAX).into_iter().map(BlockId::from_key).collect()
-    }
-}
-
-pub fn open_blocks(disk: &MemoryDisk) -> Blocks<MemoryDisk> {
-    let options = quorate_blocks::Options { pack_blocks: 6, ..Default::default() };
-    Blocks::open(disk.clone(), 1, options).expect("a disk that works can be opened")
-}
-
 /// The first group's state after one of its commands.
 #[derive(Clone)]
 pub struct View {
     pub members: Arc<Members>,
     pub directory: Arc<Directory>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Moment {
+    /// See [`World::stamp`].
+    pub stamp: u64,
+    /// In virtual time.
+    pub ms: u64,
 }
 
 pub struct BucketGroup {
@@ -89,8 +56,11 @@ pub struct BucketGroup {
     pub index: u64,
     /// The [stamp](World::stamp) of its creation; `None` once it is closed.
     pub open_since: Option<u64>,
-    /// The blocks that its records name, each with the stamp since which.
-    pub named: BTreeMap<BlockId, u64>,
+    pub records: Records,
+    /// As clients have set them.
+    pub rules: Vec<Rule>,
+    /// The blocks that its records name, each with since when.
+    pub named: BTreeMap<BlockId, Moment>,
     /// Sweeps that [`Plant::CommitWithoutFence`] has kept from the state.
     pub hidden_sweeps: u32,
 }
@@ -99,7 +69,7 @@ pub struct BucketGroup {
 #[derive(Default)]
 pub struct History {
     /// By the name of the bucket.
-    pub answered: BTreeMap<&'static str, Vec<objects::Operation>>,
+    pub answered: BTreeMap<String, Vec<objects::Operation>>,
     /// Changes without an answer: bucket, stamp of the invocation, and what they do.
     pub unanswered: BTreeMap<u64, (&'static str, u64, Vec<objects::Change>)>,
     /// Changes whose clients were told that nothing has changed.
@@ -107,6 +77,9 @@ pub struct History {
     /// Changes that a bucket has made, with the stamp.
     pub applied: BTreeMap<u64, u64>,
     pub contents: BTreeMap<u64, Bytes>,
+    /// Multipart uploads that their clients have aborted, and those that have expired: by the name of the bucket and their id.
+    pub aborted: BTreeSet<(String, u64)>,
+    pub expired: BTreeSet<(String, u64)>,
 }
 
 pub struct World {
@@ -123,10 +96,20 @@ pub struct World {
     pub buckets: BTreeMap<u32, BucketGroup>,
     /// How many copies of a block faults have destroyed.
     pub losses: BTreeMap<BlockId, usize>,
+    /// By volume, the fewest replicas that it has ever had.
+    pub fewest_replicas: BTreeMap<u32, usize>,
     /// By volume and member, the stamp of when it last began to join.
     pub joined: BTreeMap<(u32, u64), u64>,
     /// The stamp at which a replica last refused a block because it was still handing over a volume that had returned to it.
     pub refused_at: u64,
+    /// By how much true time has leapt.
+    pub leapt_ms: u64,
+    /// Members whose clocks have been wrong at some time.
+    pub wrong_clocks: BTreeSet<u64>,
+    /// Members whose disks have been full or read-only, or have failed reads, at some time.
+    pub troubled_disks: BTreeSet<u64>,
+    /// The stamp at which a process last ended.
+    pub crashed_at: u64,
     pub history: History,
     /// True while there are faults.
     pub is_faulty: bool,
@@ -154,6 +137,11 @@ impl World {
         self.stamp
     }
 
+    /// The true time, since 1970.
+    pub fn true_ms(&self) -> u64 {
+        BEGIN_MS + self.leapt_ms + self.runtime.now()
+    }
+
     /// Decides whether a fault hits a message or a transfer.
     pub fn strikes(&mut self, fault: Fault) -> bool {
         let percent = self.settings.mishap_percent * if fault == Fault::Stall { 2 } else { 1 };
@@ -162,6 +150,11 @@ impl World {
             self.count(fault.name());
         }
         strikes
+    }
+
+    /// The faults that have struck in this run.
+    pub fn faults_so_far(&self) -> impl Iterator<Item = Fault> {
+        Fault::ALL.iter().copied().filter(|fault| self.counts.contains_key(fault.name()))
     }
 
     /// Draws how long something takes: up to `usual_ms`, unless it is late.
@@ -199,7 +192,9 @@ impl World {
     }
 
     pub fn can_reach(&self, from: u64, to: u64) -> bool {
-        self.is_up(to) && self.cut(from, to).is_none()
+        self.is_up(to)
+            && self.cut(from, to).is_none()
+            && !self.members[&to].hang.contains(&self.runtime.now())
     }
 
     /// What is committed.
@@ -241,7 +236,20 @@ impl Sim {
     pub fn new(options: &Options, is_recording: bool) -> Self {
         let mut random = Random::new(options.seed);
         let (settings, runtime) = (Settings::draw(options, &mut random.fork()), Runtime::new(random.fork()));
-        let founders = 1..=settings.founders;
+        let sim = Sim::found(runtime, settings, options.plant, random, 1);
+        sim.world().trace = Trace::new(is_recording, |_| None);
+        sim
+    }
+
+    /// A new cluster, whose members are not started yet. Their ids begin with `first`.
+    pub fn found(
+        runtime: Runtime,
+        settings: Settings,
+        plant: Option<Plant>,
+        random: Random,
+        first: u64,
+    ) -> Self {
+        let founders = first..first + settings.founders;
         let mut first_group =
             State::found(MemoryStorage::default(), founders.clone().map(published), Bytes::new());
         first_group.execute_by(&Principal::Node, 0, &Command::Level(Levels::OWN.max));
@@ -249,14 +257,19 @@ impl Sim {
             runtime: runtime.clone(),
             settings: settings.clone(),
             random,
-            members: founders.map(|id| (id, Member::new(0))).collect(),
-            last_member: settings.founders,
+            last_member: founders.end - 1,
+            members: founders.map(|id| (id, Member::new(0, Origin::Founded))).collect(),
             cuts: BTreeMap::new(),
             views: vec![View { members: first_group.meta().members.clone(), directory: Arc::default() }],
             first_group,
             buckets: BTreeMap::new(),
             losses: BTreeMap::new(),
+            fewest_replicas: BTreeMap::new(),
             joined: BTreeMap::new(),
+            leapt_ms: 0,
+            wrong_clocks: BTreeSet::new(),
+            troubled_disks: BTreeSet::new(),
+            crashed_at: 0,
             refused_at: 0,
             history: History::default(),
             is_faulty: true,
@@ -264,15 +277,10 @@ impl Sim {
             has_recovered: false,
             violation: None,
             counts: BTreeMap::new(),
-            trace: Trace::new(is_recording, |_| None),
+            trace: Trace::new(false, |_| None),
             stamp: 0,
         };
-        Sim {
-            runtime,
-            settings: Arc::new(settings),
-            plant: options.plant,
-            world: Arc::new(Mutex::new(world)),
-        }
+        Sim { runtime, settings: Arc::new(settings), plant, world: Arc::new(Mutex::new(world)) }
     }
 
     pub fn world(&self) -> MutexGuard<'_, World> {

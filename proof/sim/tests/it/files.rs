@@ -17,8 +17,22 @@ fn no_property_is_violated() {
         seen.extend(report.counts.keys());
         true
     });
-    let outcomes =
-        ["moves settled", "blocks removed", "buckets deleted", "outcomes unknown", "requests failed"];
+    let outcomes = [
+        "moves settled",
+        "blocks removed",
+        "buckets deleted",
+        "outcomes unknown",
+        "requests failed",
+        "reads failed",
+        "starts without all blocks",
+        "versions expired",
+        "uploads expired",
+        "members removed",
+        "removals refused",
+        "folders refused",
+        "statuses ok",
+        "uploads beside a hang",
+    ];
     for name in Fault::ALL.iter().map(|fault| fault.name()).chain(outcomes) {
         assert!(seen.contains(name), "no run had {name}");
     }
@@ -43,7 +57,12 @@ fn property(plant: Plant) -> &'static str {
         }
         Plant::ReservationIgnored => "Available",
         Plant::GarbageKept => "NoGarbage",
-        Plant::RemovedTooSoon => "CopiesKept",
+        Plant::RemovedTooSoon | Plant::ReadErrorDropsBlock | Plant::StartDropsPacks => "CopiesKept",
+        Plant::RemovalUnconfirmed => "RemovalSafe",
+        Plant::RankNotChecked | Plant::OwnClockTrusted => "ExpiryDue",
+        Plant::ForeignFolderTaken => "ForeignKept",
+        Plant::HangUnnoticed => "Prompt",
+        Plant::UnknownTakenForNone => "StatusTrue",
         Plant::SettledEarly => "MoveComplete",
         Plant::ChecksumNotChecked => "ReadWhole",
         Plant::StaleRead | Plant::ConditionNotChecked | Plant::PagesOfThePresent | Plant::RenameInSteps => {

@@ -61,3 +61,20 @@ fn lost_and_misdirected_writes_report_success() {
         assert_eq!([content[0], content[512]], expected);
     }
 }
+
+#[test]
+fn a_read_only_disk_can_be_read_and_not_changed() {
+    let disk = disk();
+    let open = disk.open("f").unwrap();
+    disk.set_read_only(true);
+    let write = || open.write_at(&[Bytes::from_static(b"new")], 0);
+    let changes = [write(), open.punch(0..512), disk.remove("f"), disk.rename("f", "g")];
+    for result in changes.into_iter().chain([disk.open("f").map(drop), disk.create("g").map(drop)]) {
+        assert_eq!(result.unwrap_err().kind(), std::io::ErrorKind::ReadOnlyFilesystem);
+    }
+    let mut buffer = [0; 1536];
+    disk.open_read_only("f").unwrap().read_at(&mut buffer, 0).unwrap();
+    assert_eq!(buffer, [7; 1536]);
+    disk.set_read_only(false);
+    write().unwrap();
+}

@@ -1,0 +1,123 @@
+//! What may expire, and what must. This shares no code with the product's lifecycle rules.
+//!
+//! Whatever disappears from a bucket by a command that no client has sent has expired. It must have been due just before that command:
+//! by true time, by the rules that were in force, and by its tags and its rank among the versions of its key.
+//!
+//! A run takes seconds, so true time leaps: by 25 hours at once, on all clocks. No age comes near a whole number of days that way,
+//! and the seconds by which healthy clocks differ decide nothing.
+
+use quorate_files::Rule;
+
+use super::records::{Records, Upload, Version};
+
+pub const DAY_MS: u64 = 24 * 3_600_000;
+
+pub const LEAP_MS: u64 = 25 * 3_600_000;
+
+/// By how much earlier than it is due something may expire. It covers the skew of healthy clocks.
+const TOLERANCE_MS: u64 = 60_000;
+
+/// After which an upload ends that no rule is for.
+const UPLOAD_DAYS: u32 = 7;
+
+/// A command that is late can put an earlier time above a later one.
+fn earliest(versions: &[Version]) -> u64 {
+    versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
+}
+
+/// Of the last one, by true time or by its record.
+fn latest(versions: &[Version]) -> u64 {
+    versions.last().map_or(0, |version| version.written_ms.max(version.summary.modified_ms))
+}
+
+/// A bucket's rules at a true time.
+pub struct Lifecycle<'a> {
+    pub rules: &'a [Rule],
+    pub now_ms: u64,
+}
+
+impl Lifecycle<'_> {
+    fn has_reached(&self, time_ms: u64) -> bool {
+        self.now_ms + TOLERANCE_MS >= time_ms
+    }
+
+    fn is_aged(&self, days: Option<u32>, since_ms: u64) -> bool {
+        days.is_some_and(|days| self.has_reached(since_ms + u64::from(days) * DAY_MS))
+    }
+
+    fn rules_for(&self, key: &str) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().filter(move |rule| rule.is_enabled && key.starts_with(&rule.prefix))
+    }
+
+    /// `versions`: of the key, the newest first. `since`: from when an age counts, given the versions down to the one that
+    /// decides it.
+    fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
+        let version = &versions[rank];
+        let size = version.summary.size;
+        let is_selected = |rule: &&Rule| {
+            rule.tags.iter().all(|tag| version.tags.contains(tag))
+                && rule.larger_than.is_none_or(|bytes| size > bytes)
+                && rule.smaller_than.is_none_or(|bytes| size < bytes)
+        };
+        self.rules_for(key).filter(is_selected).any(|rule| {
+            let is_old = self.is_aged(rule.days, since(&versions[..1]))
+                || rule.date_ms.is_some_and(|date_ms| self.has_reached(date_ms));
+            match rank {
+                0 if version.summary.is_delete_marker => {
+                    versions.len() == 1 && (is_old || rule.removes_delete_markers)
+                }
+                0 => is_old,
+                _ => {
+                    rank > rule.keeps_noncurrent as usize
+                        && self.is_aged(rule.noncurrent_days, since(&versions[..rank]))
+                }
+            }
+        })
+    }
+
+    fn is_upload_due(&self, upload: &Upload, began_ms: u64) -> bool {
+        let days = self.rules_for(&upload.key).filter_map(|rule| rule.upload_days).min();
+        self.is_aged(days.or(Some(UPLOAD_DAYS)), began_ms)
+    }
+
+    /// Returns the numbers of versions and of uploads that a command has expired.
+    ///
+    /// # Errors
+    /// The evidence, if one was not due.
+    pub fn check(&self, before: &Records, after: &Records) -> Result<(u64, u64), String> {
+        let (mut expired, mut aborted) = (0, 0);
+        let early = |what: String| format!("at {} ms, under {:?}, {what}", self.now_ms, self.rules);
+        for (key, versions) in &before.versions {
+            let added =
+                after.of(key).first().filter(|new| before.version(key, new.summary.sequence).is_none());
+            for (rank, version) in versions.iter().enumerate() {
+                let is_gone = after.version(key, version.summary.sequence).is_none();
+                // While versioning is suspended, a delete marker takes the place of the null version.
+                let is_replaced = version.summary.is_null && added.is_some_and(|new| new.summary.is_null);
+                let has_expired =
+                    if rank == 0 { is_gone || added.is_some() } else { is_gone && !is_replaced };
+                if has_expired && !self.is_due(key, versions, rank, earliest) {
+                    return Err(early(format!("version {rank} of {key} has expired: {versions:?}")));
+                }
+                expired += u64::from(has_expired);
+            }
+        }
+        for (_, upload) in before.uploads.iter().filter(|(id, _)| !after.uploads.contains_key(id)) {
+            if !self.is_upload_due(upload, upload.began_ms) {
+                return Err(early(format!("{upload:?} was aborted")));
+            }
+            aborted += 1;
+        }
+        Ok((expired, aborted))
+    }
+
+    /// Something that is due, also by the time in its record.
+    pub fn overdue(&self, records: &Records) -> Option<String> {
+        let version = records.versions.iter().find_map(|(key, versions)| {
+            let rank = (0..versions.len()).find(|rank| self.is_due(key, versions, *rank, latest))?;
+            Some(format!("version {rank} of {key}, of {versions:?},"))
+        });
+        let is_due = |upload: &&Upload| self.is_upload_due(upload, upload.began_ms.max(upload.recorded_ms));
+        version.or_else(|| records.uploads.values().find(is_due).map(|upload| format!("{upload:?}")))
+    }
+}

@@ -1,0 +1,76 @@
+//! The records of a bucket as its queries show them, with the true time at which each was written.
+
+use std::collections::BTreeMap;
+
+use quorate_files::bucket::query;
+use quorate_files::{Answer, Blob, List, MAX_PAGE, Query, Summary};
+use quorate_kv::{MemoryStorage, State};
+
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub summary: Summary,
+    pub tags: Vec<(String, String)>,
+    /// By true time, whatever the summary says.
+    pub written_ms: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Upload {
+    pub key: String,
+    /// By true time.
+    pub began_ms: u64,
+    /// What its record says.
+    pub recorded_ms: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Records {
+    /// By key, the newest first.
+    pub versions: BTreeMap<String, Vec<Version>>,
+    pub uploads: BTreeMap<u64, Upload>,
+    /// Of all versions and parts.
+    pub blobs: Vec<Blob>,
+}
+
+impl Records {
+    /// The records after a command that was proposed at this true time.
+    pub fn after(&self, state: &State<MemoryStorage>, proposed_ms: u64) -> Records {
+        let (all, mut records) = (List { limit: MAX_PAGE, ..List::default() }, Records::default());
+        if let Ok(Answer::Versions(page)) = query(state, &Query::Versions(all.clone())) {
+            for (key, entry) in page.entries {
+                let object = Query::Object { key: key.clone(), version: Some(entry.summary.version()) };
+                let Ok(Answer::Object(object)) = query(state, &object) else { continue };
+                records.blobs.extend(object.content.blobs());
+                let known = self.version(&key, entry.summary.sequence);
+                let written_ms = known.map_or(proposed_ms, |known| known.written_ms);
+                let version = Version { summary: entry.summary, tags: object.attributes.tags, written_ms };
+                records.versions.entry(key).or_default().push(version);
+            }
+        }
+        if let Ok(Answer::Uploads(page)) = query(state, &Query::Uploads(all)) {
+            for (key, upload) in page.entries {
+                let parts = Query::Parts { key: key.clone(), upload: upload.id, after: 0, limit: MAX_PAGE };
+                if let Ok(Answer::Parts { parts, .. }) = query(state, &parts) {
+                    records.blobs.extend(parts.iter().map(|part| part.blob));
+                }
+                let began_ms = self.uploads.get(&upload.id).map_or(proposed_ms, |known| known.began_ms);
+                records.uploads.insert(upload.id, Upload { key, began_ms, recorded_ms: upload.began_ms });
+            }
+        }
+        records
+    }
+
+    pub fn of(&self, key: &str) -> &[Version] {
+        self.versions.get(key).map_or(&[], Vec::as_slice)
+    }
+
+    pub fn version(&self, key: &str, sequence: u64) -> Option<&Version> {
+        self.of(key).iter().find(|version| version.summary.sequence == sequence)
+    }
+
+    /// The ETag of the object that a client finds under a key.
+    pub fn current(&self, key: &str) -> Option<&str> {
+        let latest = &self.of(key).first()?.summary;
+        (!latest.is_delete_marker).then_some(&latest.etag)
+    }
+}
