@@ -33,6 +33,8 @@ pub struct Bucket {
     has_answered: bool,
     /// Members that lack blocks of the upload which the next command commits.
     pub(super) left_out: Vec<u64>,
+    /// The volume of that upload, and its generation when the upload began.
+    pub(super) placed: Option<(u32, u64)>,
 }
 
 impl Files {
@@ -46,7 +48,7 @@ impl Files {
             self.host.confirm_directory().await?;
         }
         let id = self.host.directory().get(&name).ok_or(Error::NoSuchBucket)?.id;
-        Ok(Bucket { files: self.clone(), name, id, has_answered: false, left_out: Vec::new() })
+        Ok(Bucket { files: self.clone(), name, id, has_answered: false, left_out: Vec::new(), placed: None })
     }
 
     /// All buckets in this member's directory, with their names.
@@ -58,6 +60,7 @@ impl Files {
                 id: group.id,
                 has_answered: true,
                 left_out: Vec::new(),
+                placed: None,
             };
             (name.into(), bucket)
         };
@@ -181,7 +184,10 @@ impl Bucket {
         let response =
             self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await;
         // Only now: a member that compares before the commit finds nothing missing.
-        for member in &self.left_out {
+        // Those that have joined the volume meanwhile lack blocks, too.
+        let moved =
+            self.placed.and_then(|(id, began)| self.files.volume(id).filter(|it| it.generation != began));
+        for member in self.left_out.iter().chain(moved.iter().flat_map(|volume| &volume.replicas)) {
             self.files.with_peer(*member, |peer| peer.hints.insert(self.id));
         }
         match response? {

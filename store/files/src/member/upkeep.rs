@@ -1,7 +1,7 @@
 //! The tasks that run beside a member's requests. Until there is a bucket they have nothing to do.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use quorate_group::FIRST_GROUP;
@@ -69,6 +69,7 @@ impl Files {
 
     async fn watch(self) {
         let (mut seen, mut deleted, mut moving) = (None, 0, (0, 0));
+        let mut generations = BTreeMap::new();
         loop {
             let directory = self.host.directory();
             let volumes: Vec<_> =
@@ -77,6 +78,7 @@ impl Files {
             if has_volumes {
                 self.signal(|shared| &mut shared.first_volumes);
                 self.log_moves(&volumes, &mut moving);
+                self.hint_after_moves(&volumes, &mut generations);
                 let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();
                 self.report_room(&up);
                 // Whatever of these changes may have left something to repair, or may make that possible.
@@ -94,6 +96,21 @@ impl Files {
                 }
             }
             self.wait(|shared| &mut shared.directory, has_volumes.then_some(WATCH_MS)).await;
+        }
+    }
+
+    /// Until it has learned of a move, this member has sent its uploads to the former replicas. The new ones may have compared before
+    /// those were committed. `generations`: of the volumes at the last look.
+    fn hint_after_moves(&self, volumes: &[Keyspace], generations: &mut BTreeMap<u32, u64>) {
+        let has_moved = |volume: &&Keyspace| {
+            generations.insert(volume.id, volume.generation).is_some_and(|seen| seen != volume.generation)
+        };
+        let replicas: BTreeSet<u64> =
+            volumes.iter().filter(has_moved).flat_map(|volume| &volume.replicas).copied().collect();
+        let directory = self.host.directory();
+        for member in replicas {
+            let buckets = directory.of_kind(GroupKind::Bucket).map(|(_, bucket)| bucket.id);
+            self.with_peer(member, |peer| peer.hints.extend(buckets));
         }
     }
 

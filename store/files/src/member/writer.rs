@@ -129,11 +129,9 @@ impl Writer {
             self.finish_oldest().await?;
         }
         let block_bytes = self.files().options.block_bytes;
-        // Those that have joined the volume meanwhile lack the first blocks, and may have compared already.
         let volume = self.id.and_then(|id| self.files().volume(id.volume)).unwrap_or_default();
-        let has_moved = self.first_generation != volume.generation;
-        let is_lacking = |member: &u64| has_moved || self.lacking.contains(member);
-        self.bucket.left_out = volume.replicas.into_iter().filter(is_lacking).collect();
+        self.bucket.left_out = volume.replicas.into_iter().filter(|id| self.lacking.contains(id)).collect();
+        self.bucket.placed = self.id.map(|id| (id.volume, self.first_generation));
         Ok((self.bucket, Blob { id: self.id.unwrap_or_default(), size: self.size, block_bytes }))
     }
 

@@ -98,3 +98,21 @@ fn a_slow_scrub_goes_on_after_a_restart() {
     }
     assert_eq!(cluster.machine(1, |machine| BTreeSet::from_iter(&machine.reads).len()), 1_000);
 }
+
+#[test]
+fn a_replica_that_joins_between_an_upload_and_its_commit_gets_a_hint() {
+    let cluster = Cluster::start(3, OPTIONS);
+    let place = |replicas: &[u64]| {
+        let directory = cluster.directory();
+        let volumes = directory.of_kind(GroupKind::Volume);
+        let placed = volumes.map(|(_, volume)| Placed { id: volume.id, replicas: replicas.into() });
+        cluster.commit(Command::Keyspace(KeyspaceChange::Place(placed.collect())));
+        cluster.pass(3_000);
+    };
+    place(&[1, 2]);
+    let (mut bucket, put) = cluster.run(cluster.upload(1, "k", b"data")).expect("an upload");
+    place(&[1, 2, 3]);
+    cluster.run(bucket.change(put)).expect("a commit");
+    cluster.pass(2_000);
+    assert_eq!(cluster.block_count(3), 1);
+}
