@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -47,6 +48,7 @@ pub struct Blocks<D: Disk> {
     index: Mutex<Index>,
     /// The packs that are left out, ascending; `None` until the disk has been listed.
     pub(crate) unloaded: Mutex<Option<Vec<PackName>>>,
+    pub(crate) has_unlisted: AtomicBool,
     pub(crate) notices: Mutex<Vec<Notice>>,
 }
 
@@ -75,6 +77,7 @@ impl<D: Disk> Blocks<D> {
             reclaiming: Mutex::default(),
             index: Mutex::default(),
             unloaded: Mutex::default(),
+            has_unlisted: AtomicBool::new(true),
             notices: Mutex::default(),
         }
     }
@@ -91,6 +94,12 @@ impl<D: Disk> Blocks<D> {
     /// Returns true if the block is durable and not in doubt. Never waits for the disk.
     pub fn contains(&self, key: Key) -> bool {
         self.index().is_sound(&key)
+    }
+
+    /// Returns true if the disk may have blocks that are not listed, since packs or entries of them could not be loaded. Never waits
+    /// for the disk.
+    pub fn has_unlisted(&self) -> bool {
+        self.has_unlisted.load(Ordering::Acquire)
     }
 
     /// The number of blocks that are in doubt. Never waits for the disk.

@@ -116,6 +116,10 @@ impl Index {
         self.packs.entry(number).and_modify(|pack| pack.is_pinned = true);
     }
 
+    pub fn has_pinned_pack(&self) -> bool {
+        self.packs.values().any(|pack| pack.is_pinned)
+    }
+
     /// Forgets a pack that is known to have no blocks. Returns true to the one caller that must then delete it.
     pub fn remove_pack_if_empty(&mut self, number: u32) -> bool {
         matches!(self.packs.get(&number), Some(PackEntry { blocks: 0, is_pinned: false, .. }))

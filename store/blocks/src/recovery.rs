@@ -13,6 +13,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_wal::{Disk, DiskFile};
@@ -59,6 +60,7 @@ impl<D: Disk> Blocks<D> {
             *lock(&self.tail) = Tail::after(Some(last_pack));
         }
         self.release_replaced();
+        self.has_unlisted.store(!left_out.is_empty() || self.index().has_pinned_pack(), Ordering::Release);
         Ok(left_out.len())
     }
 

@@ -38,6 +38,8 @@ pub struct DiskState {
     pub failure: Option<String>,
     /// What the blocks' files take on it. That is more than the blocks' size where the file system cannot punch holes.
     pub used_bytes: u64,
+    /// It may have blocks that [`Host::blocks`] leaves out, since they could not be read when the member started.
+    pub has_unlisted: bool,
 }
 
 /// How far a member's slow scrub has come.
@@ -132,7 +134,7 @@ pub trait Host: Send + Sync {
 
     /// Never waits for the disk.
     fn disk(&self) -> DiskState {
-        DiskState { failure: None, used_bytes: self.usage().1 }
+        DiskState { failure: None, used_bytes: self.usage().1, has_unlisted: false }
     }
 
     /// The one that was saved last, in any life of the member. Losing it only makes a scrub begin anew.

@@ -375,7 +375,11 @@ impl Host for Process {
     fn disk(&self) -> DiskState {
         let mut world = self.sim.world();
         let member = world.member(self.id);
-        DiskState { failure: member.folder.failure.clone(), used_bytes: member.open().usage().bytes }
+        DiskState {
+            failure: member.folder.failure.clone(),
+            used_bytes: member.open().usage().bytes,
+            has_unlisted: member.open().has_unlisted(),
+        }
     }
 
     fn log(&self, severity: Severity, message: fmt::Arguments<'_>) {

@@ -78,10 +78,10 @@ fn packs_that_cannot_be_read_are_reported_untouched_and_loaded_later() {
         notices.len() == 2 && notices.iter().all(|notice| matches!(notice.finding, Finding::LeftOut { .. }))
     );
     assert_eq!((blocks.load().unwrap(), blocks.take_notices()), (2, Vec::new()));
-    assert!(contents(&disk) == before);
+    assert!(contents(&disk) == before && blocks.has_unlisted());
     disk.clear_hook();
     blocks.write(key(1), &data(1, 4096)).unwrap();
-    assert_eq!(blocks.load().unwrap(), 0);
+    assert_eq!((blocks.load().unwrap(), blocks.has_unlisted()), (0, false));
     assert_whole(&blocks, "loaded");
     blocks.remove(&blocks.keys(key(0), 99)).unwrap();
     assert_eq!(disk.sizes(), []);
@@ -109,6 +109,7 @@ fn a_pack_with_an_unknown_slot_outlives_its_other_blocks() {
     disk.flip(&file, 128, 0);
     let blocks = open(&disk);
     assert_eq!(blocks.take_notices()[0].finding, Finding::Unknown { slots: 1 });
+    assert!(blocks.has_unlisted());
     blocks.remove(&blocks.keys(key(0), 99)).unwrap();
     drop(open(&disk));
     disk.flip(&file, 128, 0);

@@ -17,7 +17,7 @@ impl Files {
     /// The report, and how far it can be trusted.
     pub fn health(&self) -> Health {
         let (report, volumes, now) = (self.report(), self.own_volumes(), self.now_ms());
-        let (DiskState { failure, used_bytes }, has_volumes) = (self.host.disk(), self.has_volumes());
+        let (DiskState { failure, used_bytes, .. }, has_volumes) = (self.host.disk(), self.has_volumes());
         let clock_offset_ms = self.clock_offset_ms().unwrap_or(0);
         self.shared(|shared| {
             let is_current = shared.stale.is_empty() && shared.counted.as_ref() == Some(&volumes);

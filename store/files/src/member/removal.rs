@@ -109,9 +109,10 @@ impl Files {
 
     async fn secure_own_blocks(&self) -> Result<(), Error> {
         self.host.confirm_directory().await?;
-        // A disk that fails may have more than it lists.
-        if self.host.disk().failure.is_some() && self.count_without_copy(self.host.member()).await != Some(0)
-        {
+        let disk = self.host.disk();
+        // A disk that fails may have more than it lists, too.
+        let has_unlisted = disk.has_unlisted || disk.failure.is_some();
+        if has_unlisted && self.count_without_copy(self.host.member()).await != Some(0) {
             return Err(Error::Unconfirmed);
         }
         let mut from = BlockId::default();

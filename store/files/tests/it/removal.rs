@@ -34,6 +34,14 @@ fn a_member_stays_until_the_others_have_its_blocks() {
 }
 
 #[test]
+fn a_member_stays_while_packs_that_it_could_not_load_may_have_the_last_copy() {
+    let cluster = degraded();
+    cluster.machine(2, |machine| machine.blocks.clear());
+    cluster.machine(1, |machine| (machine.blocks, machine.has_unlisted) = (Default::default(), true));
+    assert_eq!(remove(&cluster, 2, 1), Err(Error::Unconfirmed));
+}
+
+#[test]
 fn blocks_that_are_not_committed_yet_are_secured_too() {
     let cluster = Cluster::start(3, OPTIONS);
     cluster.machine(3, |machine| machine.fails_writes = true);

@@ -41,6 +41,7 @@ pub struct Machine {
     /// Its process stands still.
     pub hangs: bool,
     pub is_full: bool,
+    pub has_unlisted: bool,
     pub fails_reads: bool,
     pub fails_writes: bool,
     pub stalls_writes: bool,
@@ -306,6 +307,9 @@ impl Host for Process {
     }
     fn room(&self) -> Room {
         self.own(|machine| Room { for_records: !machine.is_full, for_blocks: !machine.is_full })
+    }
+    fn disk(&self) -> DiskState {
+        self.own(|machine| DiskState { has_unlisted: machine.has_unlisted, ..DiskState::default() })
     }
     fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {
         Box::pin(ready(self.own(|machine| machine.scrub)))

@@ -353,7 +353,11 @@ impl Folder {
     }
 
     pub fn disk_state(&self) -> DiskState {
-        DiskState { failure: self.failure.lock().clone(), used_bytes: self.blocks.disk().used_bytes() }
+        DiskState {
+            failure: self.failure.lock().clone(),
+            used_bytes: self.blocks.disk().used_bytes(),
+            has_unlisted: self.blocks.has_unlisted(),
+        }
     }
 
     fn refused(&self, refusal: Refusal) -> FolderError {
