@@ -69,6 +69,12 @@ pub enum Operation {
         key: String,
         condition: Condition,
     },
+    /// The object is this version, and has these tags, which change without a new version. Level 6.
+    CheckUnchanged {
+        key: String,
+        sequence: u64,
+        tags: Vec<(String, String)>,
+    },
 }
 
 /// Makes an object of a multipart upload. If that has happened already, and the object is still the latest, it succeeds again.
@@ -169,9 +175,12 @@ impl Command {
     /// Returns true if it is refused when disks are full.
     pub fn is_growth(&self) -> bool {
         match self {
-            Command::Change(operations) => operations
-                .iter()
-                .any(|operation| !matches!(operation, Operation::Delete(_) | Operation::Check { .. })),
+            Command::Change(operations) => operations.iter().any(|operation| {
+                !matches!(
+                    operation,
+                    Operation::Delete(_) | Operation::Check { .. } | Operation::CheckUnchanged { .. }
+                )
+            }),
             command => {
                 matches!(
                     command,
@@ -233,6 +242,7 @@ layout!(enum Operation "operation: unknown kind" {
     3 => Rename { from, to, source, condition },
     4 => RenameFolder { from, to, must_be_new },
     5 => Check { key, condition },
+    6 => CheckUnchanged { key, sequence, tags },
 });
 layout!(struct Completion { key, upload, parts, etag, checksum, condition });
 layout!(struct Candidate { key, sequence, successor });

@@ -96,6 +96,11 @@ pub trait Host: Send + Sync {
         None
     }
 
+    /// The same for its [count of changes](Query::Changes).
+    fn local_changes(&self, _bucket: u32) -> Option<u64> {
+        None
+    }
+
     /// Propose a command to this member's replica, once, and wait until it is applied; [`Error::NotHere`] without one.
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;
 

@@ -62,6 +62,11 @@ impl Change<'_> {
                 let latest = change.get(&keys::latest(key.as_bytes()))?;
                 condition.check(latest.as_ref()).map(|()| Changed::default())
             }
+            Operation::CheckUnchanged { key, sequence, tags } => {
+                let latest: Object = change.get(&keys::latest(key.as_bytes()))?.ok_or(Error::NoSuchKey)?;
+                let is_unchanged = latest.summary.sequence == sequence && latest.attributes.tags == tags;
+                is_unchanged.then(Changed::default).ok_or(Error::PreconditionFailed)
+            }
         })
     }
 

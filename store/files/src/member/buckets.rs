@@ -12,7 +12,7 @@ use quorate_group::cluster::placement;
 use quorate_kv::{GroupKind, Keyspace, KeyspaceChange};
 
 use super::files::Files;
-use crate::command::{Changed, Command, Operation, Outcome};
+use crate::command::{Changed, Command, Condition, Operation, Outcome};
 use crate::error::Error;
 use crate::lifecycle::Rule;
 use crate::message::{Request, Response};
@@ -110,7 +110,13 @@ impl Files {
     /// [`Error::BucketNotEmpty`], for example.
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
-        bucket.execute(Command::Close).await?;
+        if let Err(error) = bucket.execute(Command::Close).await {
+            // Whoever finds a bucket closed removes it, and its replica here may end before it has answered.
+            let is_gone = error == Error::OutcomeUnknown
+                && self.host.confirm_directory().await.is_ok()
+                && bucket.entry().is_none();
+            return if is_gone { Ok(()) } else { Err(error) };
+        }
         // Listings go by the directory, so the deletion is not complete before. If this fails, the next request for the bucket repeats it.
         let removed = self.host.change_directory(KeyspaceChange::Remove { id: bucket.id }).await;
         removed.map_err(|_| Error::OutcomeUnknown)
@@ -174,6 +180,15 @@ impl Bucket {
         match self.execute(Command::Change([operation].into())).await? {
             Outcome::Changed(changes) => changes.first().copied().ok_or(Error::Damaged),
             _ => Err(Error::Damaged),
+        }
+    }
+
+    /// The operation that makes a command fail unless an object is still as it was read. Below level 6 its tags may differ.
+    pub fn check_unchanged(&self, key: &str, object: &Object) -> Operation {
+        let (key, sequence) = (key.into(), object.summary.sequence);
+        match self.files.host.level() {
+            ..6 => Operation::Check { key, condition: Condition::Sequence(sequence) },
+            _ => Operation::CheckUnchanged { key, sequence, tags: object.attributes.tags.clone() },
         }
     }
 

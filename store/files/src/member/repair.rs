@@ -142,7 +142,7 @@ impl Files {
             let mut known = before.remove(&bucket.id).unwrap_or_else(new);
             known.is_filled &= !stale.is_everything && !stale.buckets.contains(&bucket.id);
             known.is_clean &= !stale.is_everything && !written.contains(&bucket.id);
-            let is_asked = is_survey_due || !known.is_filled;
+            let is_asked = !known.is_filled || (is_survey_due && !self.seems_idle(&known, bucket.id));
             rounds.buckets.insert(bucket.id, known);
             asked.extend(is_asked.then_some(bucket));
         }
@@ -152,6 +152,12 @@ impl Files {
             |id: &u32| !rounds.buckets.contains_key(id) && (*id > last_id || self.is_bucket(*id));
         stale.buckets.into_iter().filter(is_pending).for_each(|id| self.compare(Some(id)));
         asked
+    }
+
+    /// Returns true if this member's own replica of a bucket shows nothing new to compare. Asking the group would wake it.
+    fn seems_idle(&self, known: &Known, bucket: u32) -> bool {
+        let changes = known.changes.map(|(changes, _)| changes);
+        known.is_clean && changes.is_some() && self.host.local_changes(bucket) == changes
     }
 
     /// Ask buckets whether they have changed. Returns those that answer.

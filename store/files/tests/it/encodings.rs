@@ -193,6 +193,10 @@ fn heartbeats_removals_and_the_scrub() {
         "responses",
         [Response::Health(health), Response::Answer(Answer::Changes { changes: 1, epoch: 2 })],
     );
+    check(
+        "operations",
+        [Operation::CheckUnchanged { key: "k".into(), sequence: 1, tags: vec![("n".into(), "v".into())] }],
+    );
     check("errors", [Error::Unconfirmed]);
     check("positions", [ScrubPosition { turn: 1, next: BlockId::first_of(2) }]);
 }

@@ -123,3 +123,17 @@ fn what_is_past_a_limit_changes_nothing() {
     );
     assert_eq!(bucket.change(rename("b/")), Ok(()));
 }
+
+/// A copy in place writes the tags back that it has read.
+#[test]
+fn a_change_of_tags_fails_the_command_that_relies_on_them() {
+    let mut bucket = Bucket::new();
+    let check = || Operation::CheckUnchanged { key: "k".into(), sequence: 1000, tags: Vec::new() };
+    assert_eq!(bucket.change(check()), Err(Error::NoSuchKey));
+    bucket.change(put("k", blob(1, 0), Condition::Always)).expect("a put");
+    assert_eq!(bucket.change(check()), Ok(()));
+    let tags = vec![("keep".into(), "yes".into())];
+    bucket.apply(Command::SetTags { key: "k".into(), version: None, tags }).expect("tags");
+    let copy = Command::Change(vec![check(), put("k", blob(1, 0), Condition::Always)]);
+    assert_eq!(bucket.apply(copy), Err(Error::PreconditionFailed));
+}

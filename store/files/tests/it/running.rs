@@ -53,8 +53,10 @@ pub struct World {
     pub machines: BTreeMap<u64, Machine>,
     /// Buckets without a majority.
     pub silent: BTreeSet<u32>,
-    /// Queries for lists of blobs.
-    pub walks: u64,
+    /// Linearizable ones, which wake a group.
+    pub queries: u64,
+    /// Another member removes a closed bucket before its replica has answered.
+    pub overtakes_close: bool,
     first: State<MemoryStorage>,
     buckets: BTreeMap<u32, State<MemoryStorage>>,
     spawned: Vec<(u64, Task<'static, ()>)>,
@@ -76,8 +78,18 @@ impl Cluster {
         first.execute_by(&Principal::Node, 0, &kv::Command::Level(6));
         let machines = (1..=members).map(|id| (id, Machine::default())).collect();
         let (silent, buckets, spawned) = Default::default();
-        let world =
-            World { now_ms: 0, level: 6, machines, silent, walks: 0, first, buckets, spawned, nonces: 0 };
+        let world = World {
+            now_ms: 0,
+            level: 6,
+            machines,
+            silent,
+            queries: 0,
+            overtakes_close: false,
+            first,
+            buckets,
+            spawned,
+            nonces: 0,
+        };
         let cluster = Cluster { world: Arc::new(Mutex::new(world)), tasks: Arc::default(), options };
         (1..=members).for_each(|id| cluster.restart(id));
         cluster.run(cluster.files(1).create_bucket("b")).expect("a bucket");
@@ -242,11 +254,21 @@ impl Host for Process {
         group == FIRST_GROUP && self.id == 1
     }
     fn query(&self, id: u32, query: Query) -> Task<'_, Result<Answer, Error>> {
-        self.cluster.world().walks += u64::from(matches!(query, Query::Blobs { .. } | Query::Unlisted(_)));
+        self.cluster.world().queries += 1;
         self.in_bucket(id, |state| bucket::query(state, &query))
     }
     fn execute(&self, id: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
+        if command == Command::Close && self.cluster.world().overtakes_close {
+            self.cluster.commit(kv::Command::Keyspace(KeyspaceChange::Remove { id }));
+            return Box::pin(ready(Err(Error::OutcomeUnknown)));
+        }
         self.in_bucket(id, |state| bucket::apply(state, 1, 1, command))
+    }
+    fn local_changes(&self, id: u32) -> Option<u64> {
+        match bucket::query(self.cluster.world().buckets.get(&id)?, &Query::Changes) {
+            Ok(Answer::Changes { changes, .. }) => Some(changes),
+            _ => None,
+        }
     }
     fn is_connected(&self, member: u64) -> bool {
         self.cluster.machine(member, |machine| machine.files.is_some())

@@ -35,13 +35,20 @@ fn only_the_deletion_of_a_bucket_begins_a_round() {
 }
 
 #[test]
-fn a_bucket_that_has_not_changed_is_not_walked_again() {
+fn a_deletion_succeeds_if_another_member_completes_it() {
+    let cluster = Cluster::start(3, OPTIONS);
+    cluster.world().overtakes_close = true;
+    assert_eq!(cluster.run(cluster.files(1).delete_bucket("b")), Ok(()));
+}
+
+#[test]
+fn a_bucket_that_has_not_changed_is_not_asked_again() {
     let cluster = Cluster::start(3, OPTIONS);
     cluster.put(1, "k", b"data").expect("a put");
     (0..4).for_each(|_| next_epoch(&cluster));
-    let walks = cluster.world().walks;
+    let queries = cluster.world().queries;
     (0..3).for_each(|_| next_epoch(&cluster));
-    assert_eq!(cluster.world().walks, walks);
+    assert_eq!(cluster.world().queries, queries);
 
     // This changes the disks, but not the bucket.
     cluster.run(cluster.upload(1, "never committed", b"data")).expect("an upload");

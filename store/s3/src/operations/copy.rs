@@ -4,12 +4,14 @@
 //! copy reads and writes the bytes. So does one that needs a hash of them: a part, or an object with another kind of checksum.
 //!
 //! A copy replaces its destination only after all bytes of the source have been stored. A copy of an object to itself must also know that
-//! the object is still the one that was read: the command checks that.
+//! the object is still the one that was read, with the same tags: the command checks that.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_files::{Attributes, Bucket, Condition, Error, NewObject, Operation, VersionId, Versioning};
+use quorate_files::{
+    Attributes, Bucket, Command, Condition, Error, NewObject, Operation, Outcome, VersionId, Versioning,
+};
 use s3s::dto::{self, CopySource, ETag};
 use s3s::{Body, S3Response, S3Result, s3_error};
 
@@ -65,13 +67,15 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
+    /// If it keeps the tags of the object that it replaces.
+    tags_check: Option<Operation>,
     /// If the bytes are read and written.
     verifier: Option<Verifier>,
 }
 
 impl Plan {
     async fn execute(self) -> S3Result<S3Response<Body>> {
-        let Plan { source, mut bucket, key, mut attributes, condition, verifier } = self;
+        let Plan { source, mut bucket, key, mut attributes, condition, tags_check, verifier } = self;
         let (etag, content);
         if let Some(verifier) = verifier {
             let writer;
@@ -84,11 +88,14 @@ impl Plan {
         let (mut result, is_guarded) =
             (describe_copy(&etag, &attributes), matches!(condition, Condition::Sequence(_)));
         let object = NewObject { etag, attributes, content };
-        let changed = match bucket.change(Operation::Put { key, object, condition }).await {
+        let operations = tags_check.into_iter().chain([Operation::Put { key, object, condition }]).collect();
+        let changed = match bucket.execute(Command::Change(operations)).await {
+            Ok(Outcome::Changed(mut changes)) => changes.pop().ok_or(Error::Damaged).or_s3(),
+            Ok(_) => Err(from_files(Error::Damaged)),
             Err(Error::PreconditionFailed) if is_guarded => {
                 Err(s3_error!(SlowDown, "the object has changed: try again"))
             }
-            changed => changed.or_s3(),
+            Err(error) => Err(from_files(error)),
         }?;
         result.last_modified = Some(timestamp(changed.modified_ms));
         Ok(with_header(answer(&result)?, "x-amz-version-id", changed.version.map(version_text)))
@@ -180,9 +187,11 @@ impl Call<'_> {
             rights.check_not_denied(Action::DeleteObjectTagging, Resource::Object(&target.key))?;
         }
         // New metadata must not bring back bytes that have been overwritten meanwhile.
+        let mut tags_check = None;
         if is_same_key && is_in_place(&mut source, &at).await? {
             condition.check(Some(&source.object.summary)).or_s3()?;
             condition = Condition::Sequence(source.object.summary.sequence);
+            tags_check = (!has_tags).then(|| bucket.check_unchanged(&target.key, &source.object));
         }
         let own = old.checksum.as_ref().map(|checksum| Algorithm::parse(&checksum.algorithm)).transpose()?;
         let mut verifier = None;
@@ -198,7 +207,7 @@ impl Call<'_> {
             tags: if has_tags { given.tags } else { old.tags },
             checksum: old.checksum,
         };
-        Ok(Plan { source, bucket, key: target.key.clone(), attributes, condition, verifier })
+        Ok(Plan { source, bucket, key: target.key.clone(), attributes, condition, tags_check, verifier })
     }
 
     pub async fn copy_object(&self, target: &Target) -> S3Result<S3Response<Body>> {

@@ -216,8 +216,7 @@ impl Plan {
                 if self.copied_blobs > MAX_COPIED_BLOBS {
                     return Err(from_files(Error::TooLarge));
                 }
-                let unchanged = Condition::Sequence(source.summary.sequence);
-                self.checks.push(Operation::Check { key: from.clone(), condition: unchanged });
+                self.checks.push(bucket.check_unchanged(from, &source));
                 let object = NewObject {
                     etag: source.summary.etag,
                     attributes: source.attributes,
@@ -279,7 +278,7 @@ fn describe((operation, changed): (&Operation, &Changed)) -> Value {
         Operation::Rename { .. } | Operation::RenameFolder { .. } => {
             _ = result.insert("renamed".into(), changed.moved.into())
         }
-        Operation::Delete(_) | Operation::Check { .. } => {}
+        Operation::Delete(_) | Operation::Check { .. } | Operation::CheckUnchanged { .. } => {}
     }
     result.extend(changed.version.map(|version| ("version_id".into(), version_text(version).into())));
     result.into()

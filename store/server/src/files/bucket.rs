@@ -58,6 +58,13 @@ impl BucketReplica {
         }
     }
 
+    pub fn local_changes(&self) -> Option<u64> {
+        match bucket::query(&self.state.read(), &Query::Changes) {
+            Ok(Answer::Changes { changes, .. }) => Some(changes),
+            _ => None,
+        }
+    }
+
     pub async fn execute(&self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
         let (replica, deadline) = (&self.replica, self.replica.deadline(None));
         if replica.is_stopping() {

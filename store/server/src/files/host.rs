@@ -137,6 +137,10 @@ impl Host for NodeHost {
         self.bucket(bucket).ok()?.local_info()
     }
 
+    fn local_changes(&self, bucket: u32) -> Option<u64> {
+        self.bucket(bucket).ok()?.local_changes()
+    }
+
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
         self.execute_at(bucket, command, ticks::wall_us() / 1000)
     }

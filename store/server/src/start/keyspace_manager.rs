@@ -215,7 +215,7 @@ impl KeyspaceManager {
     /// Start as many replicas as there is room for.
     fn start_waiting(&mut self, names: &BTreeMap<GroupId, (&str, &Keyspace)>) -> Result<(), StartError> {
         let (node, own) = (Arc::clone(&self.cluster.node), NodeId(self.cluster.member()));
-        let (leaders, mut shortage) = (self.in_cluster(|cluster, _| cluster.leaders()), None);
+        let (mut leaders, mut shortage) = (None, None);
         for (at, (id, origin)) in self.waiting.startable().into_iter().enumerate() {
             // Other processes may have taken threads since they were last measured.
             if at == 0 || !node.threads.has_room_for_replica() {
@@ -231,6 +231,7 @@ impl KeyspaceManager {
                 shortage = Some(Shortage::Descriptors);
                 continue;
             }
+            let leaders = leaders.get_or_insert_with(|| self.in_cluster(|cluster, _| cluster.leaders()));
             match self.start(names[&id], origin, leaders.get(&id) == Some(&own)) {
                 Ok(()) => self.waiting.remove(id),
                 Err(error) if !is_open && is_out_of_descriptors(&error) => {

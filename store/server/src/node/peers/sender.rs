@@ -32,8 +32,17 @@ impl Peers {
     /// `choose` is given the present links, and no other call comes between: the last one knows the latest.
     pub fn follow(self: &Arc<Self>, group: GroupId, choose: impl FnOnce(PeerAddresses) -> PeerAddresses) {
         let mut by_group = self.wanted.lock();
-        by_group.insert(group, choose(self.linked()));
-        by_group.retain(|_, addresses| !addresses.is_empty());
+        let (linked, before) = (self.linked(), by_group.remove(&group).unwrap_or_default());
+        let chosen = choose(linked.clone());
+        // The usual case, in which the other groups need not be looked at: there may be thousands.
+        let is_same = before.keys().all(|node| chosen.contains_key(node))
+            && chosen
+                .iter()
+                .all(|(node, addresses)| *node == self.local.node || linked.get(node) == Some(addresses));
+        by_group.extend((!chosen.is_empty()).then_some((group, chosen)));
+        if is_same {
+            return;
+        }
         let mut wanted = BTreeMap::new();
         for addresses in by_group.values().rev() {
             wanted.extend(addresses.iter());
