@@ -36,7 +36,7 @@ mod validate;
 
 pub use auth_token::{AuthToken, JwtOptions, SignMethod};
 pub use error::ConfigError;
-pub use files::FileSettings;
+pub use files::{FileSettings, RequestLimits};
 pub use parse::{parse_cluster, parse_compaction};
 pub use protocol::Protocol;
 pub use quorate_tls::{Allowed, Policy as TlsPolicy, Version as TlsVersion};
@@ -118,12 +118,6 @@ pub struct Config {
     pub has_extensive_metrics: bool,
     /// Applying a batch of entries for longer than this is logged.
     pub warning_apply_duration: Duration,
-    /// How long transfers at the S3 ports may go on when the node is stopped.
-    pub s3_stop_timeout: Duration,
-    /// How long one may stall. 0 is the default.
-    pub s3_stall_timeout: Duration,
-    /// For the bodies and blocks that requests hold. 0 is the default.
-    pub request_memory_bytes: usize,
     /// Origins whose pages may read the answers to plain HTTP. Empty for all.
     pub cors: Vec<String>,
     /// Host names by which plain HTTP without TLS may be asked for. Empty for all.
@@ -227,9 +221,6 @@ impl Default for Config {
             listen_metrics_urls: Vec::new(),
             has_extensive_metrics: false,
             warning_apply_duration: Duration::from_millis(100),
-            s3_stop_timeout: Duration::from_secs(30),
-            s3_stall_timeout: quorate_budget::Timeouts::default().stall,
-            request_memory_bytes: quorate_budget::Memory::DEFAULT_BYTES,
             cors: Vec::new(),
             host_whitelist: Vec::new(),
             listen_peer_urls: local(2380),

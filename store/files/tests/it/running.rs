@@ -18,6 +18,9 @@ const STEP_MS: u64 = 5;
 /// After which a call has no answer.
 const CALL_TIMEOUT_MS: u64 = 12_000;
 
+/// Each with its member.
+type Tasks = Vec<(u64, Task<'static, ()>)>;
+
 pub const OPTIONS: Options = Options {
     inline_bytes: 0,
     block_bytes: 4,
@@ -59,14 +62,14 @@ pub struct World {
     pub overtakes_close: bool,
     first: State<MemoryStorage>,
     buckets: BTreeMap<u32, State<MemoryStorage>>,
-    spawned: Vec<(u64, Task<'static, ()>)>,
+    spawned: Tasks,
     nonces: u64,
 }
 
 #[derive(Clone)]
 pub struct Cluster {
     world: Arc<Mutex<World>>,
-    tasks: Arc<Mutex<Vec<(u64, Task<'static, ()>)>>>,
+    tasks: Arc<Mutex<Tasks>>,
     options: Options,
 }
 

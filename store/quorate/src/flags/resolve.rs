@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_api::duration::parse_duration;
 use quorate_server::config::{
     ClusterState, Config, ConfigError, FileSettings, LogFormat, LogLevel, LogSettings, MAX_REQUEST_BYTES,
-    Url, parse_cluster, parse_compaction,
+    RequestLimits, Url, parse_cluster, parse_compaction,
 };
 
 use super::table::boolean;
@@ -149,9 +149,6 @@ impl Values {
             listen_metrics_urls: self.optional_urls("listen-metrics-urls")?,
             has_extensive_metrics: self.get("metrics") == "extensive",
             warning_apply_duration: self.duration("warning-apply-duration")?,
-            s3_stop_timeout: self.duration("s3-stop-timeout")?,
-            s3_stall_timeout: self.duration("s3-stall-timeout")?,
-            request_memory_bytes: self.number("request-memory-bytes")?,
             cors: self.origins()?,
             enable_grpc_gateway: self.truth("enable-grpc-gateway"),
             enable_console: self.truth("enable-console"),
@@ -170,6 +167,11 @@ impl Values {
             replace_lost: self.truth("replace-lost-files"),
             adopt: self.truth("adopt-files-dir"),
             s3_root_key: None,
+            limits: RequestLimits {
+                s3_stop_timeout: self.duration("s3-stop-timeout")?,
+                s3_stall_timeout: self.duration("s3-stall-timeout")?,
+                request_memory_bytes: self.number("request-memory-bytes")?,
+            },
         })
     }
 

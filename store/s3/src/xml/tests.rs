@@ -1,3 +1,5 @@
+//! Documents in every spelling are read whole, and what would be left out is refused.
+
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use s3s::dto;

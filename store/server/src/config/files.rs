@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::Url;
 
@@ -19,6 +20,28 @@ pub struct FileSettings {
     pub s3_domains: Vec<String>,
     /// The id and the secret of an access key that may do everything, and is not stored. No flag sets it.
     pub s3_root_key: Option<(String, String)>,
+    pub limits: RequestLimits,
+}
+
+/// The time and the memory that requests may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestLimits {
+    /// How long transfers at the S3 ports may go on when the node is stopped.
+    pub s3_stop_timeout: Duration,
+    /// How long one may stall. 0 is the default.
+    pub s3_stall_timeout: Duration,
+    /// For the bodies and blocks that requests hold. 0 is the default.
+    pub request_memory_bytes: usize,
+}
+
+impl Default for RequestLimits {
+    fn default() -> Self {
+        RequestLimits {
+            s3_stop_timeout: Duration::from_secs(30),
+            s3_stall_timeout: quorate_budget::Timeouts::default().stall,
+            request_memory_bytes: quorate_budget::Memory::DEFAULT_BYTES,
+        }
+    }
 }
 
 /// Leaves out the secret.
@@ -30,6 +53,7 @@ impl fmt::Debug for FileSettings {
             .field("adopt", &self.adopt)
             .field("listen_s3_urls", &self.listen_s3_urls)
             .field("s3_domains", &self.s3_domains)
+            .field("limits", &self.limits)
             .finish_non_exhaustive()
     }
 }

@@ -52,8 +52,8 @@ impl Descriptors {
     /// Raise the process's limit as far as it may, and take the share of one of its nodes.
     pub fn of_process(config: &Config) -> Self {
         let mut timeouts = Timeouts::default();
-        if !config.s3_stall_timeout.is_zero() {
-            timeouts.stall = config.s3_stall_timeout;
+        if !config.files.limits.s3_stall_timeout.is_zero() {
+            timeouts.stall = config.files.limits.s3_stall_timeout;
         }
         let has_s3 = !config.files.listen_s3_urls.is_empty();
         Descriptors::within(limit_of_node(config.nodes_in_process), has_s3, timeouts)

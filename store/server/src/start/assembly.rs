@@ -54,14 +54,7 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     raise_file_limit();
     let signer = signer(&config)?;
     // A node that has to ask others does so before they can reach it.
-    let asked = match config.has_run() {
-        true => None,
-        false => {
-            // Started twice, a member would be said to have lost its disk.
-            ports::check(&config)?;
-            Some(bootstrap(&config, protocol)?)
-        }
-    };
+    let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, handshakes } = Ports::bind(&config)?;
     let found = asked.map_or_else(|| bootstrap(&config, protocol), Ok)?;
@@ -111,6 +104,12 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     })
 }
 
+fn first_bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
+    // Started twice, a member would be said to have lost its disk.
+    ports::check(config)?;
+    bootstrap(config, protocol)
+}
+
 fn signer(config: &Config) -> Result<Option<Arc<Jwt>>, StartError> {
     Ok(match &config.auth_token {
         AuthToken::Simple => None,
@@ -142,7 +141,7 @@ fn context(
     let (reasons, stop_reasons) = unbounded();
     let known_groups = Arc::default();
     let descriptors = Descriptors::of_process(&config);
-    let memory = Some(config.request_memory_bytes)
+    let memory = Some(config.files.limits.request_memory_bytes)
         .filter(|bytes| *bytes > 0)
         .map_or_else(Memory::default, Memory::new);
     let metrics = Metrics::new(config.has_extensive_metrics);

@@ -177,7 +177,7 @@ impl Node {
 
     /// Transfers can take much longer than other requests. They are finished first, while the node still does all else.
     fn finish_transfers(&mut self) {
-        let timeout = self.node.config.s3_stop_timeout;
+        let timeout = self.node.config.files.limits.s3_stop_timeout;
         if let (Some(runtime), Some(clients)) = (&self.runtime, &mut self.clients)
             && !runtime.block_on(clients.close_s3(timeout))
         {
