@@ -75,6 +75,12 @@ pub enum Operation {
         sequence: u64,
         tags: Vec<(String, String)>,
     },
+    /// [`Command::SetTags`], for a command that also has checks. Level 6.
+    SetTags {
+        key: String,
+        version: Option<VersionId>,
+        tags: Vec<(String, String)>,
+    },
 }
 
 /// Makes an object of a multipart upload. If that has happened already, and the object is still the latest, it succeeds again.
@@ -243,6 +249,7 @@ layout!(enum Operation "operation: unknown kind" {
     4 => RenameFolder { from, to, must_be_new },
     5 => Check { key, condition },
     6 => CheckUnchanged { key, sequence, tags },
+    7 => SetTags { key, version, tags },
 });
 layout!(struct Completion { key, upload, parts, etag, checksum, condition });
 layout!(struct Candidate { key, sequence, successor });

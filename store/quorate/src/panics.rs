@@ -16,6 +16,11 @@ pub(crate) fn end_process() {
         if quorate_server::is_panic_expected() {
             return;
         }
+        if quorate_server::is_reading_request() {
+            return tracing::error!(
+                "a request to the S3 port is refused because of a bug, please report it: {panic}"
+            );
+        }
         let thread = thread::current();
         let name = thread.name().unwrap_or("without a name");
         if name == logging::THREAD_NAME {

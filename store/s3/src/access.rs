@@ -15,6 +15,7 @@
 //! | `ListBucket` | the listing of versions |
 //! | `GetObjectTagging`, `PutObjectTagging` | a copy or a rename that takes tags along |
 
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
 use quorate_files::{Bucket, Command, Condition, Error, Files, VersionId, Versioning};
@@ -28,6 +29,7 @@ use crate::cache::Cache;
 use crate::error::{OrS3, from_files};
 use crate::is_bucket_name;
 use crate::keys::{Access, AccessKey, KeyError, Keys};
+use crate::panics::unguarded;
 use crate::policy::{Effect, Policy};
 use crate::text::from_xml;
 
@@ -289,7 +291,7 @@ pub struct Hooks(pub Arc<Gate>);
 #[async_trait::async_trait]
 impl S3Auth for Hooks {
     async fn get_secret_key(&self, id: &str) -> S3Result<SecretKey> {
-        Ok(self.0.key(id).await?.secret.as_str().into())
+        Ok(unguarded(pin!(self.0.key(id))).await?.secret.as_str().into())
     }
 }
 
@@ -298,6 +300,6 @@ impl s3s::access::S3Access for Hooks {
     /// Lets requests without a signature pass, too: each operation asks for its own rights.
     async fn check(&self, request: &mut s3s::access::S3AccessContext<'_>) -> S3Result<()> {
         let (caller, operation) = (request.credentials().cloned(), request.s3_op().name().to_owned());
-        admit(&self.0, caller.as_ref(), &operation, request.extensions_mut()).await
+        unguarded(pin!(admit(&self.0, caller.as_ref(), &operation, request.extensions_mut()))).await
     }
 }

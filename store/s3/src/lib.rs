@@ -29,6 +29,7 @@ mod error;
 mod json;
 mod keys;
 mod operations;
+mod panics;
 mod policy;
 mod request;
 mod service;
@@ -36,6 +37,7 @@ mod text;
 mod xml;
 
 pub use keys::{Access, AccessKey, Grant, KeyError};
+pub use panics::is_reading_request;
 pub use s3s::Body;
 pub use s3s::path::check_bucket_name as is_bucket_name;
 pub use service::{Options, Service};

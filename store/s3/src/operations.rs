@@ -32,6 +32,7 @@ mod tags;
 mod transaction;
 mod write;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, Method, Uri};
@@ -42,6 +43,7 @@ use s3s::{Body, S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::access::{Caller, Gate};
 use crate::admission::admit;
+use crate::panics::unguarded;
 use crate::request::{Kind, Target};
 use crate::text::header;
 
@@ -89,10 +91,16 @@ impl S3Route for Operations {
 
     /// Each operation asks for its own rights.
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
-        admit(&self.gate, request.credentials.as_ref(), "", &mut request.extensions).await
+        unguarded(pin!(admit(&self.gate, request.credentials.as_ref(), "", &mut request.extensions))).await
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        unguarded(pin!(self.dispatch(request))).await
+    }
+}
+
+impl Operations {
+    async fn dispatch(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
         let is_head = request.method == Method::HEAD;
         let (mut call, body) = Call::new(&self.gate, request);
         match call.extensions.remove::<(Kind, Target)>() {
@@ -100,6 +108,7 @@ impl S3Route for Operations {
             Some((Kind::Put, target)) => call.put_object(&target, body).await,
             // Boxed, so that the future of the two above stays small.
             Some((Kind::PutPart, target)) => Box::pin(call.upload_part(&target, body)).await,
+            Some((Kind::BeginUpload, target)) => Box::pin(call.create_multipart_upload(&target)).await,
             Some((Kind::Copy, target)) => Box::pin(call.copy_object(&target)).await,
             Some((Kind::CopyPart, target)) => Box::pin(call.upload_part_copy(&target)).await,
             Some((Kind::ListVersions, target)) => Box::pin(call.list_object_versions(&target)).await,
@@ -122,7 +131,7 @@ macro_rules! route {
         impl S3 for Operations {
             $(async fn $name(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
                 let (call, input) = Call::new(&self.gate, request);
-                call.$name(input).await.map(S3Response::new)
+                unguarded(pin!(call.$name(input))).await.map(S3Response::new)
             })*
         }
     };
@@ -159,7 +168,6 @@ route! {
     list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output;
     list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput;
 
-    create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput;
     list_parts(ListPartsInput) -> ListPartsOutput;
     abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput;
 }

@@ -18,6 +18,7 @@ use crate::cors::Question;
 use crate::error::custom;
 use crate::keys::{AccessKey, Grant, KeyError};
 use crate::operations::Operations;
+use crate::panics::guarded;
 use crate::request::{Domains, Intake, Kind, Target, correct_region, screen, screen_form};
 use crate::request::{MAX_DOCUMENT_BYTES, MAX_FIELD_BYTES, MAX_FORM_BYTES, MAX_SKEW_SECONDS};
 use crate::text::escape_controls;
@@ -201,7 +202,8 @@ impl Inner {
     }
 
     async fn pass_on(&self, request: Parts, body: Body) -> S3Result<Response<Body>> {
-        let response = self.s3.call(http::Request::from_parts(request, body)).await;
+        let response = guarded(self.s3.call(http::Request::from_parts(request, body))).await;
+        let response = response.ok_or_else(|| s3_error!(InvalidRequest, "the request cannot be read"))?;
         response.map_err(|_| s3_error!(InternalError, "the answer cannot be written"))
     }
 }

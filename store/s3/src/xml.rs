@@ -10,7 +10,7 @@
 //! | text beside elements, or outside the root | skip it | refused, unless it is white space |
 //! | an unknown element in a root or a list | skip it | refused, as is a name with a prefix |
 //! | a number with something after it | read its first digits | refused |
-//! | attributes | skip them | refused, but for declarations of namespaces and the type of a grantee |
+//! | attributes | skip them | refused, but for declarations of namespaces and schemas, and the type of a grantee |
 //! | a document type, a processing instruction | skip it | refused: the first can define content, and the second is left by a template |
 //! | another encoding than UTF-8 | read UTF-8 | refused, unless all is ASCII |
 //! | a reference to a control character or an emoji | refuse it | it is that character |
@@ -204,6 +204,7 @@ fn attributes(element: &Element, start: &BytesStart) -> Result<String, String> {
         match name {
             _ if at == MAX_ATTRIBUTES => return Err(format!("{} has too many attributes", element.name)),
             _ if name == b"xmlns" || name.starts_with(b"xmlns:") => {}
+            b"xsi:schemaLocation" | b"xsi:noNamespaceSchemaLocation" => {}
             b"xsi:type" if element.name == "Grantee" && value.chars().all(|it| it.is_ascii_alphabetic()) => {
                 kept = format!(" xsi:type=\"{value}\"");
             }

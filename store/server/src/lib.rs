@@ -48,6 +48,7 @@ pub use config::{Config, Protocol};
 pub use node::descriptors::raise_file_limit;
 pub use node::identity;
 pub use node::stop_signal::StopReason;
+pub use quorate_s3::is_reading_request;
 pub use quorate_snapshot::Revisions;
 pub use quorate_storage::is_panic_expected;
 pub use start::data_dir::Snapshot;

@@ -62,6 +62,7 @@ impl Change<'_> {
                 let latest = change.get(&keys::latest(key.as_bytes()))?;
                 condition.check(latest.as_ref()).map(|()| Changed::default())
             }
+            Operation::SetTags { key, version, tags } => change.set_tags(&key, version, tags),
             Operation::CheckUnchanged { key, sequence, tags } => {
                 let latest: Object = change.get(&keys::latest(key.as_bytes()))?.ok_or(Error::NoSuchKey)?;
                 let is_unchanged = latest.summary.sequence == sequence && latest.attributes.tags == tags;

@@ -192,6 +192,26 @@ impl Bucket {
         }
     }
 
+    /// Replace the tags of a version if its key meets a condition. Below level 6 the condition is not checked.
+    pub async fn set_tags(
+        &mut self,
+        (key, version): (String, Option<VersionId>),
+        tags: Vec<(String, String)>,
+        condition: Condition,
+    ) -> Result<Changed, Error> {
+        let command = match condition == Condition::Always || self.files.host.level() < 6 {
+            true => Command::SetTags { key, version, tags },
+            false => {
+                let check = Operation::Check { key: key.clone(), condition };
+                Command::Change([check, Operation::SetTags { key, version, tags }].into())
+            }
+        };
+        match self.execute(command).await? {
+            Outcome::Changed(mut changes) => changes.pop().ok_or(Error::Damaged),
+            _ => Err(Error::Damaged),
+        }
+    }
+
     pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
         if command.is_growth() && self.entry().is_some_and(|group| !self.files.has_room_in(&group)) {
             return Err(Error::Full);

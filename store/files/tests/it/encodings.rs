@@ -197,6 +197,10 @@ fn heartbeats_removals_and_the_scrub() {
         "operations",
         [Operation::CheckUnchanged { key: "k".into(), sequence: 1, tags: vec![("n".into(), "v".into())] }],
     );
+    check(
+        "operations",
+        [Operation::SetTags { key: "k".into(), version: Some(VersionId::Null), tags: Vec::new() }],
+    );
     check("errors", [Error::Unconfirmed]);
     check("positions", [ScrubPosition { turn: 1, next: BlockId::first_of(2) }]);
 }

@@ -99,7 +99,9 @@ impl Model {
                     }),
                 }
             }
-            Operation::CheckUnchanged { .. } => unreachable!("the model has no tags, and none is drawn"),
+            Operation::CheckUnchanged { .. } | Operation::SetTags { .. } => {
+                unreachable!("the model has no tags, and none is drawn")
+            }
             Operation::Check { key, condition } => self.clone().write(key, None, condition, sequence),
         }
     }

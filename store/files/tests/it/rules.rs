@@ -6,6 +6,7 @@ use quorate_files::{
 };
 
 use crate::common::{Bucket, blob, put};
+use crate::running::{Cluster, OPTIONS};
 
 fn delete(key: &str) -> Operation {
     Operation::Delete(Delete { key: key.into(), version: None, condition: Condition::Always })
@@ -136,4 +137,18 @@ fn a_change_of_tags_fails_the_command_that_relies_on_them() {
     bucket.apply(Command::SetTags { key: "k".into(), version: None, tags }).expect("tags");
     let copy = Command::Change(vec![check(), put("k", blob(1, 0), Condition::Always)]);
     assert_eq!(bucket.apply(copy), Err(Error::PreconditionFailed));
+}
+
+/// A right to the tags of older versions ends when such a version becomes the object again.
+#[test]
+fn tags_are_set_only_if_their_condition_holds() {
+    let cluster = Cluster::start(1, OPTIONS);
+    cluster.put(1, "k", b"data").expect("a put");
+    let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
+    let tags = vec![("n".to_owned(), "v".to_owned())];
+    for (condition, expected) in [(Condition::Absent, Vec::new()), (Condition::Exists, tags.clone())] {
+        let set = cluster.run(bucket.set_tags(("k".into(), None), tags.clone(), condition));
+        assert_eq!(set.is_ok(), !expected.is_empty());
+        assert_eq!(cluster.run(bucket.object("k", None)).expect("an object").attributes.tags, expected);
+    }
 }

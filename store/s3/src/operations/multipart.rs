@@ -5,14 +5,15 @@
 
 use quorate_files::{Attributes, Bucket, Checksum, Command, Completion, Content, Error, MAX_PAGE, Outcome};
 use quorate_files::{Part, Upload, VersionId, Writer};
+use s3s::dto::CreateMultipartUploadOutput;
 use s3s::dto::{self, ChecksumAlgorithm, ChecksumType, CompletedPart, ETag};
 use s3s::dto::{AbortMultipartUploadInput, AbortMultipartUploadOutput, ListPartsInput, ListPartsOutput};
 use s3s::dto::{CompleteMultipartUploadInput, CompleteMultipartUploadOutput};
-use s3s::dto::{CreateMultipartUploadInput, CreateMultipartUploadOutput};
 use s3s::{Body, S3Response, S3Result, s3_error};
 
 use super::Call;
 use super::acl::owner;
+use super::answer::{answer, with_header};
 use super::listing::page_size;
 use super::read::set_version_headers;
 use super::write::Sink;
@@ -77,14 +78,11 @@ impl PartOf {
 }
 
 impl Call<'_> {
-    pub async fn create_multipart_upload(
-        &self,
-        input: CreateMultipartUploadInput,
-    ) -> S3Result<CreateMultipartUploadOutput> {
+    pub async fn create_multipart_upload(&self, target: &Target) -> S3Result<S3Response<Body>> {
         let mut attributes = attributes(&self.headers)?;
-        let mut bucket = self.destination(&input.bucket, &input.key, &attributes).await?;
-        let wanted = input.checksum_type.as_ref().map(ChecksumType::as_str);
-        match input.checksum_algorithm.map(|name| Algorithm::parse(name.as_str())).transpose()? {
+        let mut bucket = self.destination(&target.bucket, &target.key, &attributes).await?;
+        let wanted = self.optional("x-amz-checksum-type");
+        match self.optional("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()? {
             Some(it) => {
                 attributes.checksum =
                     Some(Checksum { algorithm: it.name().into(), value: it.kind(wanted)?.into() })
@@ -96,18 +94,19 @@ impl Call<'_> {
         }
         let (checksum_algorithm, checksum_type) = checksum_of_upload(&attributes);
         let Outcome::Upload(id) =
-            bucket.execute(Command::BeginUpload { key: input.key.clone(), attributes }).await.or_s3()?
+            bucket.execute(Command::BeginUpload { key: target.key.clone(), attributes }).await.or_s3()?
         else {
             return Err(from_files(Error::Damaged));
         };
-        Ok(CreateMultipartUploadOutput {
-            bucket: Some(input.bucket),
-            key: Some(input.key),
+        let response = answer(&CreateMultipartUploadOutput {
+            bucket: Some(target.bucket.clone()),
+            key: Some(target.key.clone()),
             upload_id: Some(id_text(id)),
-            checksum_algorithm,
-            checksum_type,
             ..Default::default()
-        })
+        })?;
+        let algorithm = checksum_algorithm.map(|it| it.as_str().into());
+        let response = with_header(response, "x-amz-checksum-algorithm", algorithm);
+        Ok(with_header(response, "x-amz-checksum-type", checksum_type.map(|it| it.as_str().into())))
     }
 
     /// Fails before any byte is read if there is no such upload, and has the verifier compute the upload's checksum.

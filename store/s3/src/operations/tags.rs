@@ -1,6 +1,6 @@
 //! Tags of buckets and of objects.
 
-use quorate_files::{Command, Outcome};
+use quorate_files::Error;
 use s3s::dto::*;
 use s3s::{S3Result, s3_error};
 
@@ -72,7 +72,7 @@ impl Call<'_> {
         tags: Pairs,
     ) -> S3Result<Option<String>> {
         let (rights, version) = (self.gate.rights(self.caller(), bucket).await?, parse_version(version)?);
-        rights.check_version(action, &key, version).await?;
+        let guard = rights.check_version(action, &key, version).await?;
         // To put no tags is to delete them.
         if tags.is_empty() && action == Action::PutObjectTagging {
             for action in
@@ -82,11 +82,9 @@ impl Call<'_> {
             }
         }
         let mut bucket = rights.open(action.of_version(version.is_some()), Resource::Object(&key)).await?;
-        Ok(match bucket.execute(Command::SetTags { key, version, tags }).await.or_s3()? {
-            Outcome::Changed(changes) => {
-                changes.first().and_then(|changed| changed.version).map(version_text)
-            }
-            _ => None,
-        })
+        match bucket.set_tags((key, version), tags, guard).await {
+            Err(Error::PreconditionFailed) => Err(s3_error!(SlowDown, "the object has changed: try again")),
+            changed => Ok(changed.or_s3()?.version.map(version_text)),
+        }
     }
 }

@@ -278,7 +278,10 @@ fn describe((operation, changed): (&Operation, &Changed)) -> Value {
         Operation::Rename { .. } | Operation::RenameFolder { .. } => {
             _ = result.insert("renamed".into(), changed.moved.into())
         }
-        Operation::Delete(_) | Operation::Check { .. } | Operation::CheckUnchanged { .. } => {}
+        Operation::Delete(_)
+        | Operation::Check { .. }
+        | Operation::CheckUnchanged { .. }
+        | Operation::SetTags { .. } => {}
     }
     result.extend(changed.version.map(|version| ("version_id".into(), version_text(version).into())));
     result.into()

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | reads and writes of objects | it spares them a search for every header of S3, and lets through what S3 takes, such as `Expires: 0` |
 //! | those with XML in their request | `s3s` would skip parts of it |
+//! | the beginning of an upload in parts | it takes the same headers as a write, and `s3s` panics at some metadata |
 //! | copies | their answer begins before they end, and their source has two readings |
 //! | the listing of versions | `s3s` would part versions from delete markers |
 
@@ -55,6 +56,7 @@ pub enum Kind {
     /// GetObject and HeadObject.
     Read,
     Put,
+    BeginUpload,
     PutPart,
     Copy,
     CopyPart,
@@ -134,6 +136,7 @@ impl Target {
             (&Method::PUT, false, Some("uploadId")) if is_copy() => Kind::CopyPart,
             (&Method::PUT, false, Some("uploadId")) => Kind::PutPart,
             (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
+            (&Method::POST, false, Some("uploads")) => Kind::BeginUpload,
             (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
                 Kind::Form
             }

@@ -45,7 +45,7 @@ fn what_clients_put_around_their_elements_is_accepted() {
         "\n<?xml version='1.0' encoding='ISO-8859-1'?><!-- by hand -->",
         "",
     ] {
-        let root = "<Delete xmlns='http://s3.amazonaws.com/doc/2006-03-01/' xmlns:xsd='urn:x'>";
+        let root = "<Delete xmlns='http://s3.amazonaws.com/doc/2006-03-01/' xmlns:xsi='urn:x' xsi:schemaLocation='a b'>";
         assert_eq!(key_of(&format!("{before}{root}{inner}</Delete>\n<!-- the end -->")), "a");
     }
 }

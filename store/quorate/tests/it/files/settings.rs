@@ -1,6 +1,6 @@
 //! TLS, another folder for the blocks, and a cluster whose level has no buckets yet.
 
-use quorate_harness::s3::List;
+use quorate_harness::s3::{List, Request};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use quorate_tls::ClientSettings;
 
@@ -65,4 +65,15 @@ fn buckets_are_refused_until_the_level_has_risen() {
     store.cluster.create_s3_key(0);
     store.create_bucket(BUCKET);
     store.verify(2, BUCKET, &[].into());
+}
+
+/// The library that reads requests panics at this value, and a panic elsewhere ends the member.
+#[test]
+fn metadata_that_look_encoded_are_stored_and_end_no_member() {
+    let store = Store::of(Cluster::start(Store::setup(1, "raft")));
+    let mut client = store.cluster.s3(0);
+    let begin =
+        Request::new("POST", &format!("/{BUCKET}/k")).query("uploads", "").header("x-amz-meta-a", "=?=");
+    client.send(&begin).expect("an upload");
+    client.put(BUCKET, "k", b"it lives").expect("a put");
 }

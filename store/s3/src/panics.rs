@@ -1,0 +1,60 @@
+//! A panic of `s3s` while it reads a request fails that request, and nothing else.
+//!
+//! Any other panic ends a member. But anybody can send a request, and the library has no state that could be left half changed. Our own
+//! operations run inside its future and do change state, so they are [`unguarded`] again.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::task::Poll;
+
+thread_local! {
+    static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns true if a panic of this thread would only fail a request. A panic hook that ends the process asks this first.
+pub fn is_reading_request() -> bool {
+    IS_GUARDED.get()
+}
+
+/// `None` if it panics.
+pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        let before = IS_GUARDED.replace(true);
+        let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)));
+        IS_GUARDED.set(before);
+        polled.map_or(Poll::Ready(None), |polled| polled.map(Some))
+    })
+    .await
+}
+
+/// For whatever `s3s` calls back. It takes a pinned future so that a large one is not copied.
+pub fn unguarded<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        let before = IS_GUARDED.replace(false);
+        let polled = std::pin::Pin::new(&mut future).poll(context);
+        IS_GUARDED.set(before);
+        polled
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    fn now<T>(future: impl Future<Output = T>) -> Poll<T> {
+        pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    #[test]
+    fn only_the_library_is_guarded() {
+        let marks = async { (unguarded(pin!(async { is_reading_request() })).await, is_reading_request()) };
+        assert_eq!(now(guarded(marks)), Poll::Ready(Some((false, true))));
+        assert_eq!(now(guarded(async { panic!("planted") })), Poll::Ready(None::<()>));
+        assert!(!is_reading_request());
+    }
+}
