@@ -4,6 +4,7 @@
 //! must still be there. So a folder that is removed, emptied or unmounted is not created again, and whatever has taken its place is
 //! not touched. A pack is never created over a file that exists.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -44,6 +45,22 @@ impl DiskBlocks {
         let path = path.to_path_buf();
         blocks.has_room = Box::new(move || has_room(&path));
         blocks
+    }
+
+    /// Puts the blocks of packs in doubt whose files somebody has deleted, and returns how many. Otherwise they would be relied on until
+    /// each is read.
+    pub fn doubt_vanished_packs(&self) -> Result<usize, BlockError> {
+        // Before the listing, which therefore has the file of each, unless it is gone.
+        let (packs, disk) = (self.index().packs(), self.disk());
+        if packs.is_empty() {
+            return Ok(0);
+        }
+        let files = disk.existing().and_then(|found| found.list()).map_err(|error| disk.error(error))?;
+        let files = BTreeSet::from_iter(files);
+        Ok(packs
+            .iter()
+            .map(|pack| self.index().set_vanished(pack.number, !files.contains(&pack.file())))
+            .sum())
     }
 }
 

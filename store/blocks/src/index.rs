@@ -25,6 +25,8 @@ struct PackEntry {
     blocks: u32,
     /// It may hold blocks that are not listed, so it is never deleted.
     is_pinned: bool,
+    /// Its file was found to be gone.
+    has_vanished: bool,
 }
 
 #[derive(Default)]
@@ -109,7 +111,21 @@ impl Index {
     }
 
     pub fn add_pack(&mut self, name: PackName) {
-        self.packs.insert(name.number, PackEntry { name, blocks: 0, is_pinned: false });
+        self.packs.insert(name.number, PackEntry { name, blocks: 0, is_pinned: false, has_vanished: false });
+    }
+
+    pub fn packs(&self) -> Vec<PackName> {
+        self.packs.values().map(|pack| pack.name).collect()
+    }
+
+    /// Puts all blocks of a pack in doubt when its file is first found to be gone. Returns their number.
+    pub fn set_vanished(&mut self, number: u32, has_vanished: bool) -> usize {
+        let Some(pack) = self.packs.get_mut(&number) else { return 0 };
+        if std::mem::replace(&mut pack.has_vanished, has_vanished) || !has_vanished {
+            return 0;
+        }
+        let lost = self.blocks.iter().filter(|(_, location)| location.pack == number);
+        lost.map(|(key, _)| _ = self.doubts.entry(*key).or_insert(Doubt::Unread)).count()
     }
 
     pub fn pin_pack(&mut self, number: u32) {

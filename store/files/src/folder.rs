@@ -173,7 +173,12 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
         }
         _ if label.member == facts.member => Verdict::Refuse(Refusal::Newer),
         // Without an id, the operator's word that this is the same member has to do.
-        None if facts.origin == Origin::Replaced && is_former => Verdict::Own(kept),
+        // A data directory that has run without a copy of the label was replaced under release 0.3.
+        None if is_former
+            && matches!(facts.origin, Origin::Replaced | Origin::Restarted { has_volumes: true }) =>
+        {
+            Verdict::Own(kept)
+        }
         None => Verdict::Refuse(Refusal::Unproven),
         Some(_) if label.store == facts.store && is_former => Verdict::Own(kept),
         Some(_) if !facts.is_confirmed => Verdict::Wait,

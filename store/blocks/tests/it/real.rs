@@ -130,3 +130,14 @@ fn threads_write_read_and_remove_the_same_keys() {
     blocks.remove(&blocks.keys(key(0), 99)).unwrap();
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 }
+
+#[test]
+fn the_blocks_of_a_deleted_pack_are_not_relied_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let blocks = DiskBlocks::open_directory(folder.path(), CLUSTER).unwrap();
+    (0..2).for_each(|number| blocks.write(key(number), b"old").unwrap());
+    assert_eq!(blocks.doubt_vanished_packs().unwrap(), 0);
+    std::fs::remove_file(folder.path().join(blocks.locate(key(0)).unwrap().0)).unwrap();
+    assert_eq!([(); 2].map(|()| blocks.doubt_vanished_packs().unwrap()), [2, 0]);
+    assert!(!blocks.contains(key(0)) && !blocks.contains(key(1)));
+}

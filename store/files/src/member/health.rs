@@ -19,8 +19,11 @@ impl Files {
         let (report, volumes, now) = (self.report(), self.own_volumes(), self.now_ms());
         let (DiskState { failure, used_bytes, .. }, has_volumes) = (self.host.disk(), self.has_volumes());
         let clock_offset_ms = self.clock_offset_ms().unwrap_or(0);
+        // It refuses blocks meanwhile.
+        let is_leaving = self.is_being_removed();
         self.shared(|shared| {
-            let is_current = shared.stale.is_empty() && shared.counted.as_ref() == Some(&volumes);
+            let is_current =
+                !is_leaving && shared.stale.is_empty() && shared.counted.as_ref() == Some(&volumes);
             let has_missed = |(member, peer): (&u64, &Peer)| {
                 (!peer.hints.is_empty() || !peer.hints_sent.is_empty()).then_some(*member)
             };

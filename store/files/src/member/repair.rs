@@ -97,7 +97,7 @@ impl Files {
     /// Returns true if nothing is left to do.
     async fn repair(&self, rounds: &mut Rounds) -> bool {
         let confirmed = self.host.confirm_directory().await;
-        if !self.note(rounds, "repair", confirmed.map_err(|error| alloc::format!("{error}"))) {
+        if !self.note(rounds, "comparison", confirmed.map_err(|error| alloc::format!("{error}"))) {
             self.shared(|shared| shared.stale.is_everything = true);
             return false;
         }

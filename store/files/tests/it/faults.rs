@@ -109,6 +109,8 @@ fn a_bucket_that_does_not_answer_makes_the_count_unknown() {
     let said = health(&cluster, 2);
     assert_eq!((said.is_counted, said.silent_buckets), (false, vec!["b".to_owned()]));
     assert!(cluster.has_logged(2, "these buckets have no majority that answers: b"));
+    cluster.pass(OPTIONS.repair_ms);
+    assert!(!cluster.has_logged(2, "no longer held up"));
     cluster.world().silent.clear();
     cluster.pass(OPTIONS.repair_ms);
     assert!(is_well(&cluster, 2));

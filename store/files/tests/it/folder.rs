@@ -125,6 +125,12 @@ fn a_new_member_inherits_only_from_a_former_member_of_its_store() {
 }
 
 #[test]
+fn a_folder_stays_with_a_member_that_was_replaced_under_release_0_3() {
+    let label = Some(Label { member: FORMER, store: None, ..LABEL });
+    assert_eq!(judge(&Facts { remembered: None, label, ..restart() }), Verdict::Own(LABEL));
+}
+
+#[test]
 fn a_label_keeps_its_text() {
     let text = "folder a\nmember 1\ngeneration 5\nstore 7\n";
     assert_eq!((LABEL.to_text().as_str(), Label::parse(text.as_bytes())), (text, Some(LABEL)));

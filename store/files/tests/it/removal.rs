@@ -58,6 +58,7 @@ fn two_members_that_leave_together_do_not_rely_on_each_other() {
     cluster.put(1, "k", b"data").expect("a put");
     let first = cluster.run(cluster.files(3).secure_blocks_of(1)).expect("the others have its block");
     assert_eq!(remove(&cluster, 3, 2), Err(Error::Unconfirmed));
+    assert!(!cluster.files(1).health().is_counted);
     cluster.put(1, "later", b"data").expect("a put");
     assert_eq!(cluster.block_count(1), 1, "it takes no blocks that would leave with it");
     cluster.files(3).cancel_removal(first);

@@ -138,7 +138,7 @@ impl Folder {
         }
     }
 
-    /// Does what is due, and tries again what has failed. Returns true if more blocks can be read or written than before.
+    /// Does what is due, and tries again what has failed. Returns true if other blocks can be read or written than before.
     ///
     /// # Errors
     /// The other members have shown the folder to be another's, so the node must stop.
@@ -155,7 +155,20 @@ impl Folder {
             Err(FolderError::Blocks(error)) if error.is_exhaustion() => {}
             Err(error) => self.set_failure(Some(error.to_string())),
         }
-        Ok((had_failed && !self.has_failed()) || (had_left_out && state.left_out.is_none()))
+        let has_recovered = (had_failed && !self.has_failed()) || (had_left_out && state.left_out.is_none());
+        Ok(self.has_lost_packs() || has_recovered)
+    }
+
+    /// Returns true if files of packs have gone since the last check. A folder that cannot be listed is reported apart.
+    fn has_lost_packs(&self) -> bool {
+        let lost = if self.is_gone() { 0 } else { self.blocks.doubt_vanished_packs().unwrap_or(0) };
+        if lost > 0 {
+            tracing::error!(
+                "packs with {lost} blocks have gone from {}: they are fetched again",
+                self.path.display()
+            );
+        }
+        lost > 0
     }
 
     fn maintain(&self, state: &mut State, known: &Known) -> Result<(), FolderError> {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use quorate_api::ApiError;
 use quorate_api::convert::response::members;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_files::Files;
 use quorate_kv::{Member, MemberChange};
 use tonic::{Request, Response, Status, async_trait};
 
@@ -62,6 +63,28 @@ fn own_port(group: &Group) -> u16 {
     directory.and_then(|directory| directory.get(name)).map_or(0, |keyspace| keyspace.settings.port)
 }
 
+/// Also returns the number of blocks that are left without a copy, if it is known. It must run to its end, also if the client has gone:
+/// the member takes no blocks until it is removed, or is told that it stays.
+async fn remove(group: Arc<Group>, files: Files, id: u64) -> Result<(Vec<Member>, Option<u64>), Status> {
+    let removal = files.secure_blocks_of(id).await.map_err(|error| match error {
+        quorate_files::Error::Unconfirmed => status_of(error),
+        _ => group.timeout_error().into(),
+    })?;
+    let strict = group.node.config.strict_reconfig_check;
+    let removed = group.change_members(MemberChange::Remove { id, strict }).await;
+    match (&removed, removal.blocks_without_copy) {
+        (Err(error), _) if !error.is_ambiguous() => files.cancel_removal(removal),
+        (Err(_), _) | (_, Some(0)) => {}
+        (_, Some(count)) => tracing::warn!(
+            "member {id:x} is removed, and {count} blocks of objects have no copy at a member that answers: keep its disk"
+        ),
+        (_, None) => tracing::warn!(
+            "member {id:x} is removed, and blocks of objects may have no other copy: keep its disk, and see `quorate files status`"
+        ),
+    }
+    Ok((removed?, removal.blocks_without_copy))
+}
+
 impl Caller<'_> {
     /// # Errors
     /// The call has come to a keyspace.
@@ -84,28 +107,6 @@ impl Caller<'_> {
         let peer_urls = texts(&urls);
         let change = MemberChange::Add { id, peer_urls, is_learner, max_learners, strict };
         Ok((id, self.as_node().change_members(change).await?))
-    }
-
-    /// Also returns the number of blocks that are left without a copy, if it is known.
-    async fn remove(&self, id: u64) -> Result<(Vec<Member>, Option<u64>), Status> {
-        let secure = |store: Arc<ObjectStore>| async move { store.files.secure_blocks_of(id).await };
-        let removal = self.in_object_store(secure).await?.map_err(|error| match error {
-            quorate_files::Error::Unconfirmed => status_of(error),
-            _ => self.as_node().timeout_error().into(),
-        })?;
-        let strict = self.config().strict_reconfig_check;
-        let removed = self.as_node().change_members(MemberChange::Remove { id, strict }).await;
-        match (&removed, removal.blocks_without_copy) {
-            (Err(error), _) if !error.is_ambiguous() => self.object_store()?.files.cancel_removal(removal),
-            (Err(_), _) | (_, Some(0)) => {}
-            (_, Some(count)) => tracing::warn!(
-                "member {id:x} is removed, and {count} blocks of objects have no copy at a member that answers: keep its disk"
-            ),
-            (_, None) => tracing::warn!(
-                "member {id:x} is removed, and blocks of objects may have no other copy: keep its disk, and see `quorate files status`"
-            ),
-        }
-        Ok((removed?, removal.blocks_without_copy))
     }
 
     async fn promote(&self, id: u64) -> Result<Vec<Member>, ApiError> {
@@ -156,7 +157,9 @@ impl pb::cluster_server::Cluster for Service {
         caller.check_change(id)?;
         caller.as_node().wait_for_new_connections().await;
         caller.as_node().check_remove(id)?;
-        let (all, without_copy) = caller.remove(id).await?;
+        let group = Arc::clone(caller.as_node());
+        let work = |store: Arc<ObjectStore>| remove(group, store.files.clone(), id);
+        let (all, without_copy) = caller.in_object_store(work).await??;
         Ok(Response::new(pb::MemberRemoveResponse {
             header: caller.cluster_header(),
             members: members(&all),

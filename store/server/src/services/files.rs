@@ -76,7 +76,7 @@ async fn describe(files: Files, name: String, group: Keyspace) -> Option<pb::Buc
 }
 
 impl Caller<'_> {
-    pub(super) fn object_store(&self) -> Result<Arc<ObjectStore>, ApiError> {
+    fn object_store(&self) -> Result<Arc<ObjectStore>, ApiError> {
         self.check_cluster()?;
         self.as_node().object_store().ok_or(ApiError::Stopped)
     }

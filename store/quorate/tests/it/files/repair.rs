@@ -74,3 +74,14 @@ fn lost_disks_are_filled_again(protocol: &str) {
     super::moves::await_settled(&store, 0);
     verify_alone(&mut store, 1, &objects);
 }
+
+#[test]
+fn packs_that_are_deleted_under_a_running_member_are_fetched_again() {
+    let (store, _, blocks) = filled("raft");
+    for file in std::fs::read_dir(store.files_dir(1)).expect("a folder").flatten() {
+        if file.file_name().to_string_lossy().starts_with("pack-") {
+            std::fs::remove_file(file.path()).expect("removed");
+        }
+    }
+    store.await_blocks(1, &blocks);
+}
