@@ -309,6 +309,19 @@ impl Cluster {
         self.agree_among(&self.all()).await
     }
 
+    /// Waits until all members have the same history up to the first one's present revision. For a cluster under load, whose members
+    /// need never be found at one revision.
+    pub async fn agree_so_far(&self) {
+        let (hash, revision, _) = raw::hash_kv(&self.endpoint(0), 0).await.expect("the first member answers");
+        let begun = Instant::now();
+        for at in self.all() {
+            while raw::hash_kv(&self.endpoint(at), revision).await.is_none_or(|seen| seen.0 != hash) {
+                assert!(begun.elapsed() < TIMEOUT, "m{at} differs at {revision}: {}", self.post_mortem());
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+
     pub async fn agree_among(&self, members: &[usize]) -> (u32, i64) {
         let begun = Instant::now();
         loop {

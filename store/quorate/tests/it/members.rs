@@ -32,7 +32,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
         load.goes_on();
     }
     let all = [0, 1, 2, 3, 4];
-    cluster.agree().await;
+    cluster.agree_so_far().await;
 
     // The leader hands over before it is removed, and answers for its own removal.
     ok(&["move-leader", &cluster.id(4, 0), "--endpoints", &cluster.endpoints_of(&all)]);
@@ -192,7 +192,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     cluster.await_ready(lost);
     assert!(cluster.data_dir(lost).with_extension("lost-1").exists(), "it is kept for examination");
     votes_again(&cluster, lost, one, &id).await;
-    cluster.agree().await;
+    cluster.agree_so_far().await;
     load.ends_kept(&cluster.endpoint(lost)).await;
 }
 
@@ -226,7 +226,7 @@ async fn a_damaged_state_is_set_aside_and_sent_anew(protocol: &str) {
     assert!(cluster.data_dir(2).join("state.damaged-1").exists());
     let said = cluster.member(2).said();
     assert!(said.contains("the state cannot be used, is set aside"), "{said}");
-    cluster.agree_among(&[0, 1, 2]).await;
+    cluster.agree_so_far().await;
     // It is the member it was, and votes.
     cluster.kill(1);
     cluster.await_write(&[2]);
@@ -245,7 +245,7 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     cluster.restart(2);
     let said = cluster.member(2).said();
     assert!(said.contains("wal-0000000000000001.log is damaged at byte"), "{said}");
-    cluster.agree_among(&[0, 1, 2]).await;
+    cluster.agree_so_far().await;
     load.goes_on();
     cluster.kill(1);
     cluster.await_write(&[2]);
