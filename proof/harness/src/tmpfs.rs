@@ -51,6 +51,8 @@ impl Tmpfs {
 
     /// Frees the space again.
     pub fn free(&self) {
+        // Emptied first: a child that another thread has forked may still hold it open, and would keep its space.
+        let _ = fs::File::options().write(true).truncate(true).open(self.filler());
         let _ = fs::remove_file(self.filler());
     }
 }

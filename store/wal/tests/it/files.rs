@@ -199,7 +199,7 @@ fn another_releases_log_is_refused() {
         disk.open(file).unwrap().write_at(&[bytes.into()], 0).unwrap();
     }
     let error = found(&disk).unwrap_err();
-    assert!(matches!(error, WalError::Level { found: 2, known: 5, .. }), "{error}");
+    assert!(matches!(error, WalError::Level { found: 2, known: 6, .. }), "{error}");
 }
 
 /// Both copies matter: an earlier release looks at each, and the newer one is the log's.
