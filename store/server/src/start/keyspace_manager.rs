@@ -384,7 +384,11 @@ impl KeyspaceManager {
             tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
             self.propose(KeyspaceChange::Place(moves.replicas));
         }
-        for (id, to) in moves.leaderships {
+        // A group takes no writes during a transfer, and one to a member that hangs lasts an election timeout.
+        for (id, to) in
+            moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
+        {
+            tracing::info!(group = id, "the leadership goes to member {:x}", to.0);
             self.cluster.other(id).inspect(|replica| replica.orderer().transfer_leadership(to));
         }
         TICK * moves.wait_ticks as u32

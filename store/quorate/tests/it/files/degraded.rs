@@ -90,3 +90,24 @@ fn a_member_that_hangs_is_left_out_and_catches_up() {
     wait_until!(store.report(2)["state"] == "ok", TIMEOUT, "{}", store.status(0));
     assert_eq!(roaming.retry(|client| client.list_all(BUCKET, Default::default())).len(), 2 * count);
 }
+
+/// Each attempt would stop the group's writes for an election timeout.
+#[test]
+fn no_leadership_is_given_back_to_a_member_that_hangs() {
+    let store = Store::start("raft");
+    let names = ["one", "two", "three", "four", "five"];
+    names.iter().for_each(|name| store.create_bucket(name));
+    let transfer = format!("the leadership goes to member {}", store.cluster.id(2, 0));
+    store.cluster.hang(2, true);
+    let has_noticed = |at| store.cluster.log(at).contains("is connected but does not answer");
+    wait_until!(has_noticed(0) && has_noticed(1), TIMEOUT, "no suspicion");
+    std::thread::sleep(Duration::from_secs(1));
+    let transfers = || (0..2).map(|at| store.cluster.log(at).matches(&transfer).count()).sum::<usize>();
+    let (before, begun, mut client) = (transfers(), Instant::now(), store.cluster.s3(0));
+    // Longer than the balancer ever pauses.
+    while begun.elapsed() < Duration::from_secs(6) {
+        names.iter().for_each(|name| wait_until!(client.put(name, "k", b"").is_ok(), TIMEOUT, "{name}"));
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    assert_eq!(transfers(), before);
+}

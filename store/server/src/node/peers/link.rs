@@ -71,6 +71,8 @@ pub struct Link {
     addresses: Mutex<Vec<String>>,
     /// Since when it is connected, if it is.
     connected: Mutex<Option<Instant>>,
+    /// When the peer last answered a ping.
+    pub(super) answered: Mutex<Option<Instant>>,
     /// The peer is no longer wanted: its thread ends.
     closed: AtomicBool,
     out: Mutex<Out>,
@@ -98,6 +100,7 @@ impl Link {
         Ok(Link {
             addresses: Mutex::new(addresses),
             connected: Mutex::default(),
+            answered: Mutex::default(),
             closed: AtomicBool::new(false),
             out: Mutex::default(),
             waker: Waker::new()?,

@@ -280,6 +280,7 @@ impl Peers {
     pub(super) fn take_pong(&self, from: NodeId, token: u64) {
         let taken = self.started.elapsed().saturating_sub(Duration::from_nanos(token));
         if let Some(link) = self.links.read().get(&from) {
+            *link.answered.lock() = Some(Instant::now());
             link.traffic.round_trip.observe(taken.as_secs_f64());
         }
     }

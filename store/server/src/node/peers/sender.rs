@@ -26,6 +26,12 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(10);
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Peers {
+    /// Returns true if a peer has answered pings, and has not for more than two intervals. One that hangs stays connected.
+    pub fn is_silent(&self, peer: NodeId) -> bool {
+        let answered = self.link(peer).and_then(|link| *link.answered.lock());
+        answered.is_some_and(|at| at.elapsed() > 2 * PING_INTERVAL)
+    }
+
     /// Keep links to the peers that this group wants, besides those that other groups want, and to no others. Where groups
     /// disagree on an address, the lowest group id wins.
     ///
