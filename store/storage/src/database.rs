@@ -16,7 +16,6 @@
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
@@ -71,7 +70,7 @@ pub(crate) struct Db {
 impl Db {
     /// Create a file with an empty state. The path must not exist.
     pub(crate) fn create(path: &Path, options: &Options) -> Result<Db, StorageError> {
-        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path);
+        let file = crate::private::file().read(true).create_new(true).open(path);
         let portion = Portion::default();
         let file = paced(path, "create", file, &portion)?;
         Ok(Db { portion, ..Db::with_backend(path, file, options)? })

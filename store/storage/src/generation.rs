@@ -20,7 +20,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::error::StorageError;
@@ -117,7 +116,7 @@ pub fn activate(dir: &Path, generation: u64) -> Result<(), StorageError> {
     }
     let temporary = dir.join(format!("{CURRENT}.tmp"));
     let write = || {
-        let mut out = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+        let mut out = crate::private::file().create(true).truncate(true).open(&temporary)?;
         let name = format!("state-{generation}.{COMPLETE}");
         out.write_all(format!("{name} {}\n", checksum(&name)).as_bytes())?;
         out.sync_all()?;

@@ -43,6 +43,7 @@ mod image_file;
 mod layer;
 mod layout;
 mod paced;
+mod private;
 mod store;
 mod tally;
 

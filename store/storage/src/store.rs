@@ -2,9 +2,7 @@
 //!
 //! It deletes other generations only once the current one has been opened.
 
-use std::fs;
 use std::iter::Peekable;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -71,7 +69,7 @@ impl Store {
     /// # Errors
     /// Any [`StorageError`]; nothing has been deleted then.
     pub fn open(dir: &Path, options: &Options) -> Result<Store, StorageError> {
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        let created = crate::private::create_directory(dir);
         created.map_err(|error| StorageError::io("create", dir, error))?;
         let generation = match generation::current(dir)? {
             Some(generation) => generation,
