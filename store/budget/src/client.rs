@@ -138,7 +138,7 @@ impl Client {
         Busy(self.clone())
     }
 
-    /// Completes when the connection has to make room. Whoever serves it then drops it, with all that it holds.
+    /// Completes when the connection is evicted. The task that serves it must then drop the connection and its buffers.
     pub async fn ended(&self) {
         // An error would mean that the sender, which `self` holds, is gone.
         _ = self.0.is_ended.subscribe().wait_for(|is_ended| *is_ended).await;

@@ -111,7 +111,7 @@ impl Files {
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
         if let Err(error) = bucket.execute(Command::Close).await {
-            // Whoever finds a bucket closed removes it, and its replica here may end before it has answered.
+            // Any member that finds the bucket closed removes it, so the local replica may stop before it answers.
             let is_gone = error == Error::OutcomeUnknown
                 && self.host.confirm_directory().await.is_ok()
                 && bucket.entry().is_none();

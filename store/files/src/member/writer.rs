@@ -2,8 +2,8 @@
 //!
 //! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk. The others get a moment
 //! more, so that a slower disk slows the upload down instead of falling ever further behind. One that misses it is left out for the
-//! rest of the blob, and by all uploads for as long as it is [slow](super::heartbeat). Whoever is left out gets a hint after the commit,
-//! and fetches what it lacks.
+//! rest of the blob, and by all uploads for as long as it is [slow](super::heartbeat). A replica that was left out gets a hint after the
+//! commit, and fetches the blocks that it lacks.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;

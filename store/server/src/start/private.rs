@@ -30,7 +30,7 @@ pub fn close_data(data_dir: &Path) {
     }
 }
 
-/// Closes a directory of plain files, or warns. One that cannot be found is reported by whoever needs it.
+/// Restricts a directory of plain files to its owner, or warns. A missing directory is skipped: the code that opens it reports that.
 pub fn close(directory: &Path) {
     let Some(found) = directory.metadata().ok().filter(fs::Metadata::is_dir) else { return };
     let (mode, path) = (found.permissions().mode(), directory.display());
