@@ -215,11 +215,11 @@ class Setting:
         connection.sendall(body)
         return read_answer(connection, method)
 
-    def post_form(self, fields: dict[str, str], data: bytes) -> Answer:
+    def post_form(self, fields: dict[str, str], data: bytes, target: str = "") -> Answer:
         head = "--boundary\r\nContent-Disposition: form-data; name="
         form = "".join(f'{head}"{name}"\r\n\r\n{value}\r\n' for name, value in fields.items())
         body = f'{form}{head}"file"; filename="photo.jpg"\r\n\r\n'.encode() + data + b"\r\n--boundary--\r\n"
-        return self.unsigned("POST", f"/{self.bucket}", body, {"content-type": "multipart/form-data; boundary=boundary"})
+        return self.unsigned("POST", f"/{self.bucket}{target}", body, {"content-type": "multipart/form-data; boundary=boundary"})
 
     def transaction(self, *operations: dict[str, Any], key: Key | None = None) -> Answer:
         return self.signed("POST", f"/{self.bucket}?transaction", json.dumps(operations).encode(), key=key)

@@ -164,6 +164,15 @@ def forms(it: Setting) -> None:
     same([(entry["Key"], entry["Size"]) for entry in it.listed()], [("s3/photo.jpg", 20_000), ("s3v4/photo.jpg", 20_000)])
 
 
+def a_form_signs_no_other_request(it: Setting) -> None:
+    it.put("a")
+    fields = it.s3.generate_presigned_post(it.bucket, "only/this")["fields"]
+    for target in ["/a?uploads", "/a?uploadId=1", "?delete", "?transaction"]:
+        it.post_form(fields, b"<Delete><Object><Key>a</Key></Object></Delete>", target)
+    same(it.s3.list_multipart_uploads(Bucket=it.bucket).get("Uploads", []), [])
+    same({entry["Key"] for entry in it.listed()} - {"only/this"}, {"a"})
+
+
 def virtual_hosts(it: Setting) -> None:
     host = {"host": f"{it.bucket}.localhost:9000"}
     same(it.signed("PUT", "/a/b", b"hosted", host).code, "200")
@@ -207,6 +216,7 @@ CHECKS: list[Check] = [
     presigned_urls,
     lifetime_of_a_url,
     forms,
+    a_form_signs_no_other_request,
     virtual_hosts,
     unsupported_features,
 ]

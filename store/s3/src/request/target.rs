@@ -136,10 +136,11 @@ impl Target {
             (&Method::PUT, false, Some("uploadId")) if is_copy() => Kind::CopyPart,
             (&Method::PUT, false, Some("uploadId")) => Kind::PutPart,
             (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
-            (&Method::POST, false, Some("uploads")) => Kind::BeginUpload,
+            // First of all POSTs: a form's signature is good only for what its policy allows.
             (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
                 Kind::Form
             }
+            (&Method::POST, false, Some("uploads")) => Kind::BeginUpload,
             (&Method::POST, true, Some("transaction")) => Kind::Transaction,
             (method, ..) => self.xml_operation(method, subresource).map_or(Kind::Other, Kind::Xml),
         }
