@@ -2,7 +2,7 @@
 //!
 //! 1. members that leave refuse new blocks, and those that join fetch what the buckets list, by their repair;
 //! 2. each that leaves *hands over*: it sends the replicas what they still lack, such as blocks that are not committed yet, and
-//!    removes a block once all of them have confirmed it;
+//!    removes a block once all of them have confirmed it, and has read it there if only one replica stays;
 //! 3. the first group's leader tells the directory that the move has settled.
 //!
 //! A member confirms no block of a volume while it hands that over. So of two that each take the other for a replica, at most one
@@ -75,7 +75,10 @@ impl Files {
             return Err("a volume has no replica".into());
         }
         for member in replicas {
-            let supplied = self.supply(*member, &blocks).await;
+            let supplied = match replicas.len() {
+                1 => self.supply_last(*member, &blocks).await,
+                _ => self.supply(*member, &blocks).await,
+            };
             supplied.map_err(|error| format!("member {member:x} has not confirmed them: {error}"))?;
         }
         let count = blocks.len() as u64;
@@ -96,6 +99,19 @@ impl Files {
         // In parts, so that a failure ends it soon.
         for part in lacking.chunks(4 * WINDOW) {
             map(part.into(), WINDOW, send).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+
+    /// The same for the only replica that stays. Its copies are also read, since one may be damaged unnoticed. It
+    /// then lacks that block, and the next attempt sends it.
+    pub(super) async fn supply_last(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
+        self.supply(member, blocks).await?;
+        let read = |block| async move {
+            self.ask(member, Request::Read { block, offset: 0, length: u32::MAX }).await.map(drop)
+        };
+        for part in blocks.chunks(4 * WINDOW) {
+            map(part.into(), WINDOW, read).await.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
     }

@@ -129,6 +129,9 @@ impl Files {
         let mut staying: Vec<u64> =
             volume.replicas.iter().copied().filter(|member| *member != self.host.member()).collect();
         staying.sort_by_key(|member| (self.is_slow(*member), volume.joining.contains(member)));
+        if let [last] = staying[..] {
+            return self.supply_last(last, blocks).await;
+        }
         let mut needed = staying.len() / 2 + 1;
         for member in staying {
             needed -= usize::from(self.supply(member, blocks).await.is_ok());
@@ -139,8 +142,8 @@ impl Files {
         Err(Error::Unconfirmed)
     }
 
-    /// Below level 6 a member cannot be asked to prepare. Returns true if it has no blocks, or a new round of repair finds none missing
-    /// at the others.
+    /// Below level 6 a member cannot be asked to prepare. Returns true if the others have a copy of each block, and either
+    /// the member has no blocks or a new round of repair finds none missing at the others.
     async fn are_others_complete(&self, member: u64) -> bool {
         self.repair_all().await;
         let reports = self.reports().await;
@@ -148,9 +151,9 @@ impl Files {
             .iter()
             .any(|(id, report)| *id == member && report.as_ref().is_some_and(|it| it.blocks == 0));
         let mut others = reports.iter().filter(|(id, _)| *id != member);
-        is_empty
-            || others.all(|(_, report)| report.as_ref().is_some_and(|report| report.missing == 0))
-                && self.count_without_copy(member).await == Some(0)
+        // A member that reports no blocks may have packs that it could not load.
+        (is_empty || others.all(|(_, report)| report.as_ref().is_some_and(|report| report.missing == 0)))
+            && self.count_without_copy(member).await == Some(0)
     }
 
     /// The listed blocks, in the volumes of a member, that no other replica confirms. `None` if a bucket does not answer.

@@ -73,8 +73,11 @@ impl Host for Script {
         true
     }
     fn call(&self, member: u64, request: Request) -> Call {
-        assert_eq!((member, request), (OTHER, Request::Lacks(vec![BLOCK])));
-        done(Response::Blocks(Vec::new()))
+        match (member, request) {
+            (OTHER, Request::Lacks(blocks)) if blocks == [BLOCK] => done(Response::Blocks(Vec::new())),
+            (OTHER, Request::Read { block: BLOCK, .. }) => done(Response::Data("x".into())),
+            other => panic!("{other:?}"),
+        }
     }
     fn write_block(&self, _: BlockId, _: Bytes) -> Task<'_, Result<(), Error>> {
         done(())

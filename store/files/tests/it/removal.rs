@@ -1,7 +1,7 @@
 //! The removal of a member takes no last copy away.
 
 use quorate_files::{Error, Removal};
-use quorate_kv::{Command, MemberChange};
+use quorate_kv::{Command, GroupKind, KeyspaceChange, MemberChange, Placed};
 
 use crate::running::{Cluster, OPTIONS};
 
@@ -35,10 +35,42 @@ fn a_member_stays_until_the_others_have_its_blocks() {
 
 #[test]
 fn a_member_stays_while_packs_that_it_could_not_load_may_have_the_last_copy() {
-    let cluster = degraded();
-    cluster.machine(2, |machine| machine.blocks.clear());
-    cluster.machine(1, |machine| (machine.blocks, machine.has_unlisted) = (Default::default(), true));
+    for level in [5, 6] {
+        let cluster = degraded();
+        cluster.world().level = level;
+        cluster.machine(2, |machine| machine.blocks.clear());
+        cluster.machine(1, |machine| (machine.blocks, machine.has_unlisted) = (Default::default(), true));
+        assert_eq!(remove(&cluster, 2, 1), Err(Error::Unconfirmed), "at level {level}");
+    }
+}
+
+/// Two members, of which the second has damaged copies of `k`, and does not know it.
+fn damaged_unnoticed() -> Cluster {
+    let cluster = Cluster::start(2, OPTIONS);
+    cluster.put(1, "k", b"two blks").expect("a put");
+    cluster.machine(2, |machine| machine.damaged = machine.blocks.keys().copied().collect());
+    cluster
+}
+
+#[test]
+fn a_member_stays_until_the_last_replica_has_sound_copies() {
+    let cluster = damaged_unnoticed();
     assert_eq!(remove(&cluster, 2, 1), Err(Error::Unconfirmed));
+    cluster.pass(1_000);
+    assert!(remove(&cluster, 2, 1).is_ok());
+    assert_eq!(cluster.get(2, "k").as_deref(), Ok(&b"two blks"[..]));
+}
+
+#[test]
+fn a_drain_removes_no_block_until_the_last_replica_has_a_sound_copy() {
+    let cluster = damaged_unnoticed();
+    let directory = cluster.directory();
+    let volumes = directory.of_kind(GroupKind::Volume);
+    let placed = volumes.map(|(_, volume)| Placed { id: volume.id, replicas: vec![2] });
+    cluster.commit(Command::Keyspace(KeyspaceChange::Place(placed.collect())));
+    cluster.pass(30_000);
+    assert_eq!(cluster.block_count(1), 0);
+    assert_eq!(cluster.get(2, "k").as_deref(), Ok(&b"two blks"[..]));
 }
 
 #[test]

@@ -38,6 +38,8 @@ pub struct Machine {
     pub files: Option<Files>,
     pub blocks: BTreeMap<BlockId, Bytes>,
     pub in_doubt: BTreeSet<BlockId>,
+    /// They fail their checksum when they are read.
+    pub damaged: BTreeSet<BlockId>,
     pub scrub: Option<ScrubPosition>,
     pub log: String,
     pub reads: Vec<BlockId>,
@@ -301,6 +303,7 @@ impl Host for Process {
                 _ => {
                     machine.blocks.insert(block, data);
                     machine.in_doubt.remove(&block);
+                    machine.damaged.remove(&block);
                     Box::pin(ready(Ok(())))
                 }
             }
@@ -313,6 +316,10 @@ impl Host for Process {
             if machine.fails_reads {
                 machine.in_doubt.insert(block);
                 return Err(Error::Unavailable);
+            }
+            if machine.damaged.contains(&block) {
+                machine.in_doubt.insert(block);
+                return Err(Error::Damaged);
             }
             Ok(data.iter().copied().skip(offset as usize).take(length as usize).collect())
         })))
