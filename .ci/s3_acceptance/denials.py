@@ -1,6 +1,7 @@
 """A denial holds for every name of what it protects, and for nothing else."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 from .setting import Check, Key, Setting, Signer, refused, same
 
@@ -102,6 +103,30 @@ def denied_tags(it: Setting) -> None:
         s3.copy_object(**it.at("from/tagged"), CopySource=it.at("from/tagged"), TaggingDirective="REPLACE")
 
 
+def a_rename_takes_no_tags_along_that_arrive_meanwhile(it: Setting) -> None:
+    writer = it.create_key("--write", it.bucket)
+    it.set_policy(("Deny", "PutObjectTagging", "/b"))
+    with ThreadPoolExecutor(1) as pool:
+        for _ in range(60):
+            it.put("a")
+            tagged = pool.submit(it.signed, "PUT", f"/{it.bucket}/a?tagging", TAGS)
+            assert {rename(it, writer, "a", "b"), tagged.result().code} != {"200"}
+
+
+def a_delete_takes_no_version_if_versioning_is_suspended_meanwhile(it: Setting) -> None:
+    """Without versioning a delete's marker is the null version, which only a caller with the right to versions may replace."""
+    writer = it.create_key("--write", it.bucket)
+    it.set_policy(("Deny", "DeleteObjectVersion", "/a"))
+    suspension = b"<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>"
+    with ThreadPoolExecutor(1) as pool:
+        for _ in range(60):
+            it.enable_versioning()
+            suspended = pool.submit(it.signed, "PUT", f"/{it.bucket}?versioning", suspension)
+            it.signed("DELETE", f"/{it.bucket}/a", key=writer)
+            same(suspended.result().code, "200")
+    assert "null" not in [marker["VersionId"] for marker in it.s3.list_object_versions(Bucket=it.bucket).get("DeleteMarkers", [])]
+
+
 def no_policy_gives_the_policy_away(it: Setting) -> None:
     writer, target = it.create_key("--write", it.bucket), f"/{it.bucket}?policy"
     it.set_policy(("Allow", "*", ""), ("Allow", "*", "/*"))
@@ -129,6 +154,8 @@ CHECKS: list[Check] = [
     denied_reads,
     denied_listings,
     denied_tags,
+    a_rename_takes_no_tags_along_that_arrive_meanwhile,
+    a_delete_takes_no_version_if_versioning_is_suspended_meanwhile,
     no_policy_gives_the_policy_away,
     a_denial_without_a_resource_is_refused,
     a_repeated_name_is_refused,

@@ -32,8 +32,12 @@ def plus_in_a_copy(it: Setting) -> None:
 def plus_in_a_rename(it: Setting) -> None:
     for key in ["a b", "a+b", "c d/x", "c+d/x"]:
         it.put(key, key.encode())
-    for source, key in [("a+b", "1"), ("a+b", "2"), ("c+d/", "3/"), ("c+d/", "4/")]:
-        it.s3.rename_object(**it.at(key), RenameSource=source)
+
+    def rename(source: str, key: str) -> str:
+        return it.signed("PUT", f"/{it.bucket}/{key}?renameObject", b"", {"x-amz-rename-source": source}).code
+
+    same({rename("a+b", "1"), rename("c+d/", "3/")}, {"InvalidArgument"})
+    same({rename("a%20b", "1"), rename("a+b", "2"), rename("c%2Bd/", "4/"), rename("c+d/", "3/")}, {"200"})
     same([it.get(key) for key in ["1", "2", "3/x", "4/x"]], [b"a b", b"a+b", b"c d/x", b"c+d/x"])
 
 

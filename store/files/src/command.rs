@@ -81,6 +81,8 @@ pub enum Operation {
         version: Option<VersionId>,
         tags: Vec<(String, String)>,
     },
+    /// Versioning is enabled, so that a delete leaves a version behind. Level 6.
+    CheckVersioning,
 }
 
 /// Makes an object of a multipart upload. If that has happened already, and the object is still the latest, it succeeds again.
@@ -184,7 +186,10 @@ impl Command {
             Command::Change(operations) => operations.iter().any(|operation| {
                 !matches!(
                     operation,
-                    Operation::Delete(_) | Operation::Check { .. } | Operation::CheckUnchanged { .. }
+                    Operation::Delete(_)
+                        | Operation::Check { .. }
+                        | Operation::CheckUnchanged { .. }
+                        | Operation::CheckVersioning
                 )
             }),
             command => {
@@ -250,6 +255,7 @@ layout!(enum Operation "operation: unknown kind" {
     5 => Check { key, condition },
     6 => CheckUnchanged { key, sequence, tags },
     7 => SetTags { key, version, tags },
+    8 => CheckVersioning,
 });
 layout!(struct Completion { key, upload, parts, etag, checksum, condition });
 layout!(struct Candidate { key, sequence, successor });

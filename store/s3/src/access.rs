@@ -18,7 +18,7 @@
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
-use quorate_files::{Bucket, Command, Condition, Error, Files, VersionId, Versioning};
+use quorate_files::{Bucket, Command, Condition, Error, Files, Operation, VersionId, Versioning};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::dto::CORSConfiguration;
 use s3s::{S3Error, S3Result, s3_error};
@@ -209,14 +209,20 @@ impl Rights<'_> {
     }
 
     /// Checks a delete that names no version. Unless versioning is enabled, it removes the null version for good.
-    pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<()> {
+    /// Returns what the command must check for the permission to hold.
+    pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
         self.check(Action::DeleteObject, on)?;
-        let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(()) };
+        let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(None) };
+        let mut bucket = self.gate.files.bucket(self.bucket).await.or_s3()?;
         if self.versioning.get().is_none() {
-            let info = self.gate.files.bucket(self.bucket).await.or_s3()?.info().await.or_s3()?;
+            let info = bucket.info().await.or_s3()?;
             self.versioning.get_or_init(|| info.versioning);
         }
-        if self.versioning.get() == Some(&Versioning::Enabled) { Ok(()) } else { Err(denial) }
+        if self.versioning.get() == Some(&Versioning::Enabled) {
+            Ok(bucket.check_versioning())
+        } else {
+            Err(denial)
+        }
     }
 
     fn refusal(&self, action: Action, on: Resource) -> S3Error {

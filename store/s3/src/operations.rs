@@ -17,6 +17,7 @@
 mod acl;
 mod answer;
 mod buckets;
+mod checked;
 mod copy;
 mod delete;
 mod documents;

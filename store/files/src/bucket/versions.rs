@@ -63,6 +63,10 @@ impl Change<'_> {
                 condition.check(latest.as_ref()).map(|()| Changed::default())
             }
             Operation::SetTags { key, version, tags } => change.set_tags(&key, version, tags),
+            Operation::CheckVersioning => {
+                let is_enabled = change.settings.versioning == Versioning::Enabled;
+                is_enabled.then(Changed::default).ok_or(Error::PreconditionFailed)
+            }
             Operation::CheckUnchanged { key, sequence, tags } => {
                 let latest: Object = change.get(&keys::latest(key.as_bytes()))?.ok_or(Error::NoSuchKey)?;
                 let is_unchanged = latest.summary.sequence == sequence && latest.attributes.tags == tags;

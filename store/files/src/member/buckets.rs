@@ -192,6 +192,11 @@ impl Bucket {
         }
     }
 
+    /// The operation that makes a command fail unless versioning is enabled. Below level 6 there is none.
+    pub fn check_versioning(&self) -> Option<Operation> {
+        (self.files.host.level() >= 6).then_some(Operation::CheckVersioning)
+    }
+
     /// Replace the tags of a version if its key meets a condition. Below level 6 the condition is not checked.
     pub async fn set_tags(
         &mut self,

@@ -201,6 +201,7 @@ fn heartbeats_removals_and_the_scrub() {
         "operations",
         [Operation::SetTags { key: "k".into(), version: Some(VersionId::Null), tags: Vec::new() }],
     );
+    check("operations", [Operation::CheckVersioning]);
     check("errors", [Error::Unconfirmed]);
     check("positions", [ScrubPosition { turn: 1, next: BlockId::first_of(2) }]);
 }

@@ -99,8 +99,8 @@ impl Model {
                     }),
                 }
             }
-            Operation::CheckUnchanged { .. } | Operation::SetTags { .. } => {
-                unreachable!("the model has no tags, and none is drawn")
+            Operation::CheckUnchanged { .. } | Operation::SetTags { .. } | Operation::CheckVersioning => {
+                unreachable!("none of these is drawn")
             }
             Operation::Check { key, condition } => self.clone().write(key, None, condition, sequence),
         }

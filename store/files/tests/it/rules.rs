@@ -2,7 +2,7 @@
 
 use quorate_files::{
     Answer, Attributes, Command, Completion, Condition, Delete, Error, List, MAX_OPERATIONS, MAX_RENAMED,
-    Operation, Outcome, Part, Query,
+    Operation, Outcome, Part, Query, Versioning,
 };
 
 use crate::common::{Bucket, blob, put};
@@ -137,6 +137,17 @@ fn a_change_of_tags_fails_the_command_that_relies_on_them() {
     bucket.apply(Command::SetTags { key: "k".into(), version: None, tags }).expect("tags");
     let copy = Command::Change(vec![check(), put("k", blob(1, 0), Condition::Always)]);
     assert_eq!(bucket.apply(copy), Err(Error::PreconditionFailed));
+}
+
+/// A caller may be allowed to delete an object only because that leaves its version behind.
+#[test]
+fn suspended_versioning_fails_the_command_that_relies_on_it() {
+    let mut bucket = Bucket::new();
+    assert_eq!(bucket.change(Operation::CheckVersioning), Err(Error::PreconditionFailed));
+    bucket.apply(Command::SetVersioning(Versioning::Enabled)).expect("versioning");
+    assert_eq!(bucket.change(Operation::CheckVersioning), Ok(()));
+    bucket.apply(Command::SetVersioning(Versioning::Suspended)).expect("versioning");
+    assert_eq!(bucket.change(Operation::CheckVersioning), Err(Error::PreconditionFailed));
 }
 
 /// A right to the tags of older versions ends when such a version becomes the object again.

@@ -20,7 +20,7 @@ use super::answer::{answer, with_header};
 use super::keep_alive::keep_alive;
 use super::multipart::PartOf;
 use super::read::{Found, find};
-use super::source::{is_literal, with_spaces};
+use super::source::{Readings, find_readings, with_spaces};
 use super::write::{MAX_PUT_BYTES, Sink, check_early};
 use crate::access::Rights;
 use crate::action::{Action, Resource};
@@ -67,7 +67,7 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
-    /// If it keeps the tags of the object that it replaces.
+    /// For a copy in place, which keeps the tags that it has read, or has its right to replace them from them.
     tags_check: Option<Operation>,
     /// If the bytes are read and written.
     verifier: Option<Verifier>,
@@ -147,7 +147,8 @@ impl Call<'_> {
         let (spaced, literal) = (Location::parse(&with_spaces(named))?, Location::parse(named)?);
         let rights = self.gate.rights(self.caller(), &spaced.bucket).await?;
         let names = (Resource::Object(&spaced.key), Resource::Object(&literal.key));
-        let is_literal = is_literal(&rights, names, parse_version(spaced.version_id.as_deref())?).await?;
+        let readings = find_readings(&rights, names, parse_version(spaced.version_id.as_deref())?).await?;
+        let is_literal = readings == Readings::Literal;
         let key = if is_literal { &literal.key } else { &spaced.key };
         let found = find(&rights, Action::GetObject, key, spaced.version_id.as_deref()).await?;
         match is_modified(&self.headers, OF_COPY, &found.object.summary)? {
@@ -191,7 +192,7 @@ impl Call<'_> {
         if is_same_key && is_in_place(&mut source, &at).await? {
             condition.check(Some(&source.object.summary)).or_s3()?;
             condition = Condition::Sequence(source.object.summary.sequence);
-            tags_check = (!has_tags).then(|| bucket.check_unchanged(&target.key, &source.object));
+            tags_check = Some(bucket.check_unchanged(&target.key, &source.object));
         }
         let own = old.checksum.as_ref().map(|checksum| Algorithm::parse(&checksum.algorithm)).transpose()?;
         let mut verifier = None;

@@ -1,7 +1,8 @@
 //! DeleteObject and DeleteObjects: one command each.
 //!
 //! They delete the keys that the client has named, and the command decides their conditions. If the caller may delete a version only
-//! because it is noncurrent, the command checks that, too; such a version takes a command of its own.
+//! because it is noncurrent, or an object only because versioning is enabled, the command checks that, too; such a
+//! delete takes a command of its own.
 
 use quorate_files::{Changed, Command, Condition, Delete, Error, Operation, Outcome};
 use s3s::dto::{self, DeleteObjectInput, DeleteObjectOutput, DeleteObjectsOutput, ETag};
@@ -9,6 +10,7 @@ use s3s::dto::{DeletedObject, ObjectIdentifier};
 use s3s::{S3Error, S3Result, s3_error};
 
 use super::Call;
+use super::checked::Checked;
 use crate::access::Rights;
 use crate::action::{Action, Resource};
 use crate::conditions::{if_match, of_write_headers};
@@ -19,29 +21,20 @@ fn action(delete: &Delete) -> Action {
     Action::DeleteObject.of_version(delete.version.is_some())
 }
 
-/// Returns what must be true of the key for the permission to hold.
-async fn permit(rights: &Rights<'_>, delete: &Delete) -> S3Result<Condition> {
-    match delete.version {
-        Some(_) => rights.check_version(Action::DeleteObject, &delete.key, delete.version).await,
-        None => rights.check_delete(Resource::Object(&delete.key)).await.map(|()| Condition::Always),
+/// Returns what the command must check for the permission to hold.
+async fn permit(rights: &Rights<'_>, delete: &Delete) -> S3Result<Option<Operation>> {
+    if delete.version.is_none() {
+        return rights.check_delete(Resource::Object(&delete.key)).await;
     }
+    let condition = rights.check_version(Action::DeleteObject, &delete.key, delete.version).await?;
+    Ok((condition != Condition::Always).then(|| Operation::Check { key: delete.key.clone(), condition }))
 }
 
-async fn delete_one(rights: &Rights<'_>, delete: Delete, guard: Condition) -> S3Result<Changed> {
+async fn delete_one(rights: &Rights<'_>, delete: Delete, guard: Option<Operation>) -> S3Result<Changed> {
     let mut bucket = rights.open(action(&delete), Resource::Object(&delete.key)).await?;
-    if guard == Condition::Always {
-        return bucket.change(Operation::Delete(delete)).await.or_s3();
-    }
     let has_condition = delete.condition != Condition::Always;
-    let check = Operation::Check { key: delete.key.clone(), condition: guard };
-    match bucket.execute(Command::Change(vec![check, Operation::Delete(delete)])).await {
-        Ok(Outcome::Changed(mut changes)) => changes.pop().ok_or(Error::Damaged).or_s3(),
-        Ok(_) => Err(from_files(Error::Damaged)),
-        Err(Error::PreconditionFailed | Error::NoSuchKey) if !has_condition => {
-            Err(s3_error!(SlowDown, "the object has changed: try again"))
-        }
-        Err(error) => Err(from_files(error)),
-    }
+    let checked = Checked { checks: guard.into_iter().collect(), operation: Operation::Delete(delete) };
+    checked.execute(&mut bucket, has_condition).await
 }
 
 async fn delete_each(rights: &Rights<'_>, deletes: Vec<Delete>) -> S3Result<Vec<S3Result<Changed>>> {
@@ -74,7 +67,7 @@ impl Call<'_> {
         let (mut deletes, mut permitted, mut results) = (Vec::new(), Vec::new(), Vec::new());
         for object in named.objects {
             match prepare(&rights, &object).await {
-                Ok((delete, Condition::Always)) => {
+                Ok((delete, None)) => {
                     deletes.push(delete);
                     permitted.push(object);
                 }
@@ -95,7 +88,7 @@ impl Call<'_> {
     }
 }
 
-async fn prepare(rights: &Rights<'_>, object: &ObjectIdentifier) -> S3Result<(Delete, Condition)> {
+async fn prepare(rights: &Rights<'_>, object: &ObjectIdentifier) -> S3Result<(Delete, Option<Operation>)> {
     if object.size.is_some() || object.last_modified_time.is_some() {
         return Err(s3_error!(NotImplemented, "the only condition of a delete is its ETag"));
     }

@@ -2,15 +2,16 @@
 //!
 //! The command decides all conditions. If the source is the literal reading of a name with `+`, it also checks that no object has the other.
 
-use quorate_files::{Bucket, Changed, Command, Condition, Error, Operation, Outcome};
+use quorate_files::{Bucket, Condition, Error, Operation};
 use s3s::{Body, S3Response, S3Result, s3_error};
 
 use super::Call;
-use super::source::{is_literal, is_present, with_spaces};
+use super::checked::Checked;
+use super::source::{Readings, find_readings, with_spaces};
 use crate::access::Rights;
 use crate::action::{Action, Resource};
 use crate::conditions::{if_match, of_write_headers};
-use crate::error::{OrS3, from_files};
+use crate::error::OrS3;
 use crate::request::Target;
 use crate::text::{header, percent_decode, set_header, version_text};
 
@@ -27,11 +28,11 @@ pub async fn prepare(
     rights: &Rights<'_>,
     (from, mut source): (&str, Condition),
     (to, condition): (&str, Condition),
-) -> S3Result<(Bucket, Operation)> {
+) -> S3Result<(Bucket, Checked)> {
     let is_folder = is_folder(from, to);
     let (old, new) = (resource(from, is_folder), resource(to, is_folder));
     rights.check(Action::GetObject, old)?;
-    rights.check_delete(old).await?;
+    let mut checks = Vec::from_iter(rights.check_delete(old).await?);
     let mut bucket = rights.open(Action::PutObject, new).await?;
     let tags = rights.check_not_denied(Action::GetObjectTagging, old);
     if let Err(denial) = tags.and_then(|()| rights.check_not_denied(Action::PutObjectTagging, new)) {
@@ -40,20 +41,25 @@ pub async fn prepare(
             Err(Error::NoSuchKey) => None,
             object => Some(object.or_s3()?),
         };
-        let untagged = object.filter(|it| !is_folder && it.attributes.tags.is_empty()).ok_or(denial)?.summary;
-        source.check(Some(&untagged)).or_s3()?;
-        source = Condition::Sequence(untagged.sequence);
+        let untagged = object.filter(|it| !is_folder && it.attributes.tags.is_empty()).ok_or(denial)?;
+        source.check(Some(&untagged.summary)).or_s3()?;
+        source = Condition::Sequence(untagged.summary.sequence);
+        checks.push(bucket.check_unchanged(from, &untagged));
     }
     let (from, to) = (from.into(), to.into());
-    match (is_folder, source, condition) {
-        (false, source, condition) => Ok((bucket, Operation::Rename { from, to, source, condition })),
+    let operation = match (is_folder, source, condition) {
+        (false, source, condition) => Operation::Rename { from, to, source, condition },
         (true, Condition::Always, condition @ (Condition::Always | Condition::Absent)) => {
-            Ok((bucket, Operation::RenameFolder { from, to, must_be_new: condition == Condition::Absent }))
+            Operation::RenameFolder { from, to, must_be_new: condition == Condition::Absent }
         }
         (true, ..) => {
-            Err(s3_error!(InvalidRequest, "a folder has no ETag: its only condition is If-None-Match: *"))
+            return Err(s3_error!(
+                InvalidRequest,
+                "a folder has no ETag: its only condition is If-None-Match: *"
+            ));
         }
-    }
+    };
+    Ok((bucket, Checked { checks, operation }))
 }
 
 /// Clients name the source with its bucket or without.
@@ -63,16 +69,22 @@ fn source_key<'a>(source: &'a str, bucket: &str) -> &'a str {
     key.filter(|key| !key.is_empty()).unwrap_or(source)
 }
 
-/// Renames an object, unless one with the name `other` has appeared.
-async fn rename_unless(mut bucket: Bucket, rename: Operation, other: &str) -> S3Result<Changed> {
-    let check = Operation::Check { key: other.into(), condition: Condition::Absent };
-    match bucket.execute(Command::Change(vec![check, rename])).await {
-        Ok(Outcome::Changed(mut changes)) => changes.pop().ok_or(Error::Damaged).or_s3(),
-        Ok(_) => Err(from_files(Error::Damaged)),
-        Err(Error::PreconditionFailed) if is_present(&mut bucket, Resource::Object(other), None).await? => {
-            Err(s3_error!(SlowDown, "the source has changed: try again"))
-        }
-        Err(error) => Err(from_files(error)),
+/// Which of the two readings of a name with `+` is the source. If both exist, a choice could delete the wrong object,
+/// and a repeated request would move the second over the first. So that is refused.
+async fn choose<'a>(
+    rights: &Rights<'_>,
+    spaced: &'a str,
+    literal: &'a str,
+    is_folder: bool,
+) -> S3Result<&'a str> {
+    let names = (resource(spaced, is_folder), resource(literal, is_folder));
+    match find_readings(rights, names, None).await? {
+        Readings::Spaced => Ok(spaced),
+        Readings::Literal => Ok(literal),
+        Readings::Both => Err(s3_error!(
+            InvalidArgument,
+            "both {spaced:?} and {literal:?} exist: in x-amz-rename-source, write %20 for a space and %2B for a plus"
+        )),
     }
 }
 
@@ -93,14 +105,13 @@ impl Call<'_> {
             header(&self.headers, "x-amz-rename-source-if-match").map_or(Condition::Always, if_match);
         let to = (target.key.as_str(), of_write_headers(&self.headers)?);
         let is_folder = is_folder(&spaced, &target.key);
-        let is_literal =
-            is_literal(&rights, (resource(&spaced, is_folder), resource(&literal, is_folder)), None).await?;
-        let from = if is_literal { &literal } else { &spaced };
-        let (mut bucket, operation) = prepare(&rights, (from, of_source), to).await?;
-        let changed = match is_literal && !is_folder {
-            true => rename_unless(bucket, operation, &spaced).await?,
-            false => bucket.change(operation).await.or_s3()?,
-        };
+        let has_condition = of_source != Condition::Always || to.1 != Condition::Always;
+        let from = choose(&rights, &spaced, &literal, is_folder).await?;
+        let (mut bucket, mut rename) = prepare(&rights, (from, of_source), to).await?;
+        if from != spaced && !is_folder {
+            rename.checks.push(Operation::Check { key: spaced.clone(), condition: Condition::Absent });
+        }
+        let changed = rename.execute(&mut bucket, has_condition).await?;
         let mut response = S3Response::new(Body::empty());
         response.headers.insert("x-quorate-renamed", changed.moved.into());
         if let Some(version) = changed.version {

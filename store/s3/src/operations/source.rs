@@ -1,7 +1,7 @@
 //! Which object a header names as the source of a copy or a rename.
 //!
 //! S3 reads `+` there as a space, and clients such as s5cmd rely on it. Other clients leave a plus in a key as it is. So the name with
-//! spaces is meant, and the literal one only if that alone exists. The caller's rights have no part in the choice: they are checked
+//! spaces is meant, and the literal one only if that alone exists; a rename is refused if both do. The caller's rights have no part in the choice: they are checked
 //! afterwards, for the name that was chosen.
 
 use quorate_files::{Bucket, Error, List, VersionId};
@@ -16,25 +16,32 @@ pub fn with_spaces(header: &str) -> String {
     header.replace('+', "%20")
 }
 
-/// Returns true if the literal name is meant.
-pub async fn is_literal(
+/// Which readings of a name exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Readings {
+    /// Also if neither does, or if they are the same.
+    Spaced,
+    Literal,
+    Both,
+}
+
+pub async fn find_readings(
     rights: &Rights<'_>,
     (spaced, literal): (Resource<'_>, Resource<'_>),
     version: Option<VersionId>,
-) -> S3Result<bool> {
+) -> S3Result<Readings> {
     let action = Action::GetObject.of_version(version.is_some());
     // A caller who may read neither learns nothing of them.
     let readable = [spaced, literal].into_iter().find(|name| spaced != literal && rights.can(action, *name));
-    let Some(readable) = readable else { return Ok(false) };
+    let Some(readable) = readable else { return Ok(Readings::Spaced) };
     let mut bucket = rights.open(action, readable).await?;
-    Ok(!is_present(&mut bucket, spaced, version).await? && is_present(&mut bucket, literal, version).await?)
+    if !is_present(&mut bucket, literal, version).await? {
+        return Ok(Readings::Spaced);
+    }
+    Ok(if is_present(&mut bucket, spaced, version).await? { Readings::Both } else { Readings::Literal })
 }
 
-pub async fn is_present(
-    bucket: &mut Bucket,
-    name: Resource<'_>,
-    version: Option<VersionId>,
-) -> S3Result<bool> {
+async fn is_present(bucket: &mut Bucket, name: Resource<'_>, version: Option<VersionId>) -> S3Result<bool> {
     match name {
         Resource::Bucket => Ok(true),
         Resource::Folder(prefix) => {

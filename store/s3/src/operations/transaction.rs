@@ -192,13 +192,22 @@ fn in_step(at: usize, mut error: S3Error) -> S3Error {
 /// A command for the steps.
 #[derive(Default)]
 struct Plan {
-    /// First the checks of the sources of copies, then one for each step.
+    /// First the checks of what was read to prepare the steps, then one operation for each step.
     checks: Vec<Operation>,
     operations: Vec<Operation>,
     copied_blobs: usize,
 }
 
 impl Plan {
+    /// Many steps may need the same check, which the command has once.
+    fn require(&mut self, checks: impl IntoIterator<Item = Operation>) {
+        for check in checks {
+            if !self.checks.contains(&check) {
+                self.checks.push(check);
+            }
+        }
+    }
+
     async fn add(&mut self, rights: &Rights<'_>, step: &Step) -> S3Result<Bucket> {
         let (key, condition, on) = (step.key.clone(), step.condition.clone(), Resource::Object(&step.key));
         let (bucket, operation) = match &step.kind {
@@ -225,10 +234,13 @@ impl Plan {
                 (bucket, Operation::Put { key, object, condition })
             }
             Kind::Rename(from, of_source) => {
-                rename::prepare(rights, (from, of_source.clone()), (&key, condition)).await?
+                let (bucket, rename) =
+                    rename::prepare(rights, (from, of_source.clone()), (&key, condition)).await?;
+                self.require(rename.checks);
+                (bucket, rename.operation)
             }
             Kind::Delete => {
-                rights.check_delete(on).await?;
+                self.require(rights.check_delete(on).await?);
                 let delete = Delete { key, version: None, condition };
                 (rights.open(Action::DeleteObject, on).await?, Operation::Delete(delete))
             }
@@ -281,6 +293,7 @@ fn describe((operation, changed): (&Operation, &Changed)) -> Value {
         Operation::Delete(_)
         | Operation::Check { .. }
         | Operation::CheckUnchanged { .. }
+        | Operation::CheckVersioning
         | Operation::SetTags { .. } => {}
     }
     result.extend(changed.version.map(|version| ("version_id".into(), version_text(version).into())));
