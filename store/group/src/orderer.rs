@@ -188,6 +188,11 @@ impl<C: Consensus> Orderer<C> {
         Some(status)
     }
 
+    /// Returns true if the group rests and follows this node, whose silence it would not notice.
+    pub fn rests_under(&self, leader: NodeId) -> bool {
+        self.is_resting() && self.core.status().leader == Some(leader)
+    }
+
     fn is_busy(&self) -> bool {
         self.is_writing() || self.reads.len() > 0 || !self.proposals.is_empty() || self.is_machine_active
     }

@@ -5,7 +5,7 @@
 //!   clock.
 //! - A *follower* that has committed all of that stops its clock, too. Any other goes on; it will campaign, which wakes the others.
 //! - A group wakes for a request, for whatever makes its core write, apply or send, and for each connection that begins or ends: a leader
-//!   that dies would not be missed otherwise.
+//!   that dies would not be missed otherwise. A leader that stops answering pings counts as such an end.
 //! - A message wakes it, too, unless it can still be an answer to the last heartbeat. A follower that did not come to rest campaigns, and
 //!   those that have a leader ignore that without a word.
 //!

@@ -51,6 +51,9 @@ pub trait GroupHandle: Send + Sync {
     /// A connection to this peer began or ended: messages in flight may be gone.
     fn link_reset(&self, peer: NodeId);
 
+    /// This peer is connected, and has stopped answering pings.
+    fn peer_silent(&self, peer: NodeId);
+
     /// An image was handed over to this peer, or could not be.
     fn snapshot_sent(&self, peer: NodeId, ok: bool);
 

@@ -46,6 +46,8 @@ pub enum ConsensusInput<M> {
     WithImage(Input<M>, Box<Image>),
     /// Ticks may be due.
     Clock,
+    /// A peer has stopped answering pings.
+    Silent(NodeId),
     /// The log thread needs all entries of this group again.
     RewriteLog,
     Stop,
@@ -117,7 +119,10 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Orderer(Input::LeaderCommands { round, commands }) => own = (round, commands),
                 ConsensusInput::Orderer(input) => self.take(input),
                 ConsensusInput::WithImage(input, image) => self.take_with_image(input, *image),
-                ConsensusInput::Clock => {}
+                ConsensusInput::Silent(peer) if self.orderer.rests_under(peer) => {
+                    self.take(Event::LinkReset(peer).into())
+                }
+                ConsensusInput::Clock | ConsensusInput::Silent(_) => {}
                 ConsensusInput::RewriteLog => self.rewrite_log(),
                 ConsensusInput::Stop => return false,
             }

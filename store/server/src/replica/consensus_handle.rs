@@ -158,6 +158,10 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         self.core.submit(Event::LinkReset(peer).into());
     }
 
+    fn peer_silent(&self, peer: NodeId) {
+        self.core.submit(ConsensusInput::Silent(peer));
+    }
+
     fn snapshot_sent(&self, peer: NodeId, ok: bool) {
         self.core.defer(Event::SnapshotSent { to: peer, ok }.into());
     }

@@ -1,5 +1,6 @@
 //! One member is full, hangs, or lacks blocks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use quorate_harness::tmpfs::Tmpfs;
@@ -110,4 +111,26 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
         std::thread::sleep(Duration::from_millis(200));
     }
     assert_eq!(transfers(), before);
+    store.cluster.hang(2, false);
+    wait_until!(transfers() > before, TIMEOUT, "it gets no leadership back");
+}
+
+/// Otherwise the first request for each would wait for an election.
+#[test]
+fn resting_buckets_elect_another_leader_when_theirs_hangs() {
+    let store = Store::start("raft");
+    ["one", "two", "three", "four", "five"].iter().for_each(|name| store.create_bucket(name));
+    let leaderships = |at| -> BTreeSet<String> {
+        let log = store.cluster.log(at);
+        let changes = log.lines().filter_map(|line| line.split_once("role or leader changed group="));
+        let roles: BTreeMap<&str, &str> = changes.filter_map(|(_, change)| change.split_once(' ')).collect();
+        roles.iter().filter(|(_, role)| role.starts_with("role=Leader")).map(|(id, _)| (*id).into()).collect()
+    };
+    wait_until!(leaderships(2).iter().any(|group| group != "1"), TIMEOUT, "it leads no bucket");
+    // Groups come to rest after 2 s, and do not say so.
+    std::thread::sleep(Duration::from_secs(4));
+    store.cluster.hang(2, true);
+    let orphans = leaderships(2);
+    let have_leaders = || orphans.is_subset(&(&leaderships(0) | &leaderships(1)));
+    wait_until!(have_leaders(), TIMEOUT, "of {orphans:?}, one has no leader");
 }

@@ -40,6 +40,7 @@ impl GroupHandle for AnyGroup {
         ImageWriter::create(self.0.path(), &Options::default())
     }
     fn link_reset(&self, _: NodeId) {}
+    fn peer_silent(&self, _: NodeId) {}
     fn snapshot_sent(&self, _: NodeId, _: bool) {}
     fn answer(&self, _: PeerRequest) -> PeerResponse {
         PeerResponse::NotFound

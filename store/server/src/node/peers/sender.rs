@@ -25,11 +25,14 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a peer is sent a ping, so that it hears something, and to measure how long an answer takes.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A peer is silent once it has left this many pings unanswered.
+const SILENT_PINGS: u32 = 2;
+
 impl Peers {
     /// Returns true if a peer has answered pings, and has not for more than two intervals. One that hangs stays connected.
     pub fn is_silent(&self, peer: NodeId) -> bool {
         let answered = self.link(peer).and_then(|link| *link.answered.lock());
-        answered.is_some_and(|at| at.elapsed() > 2 * PING_INTERVAL)
+        answered.is_some_and(|at| at.elapsed() > SILENT_PINGS * PING_INTERVAL)
     }
 
     /// Keep links to the peers that this group wants, besides those that other groups want, and to no others. Where groups
@@ -203,10 +206,19 @@ fn serve(
     socket: &TcpStream,
 ) -> io::Result<std::convert::Infallible> {
     let _tracked = peers.track(to, socket);
+    let mut last_answer = None;
+    let mut unanswered = 0_u64;
     loop {
         link.write_backlog(socket, PING_INTERVAL)?;
         if peers.is_stopping() || link.is_closed() {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the link is closed"));
+        }
+        // Pings are counted, not time, since none is sent while there is a backlog.
+        let answer = *link.answered.lock();
+        unanswered = if answer.is_some() && answer == last_answer { unanswered + 1 } else { 0 };
+        last_answer = answer;
+        if unanswered == u64::from(SILENT_PINGS) {
+            peers.groups.all().iter().for_each(|group| group.peer_silent(to));
         }
         link.send(peers.ping().map_err(io::Error::other)?);
     }
