@@ -34,11 +34,22 @@ pub fn matching(pattern: &str) -> io::Result<Found> {
 
 /// Gives the files their final names, and then their folder that of the output.
 pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
+    publish_with(partial, names, output, |path| File::open(path)?.sync_all())
+}
+
+/// `sync` makes a file or the names in a folder durable.
+fn publish_with(
+    partial: &Path,
+    names: &[(String, String)],
+    output: &Path,
+    mut sync: impl FnMut(&Path) -> io::Result<()>,
+) -> io::Result<()> {
+    let parent = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let complete = partial.join(COMPLETE);
     let is_left = |(name, _): &(String, String)| partial.join(name).exists();
     if output.exists() && !complete.exists() && !names.iter().any(is_left) {
         // An earlier attempt may have ended between the rename and this.
-        return sync_parent(output);
+        return sync(parent);
     }
     fs::create_dir_all(&complete)?;
     for (from, to) in names {
@@ -49,13 +60,31 @@ pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io:
             renamed => renamed?,
         }
     }
-    File::open(&complete)?.sync_all()?;
+    sync(&complete)?;
     fs::rename(&complete, output)?;
-    sync_parent(output)
+    sync(parent)
 }
 
-/// Makes the name of a file or a folder durable.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_the_output_is_made_durable_also_by_a_repeated_attempt() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let partial = folder.path().join("partial");
+        let output = folder.path().join("output");
+        fs::create_dir(&partial).expect("a folder");
+        fs::write(partial.join("attempt-1"), "rows").expect("a file");
+        let names = [("attempt-1".to_owned(), "part-0".to_owned())];
+        for attempt in 1..=2 {
+            let mut is_durable = false;
+            let sync = |path: &Path| {
+                is_durable |= path == folder.path() && output.join("part-0").exists();
+                Ok(())
+            };
+            publish_with(&partial, &names, &output, sync).expect("it is published");
+            assert!(is_durable, "in attempt {attempt}");
+        }
+    }
 }
