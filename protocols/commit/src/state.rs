@@ -366,14 +366,14 @@ impl<S: Resource> State<S> {
         )?;
         let commits = |txn| self.verdicts.get(txn).is_some_and(|verdict| verdict.decision != Decision::Abort);
         all(self.open.iter().all(commits), "only commits must be acknowledged")?;
-        let old = |txn: &TxnId| txn.epoch < self.floor;
-        let forgotten = !self.finished.iter().any(|(txn, finished)| old(txn) && !finished.held);
+        let old = ..TxnId { epoch: self.floor, ..TxnId::default() };
+        let forgotten = self.finished.range(old).all(|(_, finished)| finished.held);
         all(
             forgotten,
             "finished transactions below the floor are forgotten, unless the coordinator may not know them",
         )?;
         all(
-            !self.verdicts.keys().any(|txn| old(txn) && !self.open.contains(txn)),
+            self.verdicts.range(old).all(|(txn, _)| self.open.contains(txn)),
             "nothing told is below the floor",
         )
     }

@@ -4,7 +4,7 @@
 //! that went down, a message that was lost or exceeded the timeout. It excuses all transactions that are open at that
 //! time.
 
-use super::{Decision, Polls, Txn, Vote};
+use super::{Decision, Poll, Polls, Txn, Vote};
 use crate::Violation;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -15,7 +15,8 @@ const PROPERTY: &str = "AC4";
 #[derive(Clone, Debug, Default)]
 pub struct NonTriviality {
     polls: Polls,
-    excused: BTreeSet<Txn>,
+    /// Those of `polls` that no failure excuses.
+    unexcused: BTreeSet<Txn>,
     aborted: BTreeMap<Txn, u64>,
     broken: bool,
 }
@@ -27,16 +28,23 @@ impl NonTriviality {
 
     /// Record the participants of a transaction.
     pub fn begun(&mut self, txn: Txn, participants: impl IntoIterator<Item = u64>) {
-        self.polls.entry(txn).or_default().participants.extend(participants);
+        self.poll(txn).participants.extend(participants);
         if self.broken {
-            self.excused.insert(txn);
+            self.unexcused.remove(&txn);
         }
+    }
+
+    fn poll(&mut self, txn: Txn) -> &mut Poll {
+        self.polls.entry(txn).or_insert_with(|| {
+            self.unexcused.insert(txn);
+            Poll::default()
+        })
     }
 
     /// Record a failure that lasts until [`Self::healed`].
     pub fn failed(&mut self) {
         self.broken = true;
-        self.excused.extend(self.polls.keys());
+        self.unexcused.clear();
     }
 
     /// All failures are repaired; transactions that were open meanwhile stay excused.
@@ -47,7 +55,7 @@ impl NonTriviality {
     /// `site` votes.
     pub fn voted(&mut self, site: u64, txn: Txn, vote: Vote) -> Result<(), Violation> {
         if vote == Vote::Yes {
-            self.polls.entry(txn).or_default().yes.insert(site);
+            self.poll(txn).yes.insert(site);
         }
         self.judge(txn)
     }
@@ -62,8 +70,8 @@ impl NonTriviality {
 
     fn judge(&self, txn: Txn) -> Result<(), Violation> {
         let Some(site) = self.aborted.get(&txn) else { return Ok(()) };
-        let unanimous = self.polls.get(&txn).is_some_and(super::Poll::unanimous);
-        if !unanimous || self.excused.contains(&txn) {
+        let unanimous = self.polls.get(&txn).is_some_and(Poll::unanimous);
+        if !unanimous || !self.unexcused.contains(&txn) {
             return Ok(());
         }
         let detail =
@@ -74,7 +82,7 @@ impl NonTriviality {
     /// No site will vote or decide on this transaction any more.
     pub fn forget(&mut self, txn: Txn) {
         self.polls.remove(&txn);
-        self.excused.remove(&txn);
+        self.unexcused.remove(&txn);
         self.aborted.remove(&txn);
     }
 }
