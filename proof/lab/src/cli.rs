@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::{compare, doubt, faults, figures, lookups, search, sim};
+use crate::{compare, doubt, figures, lookups, search, sim};
 
 /// Simulate, search, measure and break Quorate
 #[derive(Debug, Parser)]
@@ -20,7 +20,8 @@ enum Verb {
     Search(search::Search),
     Figures(figures::Figures),
     Compare(compare::Compare),
-    Faults(faults::Faults),
+    #[cfg(feature = "faults")]
+    Faults(crate::faults::Faults),
     Doubt(doubt::Doubt),
     /// Measure lookups per second of each placement function, beside a public crate's
     Lookups,
@@ -37,6 +38,7 @@ fn run(verb: &Verb) -> u8 {
         Verb::Search(search) => search.run(),
         Verb::Figures(figures) => figures.run(),
         Verb::Compare(compare) => compare.run(),
+        #[cfg(feature = "faults")]
         Verb::Faults(faults) => faults.run(),
         Verb::Doubt(doubt) => doubt.run(),
         Verb::Lookups => lookups::main(),

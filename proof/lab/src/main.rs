@@ -17,6 +17,7 @@ mod beside;
 mod cli;
 mod compare;
 mod doubt;
+#[cfg(feature = "faults")]
 mod faults;
 mod figures;
 mod lookups;
