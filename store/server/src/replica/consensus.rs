@@ -120,7 +120,8 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Orderer(input) => self.take(input),
                 ConsensusInput::WithImage(input, image) => self.take_with_image(input, *image),
                 ConsensusInput::Silent(peer) if self.orderer.rests_under(peer) => {
-                    self.take(Event::LinkReset(peer).into())
+                    tracing::info!(group = self.replica.id, "the leader of a resting group does not answer");
+                    self.take(Event::LinkReset(peer).into());
                 }
                 ConsensusInput::Clock | ConsensusInput::Silent(_) => {}
                 ConsensusInput::RewriteLog => self.rewrite_log(),

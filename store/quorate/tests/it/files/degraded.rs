@@ -115,7 +115,7 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     wait_until!(transfers() > before, TIMEOUT, "it gets no leadership back");
 }
 
-/// Otherwise the first request for each would wait for an election.
+/// Otherwise a request that comes before the connections time out would wait for an election.
 #[test]
 fn resting_buckets_elect_another_leader_when_theirs_hangs() {
     let store = Store::start("raft");
@@ -126,11 +126,19 @@ fn resting_buckets_elect_another_leader_when_theirs_hangs() {
         let roles: BTreeMap<&str, &str> = changes.filter_map(|(_, change)| change.split_once(' ')).collect();
         roles.iter().filter(|(_, role)| role.starts_with("role=Leader")).map(|(id, _)| (*id).into()).collect()
     };
-    wait_until!(leaderships(2).iter().any(|group| group != "1"), TIMEOUT, "it leads no bucket");
-    // Groups come to rest after 2 s, and do not say so.
-    std::thread::sleep(Duration::from_secs(4));
-    store.cluster.hang(2, true);
-    let orphans = leaderships(2);
-    let have_leaders = || orphans.is_subset(&(&leaderships(0) | &leaderships(1)));
-    wait_until!(have_leaders(), TIMEOUT, "of {orphans:?}, one has no leader");
+    let has_woken = |at| store.cluster.log(at).contains("the leader of a resting group does not answer");
+    // Groups come to rest after 2 s and do not say so. On a busy machine an attempt may come too early.
+    for _ in 0..5 {
+        wait_until!(leaderships(2).iter().any(|group| group != "1"), TIMEOUT, "it leads no bucket");
+        std::thread::sleep(Duration::from_secs(4));
+        store.cluster.hang(2, true);
+        let orphans = leaderships(2);
+        let have_leaders = || orphans.is_subset(&(&leaderships(0) | &leaderships(1)));
+        wait_until!(have_leaders(), TIMEOUT, "of {orphans:?}, one has no leader");
+        if has_woken(0) || has_woken(1) {
+            return;
+        }
+        store.cluster.hang(2, false);
+    }
+    panic!("the groups have woken only when the connections timed out");
 }
