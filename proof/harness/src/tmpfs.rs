@@ -15,9 +15,18 @@ pub struct Tmpfs {
 impl Tmpfs {
     /// Mounts a tmpfs of this size. Returns `None` if this process may not mount.
     pub fn mount(at: &Path, bytes: u64) -> Option<Tmpfs> {
+        Self::mount_as("tmpfs", at, &format!("size={bytes},mode=0700"))
+    }
+
+    /// Mounts its simpler relative, a ramfs, which has no size and cannot punch holes.
+    pub fn mount_ramfs(at: &Path) -> Option<Tmpfs> {
+        Self::mount_as("ramfs", at, "mode=0700")
+    }
+
+    fn mount_as(kind: &str, at: &Path, options: &str) -> Option<Tmpfs> {
         fs::create_dir_all(at).expect("a directory");
         let mut command = Command::new("mount");
-        command.args(["-t", "tmpfs", "-o", &format!("size={bytes},mode=0700"), "tmpfs"]).arg(at);
+        command.args(["-t", kind, "-o", options, kind]).arg(at);
         let done = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
         done.is_ok_and(|status| status.success()).then(|| Tmpfs { at: at.to_owned() })
     }

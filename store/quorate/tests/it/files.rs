@@ -5,6 +5,7 @@
 
 mod budgets;
 mod conditions;
+mod copies;
 mod degraded;
 mod durability;
 mod folders;

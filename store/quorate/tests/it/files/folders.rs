@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_harness::tmpfs::Tmpfs;
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use super::packs;
@@ -153,6 +154,8 @@ fn a_folder_that_goes_away_takes_no_blocks_until_it_is_back() {
         store.cluster.s3(0).put(BUCKET, "lost", &content("lost", 20_000)).expect_err("no folder");
     }
     await_log(&store, 0, "takes no blocks");
+    assert!(store.report(0)["state"].to_string().contains("disk unusable"), "{}", store.status(0));
+    store.cluster.shows(0, "quorate_files_disk_failed 1");
     fs::remove_dir(&folder).expect("nothing was written there");
     fs::rename(&away, &folder).expect("moved");
     objects.extend(small_blobs("later", 1));
@@ -175,6 +178,23 @@ fn a_member_starts_with_an_unusable_folder_and_loads_it_later() {
     std::os::unix::fs::symlink(&away, &link).and_then(|()| fs::rename(&link, &folder)).expect("a link");
     await_log(&store, 0, "takes blocks from now on");
     store.verify(0, BUCKET, &objects);
+}
+
+#[test]
+fn a_member_warns_once_if_its_file_system_cannot_punch_holes() {
+    let mut store = Store { cluster: Cluster::prepare(Store::setup(2, "raft")) };
+    let Some(_disk) = Tmpfs::mount_ramfs(&folder(&store, 0)) else {
+        println!("SKIPPED: this process may not mount a ramfs");
+        return;
+    };
+    (0..2).for_each(|at| launch(&mut store, at, at, &[]));
+    store.cluster.start_all();
+    store.cluster.create_s3_key(0);
+    store.create_bucket(BUCKET);
+    store.fill(BUCKET, &small_blobs("", 5));
+    await_log(&store, 0, "cannot punch holes");
+    store.fill(BUCKET, &small_blobs("later", 5));
+    assert_eq!([0, 1].map(|at| store.cluster.log(at).matches("cannot punch holes").count()), [1, 0]);
 }
 
 fn open_to_others(path: &Path) -> Vec<PathBuf> {
