@@ -107,6 +107,11 @@ impl Files {
     /// then lacks that block, and the next attempt sends it.
     pub(super) async fn supply_last(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         self.supply(member, blocks).await?;
+        self.verify_at(member, blocks).await
+    }
+
+    /// Read a member's copies of the blocks, which verifies their checksums.
+    pub(super) async fn verify_at(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         let read = |block| async move {
             self.ask(member, Request::Read { block, offset: 0, length: u32::MAX }).await.map(drop)
         };

@@ -179,7 +179,15 @@ impl Files {
     /// Those blocks of one volume that no replica but this one confirms.
     async fn unconfirmed(&self, mut blocks: Vec<BlockId>, but: u64) -> Vec<BlockId> {
         let volume = blocks.first().and_then(|block| self.volume(block.volume)).unwrap_or_default();
-        for member in volume.replicas.into_iter().filter(|member| *member != but) {
+        let staying: Vec<u64> = volume.replicas.into_iter().filter(|member| *member != but).collect();
+        // While the member answers, a sound copy can still replace one that is damaged unnoticed.
+        if let [last] = staying[..]
+            && self.is_alive(but)
+            && self.verify_at(last, &blocks).await.is_err()
+        {
+            return blocks;
+        }
+        for member in staying {
             if !blocks.is_empty()
                 && let Ok(Response::Blocks(lacking)) = self.ask(member, Request::Lacks(blocks.clone())).await
             {

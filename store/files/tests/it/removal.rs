@@ -54,11 +54,14 @@ fn damaged_unnoticed() -> Cluster {
 
 #[test]
 fn a_member_stays_until_the_last_replica_has_sound_copies() {
-    let cluster = damaged_unnoticed();
-    assert_eq!(remove(&cluster, 2, 1), Err(Error::Unconfirmed));
-    cluster.pass(1_000);
-    assert!(remove(&cluster, 2, 1).is_ok());
-    assert_eq!(cluster.get(2, "k").as_deref(), Ok(&b"two blks"[..]));
+    for level in [5, 6] {
+        let cluster = damaged_unnoticed();
+        cluster.world().level = level;
+        assert_eq!(remove(&cluster, 2, 1), Err(Error::Unconfirmed), "at level {level}");
+        cluster.pass(1_000);
+        assert!(remove(&cluster, 2, 1).is_ok(), "at level {level}");
+        assert_eq!(cluster.get(2, "k").as_deref(), Ok(&b"two blks"[..]));
+    }
 }
 
 #[test]
