@@ -58,6 +58,14 @@ def denied_deletes(it: Setting) -> None:
     same(it.get("d/a"), b"current")
 
 
+def many_deletes_that_leave_their_versions(it: Setting) -> None:
+    s3, keys = it.client(it.create_key("--write", it.bucket)), {str(number) for number in range(200)}
+    it.enable_versioning()
+    it.set_policy(("Deny", "DeleteObjectVersion", "/*"))
+    answer = s3.delete_objects(Bucket=it.bucket, Delete={"Objects": [{"Key": key} for key in keys]})
+    same({entry["Key"] for entry in answer["Deleted"] if entry["DeleteMarker"]}, keys)
+
+
 def denied_reads(it: Setting) -> None:
     writer = it.create_key("--write", it.bucket)
     it.put("a")
@@ -151,6 +159,7 @@ def a_repeated_name_is_refused(it: Setting) -> None:
 
 CHECKS: list[Check] = [
     denied_deletes,
+    many_deletes_that_leave_their_versions,
     denied_reads,
     denied_listings,
     denied_tags,

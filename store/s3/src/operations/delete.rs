@@ -4,6 +4,7 @@
 //! because it is noncurrent, or an object only because versioning is enabled, the command checks that, too; such a
 //! delete takes a command of its own.
 
+use futures_util::future::join_all;
 use quorate_files::{Changed, Command, Condition, Delete, Error, Operation, Outcome};
 use s3s::dto::{self, DeleteObjectInput, DeleteObjectOutput, DeleteObjectsOutput, ETag};
 use s3s::dto::{DeletedObject, ObjectIdentifier};
@@ -16,6 +17,9 @@ use crate::action::{Action, Resource};
 use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
+
+/// Commands of single deletes that are under way at a time, so that they share their writes to the log.
+const GUARDED_WINDOW: usize = 64;
 
 fn action(delete: &Delete) -> Action {
     Action::DeleteObject.of_version(delete.version.is_some())
@@ -65,15 +69,22 @@ impl Call<'_> {
     pub async fn delete_objects(&self, bucket: &str, named: dto::Delete) -> S3Result<DeleteObjectsOutput> {
         let rights = self.gate.rights(self.caller(), bucket).await?;
         let (mut deletes, mut permitted, mut results) = (Vec::new(), Vec::new(), Vec::new());
+        let mut guarded = Vec::new();
         for object in named.objects {
             match prepare(&rights, &object).await {
                 Ok((delete, None)) => {
                     deletes.push(delete);
                     permitted.push(object);
                 }
-                Ok((delete, guard)) => results.push((object, delete_one(&rights, delete, guard).await)),
+                Ok((delete, guard)) => {
+                    let rights = &rights;
+                    guarded.push(async move { (object, delete_one(rights, delete, guard).await) });
+                }
                 Err(error) => results.push((object, Err(error))),
             }
+        }
+        while !guarded.is_empty() {
+            results.extend(join_all(guarded.drain(..guarded.len().min(GUARDED_WINDOW))).await);
         }
         results.extend(permitted.into_iter().zip(delete_each(&rights, deletes).await?));
         let (mut deleted, mut errors) = (Vec::new(), Vec::new());
