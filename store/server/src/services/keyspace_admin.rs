@@ -58,17 +58,23 @@ impl Condition {
 }
 
 impl Caller<'_> {
-    /// Ask one of the members that have a keyspace how it is. `None` if none answers.
+    /// Ask the members that have a keyspace how it is, until one knows its leader: a follower hears of a new one a little
+    /// later. `None` if none answers.
     pub async fn ask_elsewhere(&self, keyspace: GroupId, members: &[NodeId]) -> Option<Condition> {
         let peers = &self.as_node().node.peers;
+        let mut leaderless = None;
         for member in members.iter().filter(|member| peers.is_connected(**member)) {
             if let Some(PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }) =
                 peers.ask(keyspace, *member, &PeerRequest::Keyspace, ASK_TIMEOUT).await
             {
-                return Some(Condition { leader, revision, in_use_bytes, is_full });
+                let condition = Condition { leader, revision, in_use_bytes, is_full };
+                if leader != 0 {
+                    return Some(condition);
+                }
+                leaderless.get_or_insert(condition);
             }
         }
-        None
+        leaderless
     }
 
     fn directory(&self) -> Arc<Directory> {
