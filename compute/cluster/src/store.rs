@@ -103,6 +103,10 @@ pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Rece
             tokio::select! {
                 () = sender.closed() => return,
                 ended = watch_from(&mut client, prefix, revision, &sender) => {
+                    // A client that ends takes the connection along, which is no reason to warn.
+                    if sender.is_closed() {
+                        return;
+                    }
                     if let Err(error) = ended {
                         log::warn!("{error}");
                     }

@@ -102,7 +102,8 @@ fn variables_and_counters_on_a_cluster() {
         ["mapreduce", "--cluster", "--input", &below(&folder, "a"), "--map", map, "--reduce", "cat"];
     let output = cluster.run(&arguments);
     assert_eq!(text(output.stdout), "mapreduce-3\n");
-    assert!(text(output.stderr).ends_with("words.long: 3\n"));
+    let said = text(output.stderr);
+    assert!(said.ends_with("words.long: 3\n"), "{said}");
 }
 
 /// `script` is a terminal for a command.
