@@ -125,14 +125,13 @@ impl Add for Progress {
 
 /// What the processes of a cluster must have in common: the program. Only the same one makes the same stages.
 pub fn build() -> std::io::Result<String> {
-    use std::hash::{DefaultHasher, Hasher};
     use std::io::Read;
     let mut program = std::fs::File::open(std::env::current_exe()?)?;
-    let (mut hasher, mut buffer) = (DefaultHasher::new(), vec![0; 1 << 20]);
+    let (mut hasher, mut buffer) = (xxhash_rust::xxh64::Xxh64::new(0), vec![0; 1 << 20]);
     loop {
         match program.read(&mut buffer)? {
-            0 => return Ok(format!("{:016x}", hasher.finish())),
-            length => hasher.write(&buffer[..length]),
+            0 => return Ok(format!("{:016x}", hasher.digest())),
+            length => hasher.update(&buffer[..length]),
         }
     }
 }
