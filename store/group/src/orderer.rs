@@ -188,7 +188,7 @@ impl<C: Consensus> Orderer<C> {
         Some(status)
     }
 
-    /// Returns true if the group rests and follows this node, whose silence it would not notice.
+    /// Returns true if the group rests and `leader` leads it. A resting group would not notice its silence.
     pub fn rests_under(&self, leader: NodeId) -> bool {
         self.is_resting() && self.core.status().leader == Some(leader)
     }

@@ -9,6 +9,7 @@
 //! | `listing` | objects, versions and uploads |
 //! | `multipart` | uploads in parts |
 //! | `rename`, `transaction` | what S3's ordinary buckets cannot do |
+//! | `checked` | a delete or a rename with the checks that its permission relies on |
 //! | `documents`, `answer` | XML in requests, and in answers |
 //! | `source`, `keep_alive` | the source of a copy or a rename; the answer to a long copy |
 //!

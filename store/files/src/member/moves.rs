@@ -103,7 +103,7 @@ impl Files {
         Ok(())
     }
 
-    /// The same for the only replica that stays. Its copies are also read, since one may be damaged unnoticed. It
+    /// Supply the only replica that stays, and read its copies, since one may be damaged unnoticed. The replica
     /// then lacks that block, and the next attempt sends it.
     pub(super) async fn supply_last(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         self.supply(member, blocks).await?;

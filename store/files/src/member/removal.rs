@@ -3,7 +3,8 @@
 //! The directory cannot tell: a block needs only a majority, so a replica that was down or full lacks blocks without being marked. So
 //! the member itself is asked. It first stops taking and confirming blocks, and then has each of its blocks confirmed by a majority of
 //! the replicas that stay, sending what they lack. That covers uploads that are not committed yet. And of two members that are removed
-//! at the same time, at most one relies on the other, as in a [hand-over](super::moves).
+//! at the same time, at most one relies on the other, as in a [hand-over](super::moves). If only one replica stays, its copies
+//! are also read.
 //!
 //! A member that is dead cannot help, and must be removable. Then the blocks that are left without a copy are counted.
 

@@ -67,7 +67,7 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
-    /// For a copy in place, which keeps the tags that it has read, or has its right to replace them from them.
+    /// For a copy in place: both the tags that it writes and its permission depend on the tags that it has read.
     tags_check: Option<Operation>,
     /// If the bytes are read and written.
     verifier: Option<Verifier>,

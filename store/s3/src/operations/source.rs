@@ -1,8 +1,8 @@
 //! Which object a header names as the source of a copy or a rename.
 //!
 //! S3 reads `+` there as a space, and clients such as s5cmd rely on it. Other clients leave a plus in a key as it is. So the name with
-//! spaces is meant, and the literal one only if that alone exists; a rename is refused if both do. The caller's rights have no part in the choice: they are checked
-//! afterwards, for the name that was chosen.
+//! spaces is meant, and the literal one only if that alone exists; a rename is refused if both do.
+//! The caller's rights have no part in the choice: they are checked afterwards, for the name that was chosen.
 
 use quorate_files::{Bucket, Error, List, VersionId};
 use s3s::S3Result;

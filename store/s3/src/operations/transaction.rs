@@ -1,7 +1,8 @@
 //! `POST /bucket?transaction`: several changes in one command, so that all are made or none.
 //!
 //! A copy reads its source before the command is proposed. The command checks that the source is still that version, so the transaction
-//! is as if it had read it itself. If it is not, the transaction is prepared again.
+//! is as if it had read it itself. If it is not, the transaction is prepared again. The command also checks the tags and the
+//! versioning on which the permission for a rename or a delete depends.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -136,7 +136,7 @@ impl Target {
             (&Method::PUT, false, Some("uploadId")) if is_copy() => Kind::CopyPart,
             (&Method::PUT, false, Some("uploadId")) => Kind::PutPart,
             (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
-            // First of all POSTs: a form's signature is good only for what its policy allows.
+            // This comes before the other POSTs: a form's signature is good only for what its policy allows.
             (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
                 Kind::Form
             }
