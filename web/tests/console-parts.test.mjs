@@ -139,6 +139,16 @@ test("what was created or deleted since is seen without reading what is inside",
   assert.equal(store.requests, 2);
 });
 
+test("a folder opens that is clicked after its level was read again and before that is drawn", async () => {
+  const store = new Store(["a/1", "b/1"]);
+  const { level } = await pages(store, "", [EVERYTHING]);
+  const [drawn] = level.entries;
+  assert(drawn);
+  await level.refresh(store.api);
+  drawn.inner = new Level(drawn.path, [EVERYTHING]);
+  assert.equal(level.entries[0]?.inner, drawn.inner);
+});
+
 test("read again, a level is the same as when it is read from the beginning", async () => {
   let seed = 7;
   const random = (/** @type {number} */ below) => {

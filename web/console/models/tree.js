@@ -116,13 +116,15 @@ export class Level {
   }
 
   /**
+   * A known folder stays the same object, since the page that is still shown opens that one.
+   *
    * @param {Entry} entry
    * @param {number} keys
    */
   #add(entry, keys) {
     const last = this.entries.at(-1);
     if (entry.isFolder && last && compare(last.path, entry.path) === 0) last.count += keys;
-    else if (keys > 0) this.entries.push({ ...entry, count: keys });
+    else if (keys > 0) this.entries.push(Object.assign(entry, { count: keys }));
   }
 
   /** @returns {Part[]} */
