@@ -2,6 +2,7 @@
 
 mod examples;
 mod input;
+mod json;
 mod mapreduce;
 mod print;
 mod reading;
@@ -13,6 +14,7 @@ use clap::{Parser, Subcommand};
 use quorate_cluster::{Command, Error, Jobs, Place};
 
 use crate::examples::Example;
+use crate::print::Format;
 
 /// Computes over files, on all processors of this machine or on many machines
 #[derive(Parser)]
@@ -65,6 +67,15 @@ fn jobs() -> Jobs {
 }
 
 fn run(verb: Verb) -> Result<(), Error> {
+    if let Verb::Run { place, .. } | Verb::Mapreduce { place, .. } = &verb
+        && let Some(output) =
+            place.output.as_deref().filter(|output| Format::of_name(output) == Ok(Some(Format::Parquet)))
+    {
+        return Err(Error::new(format!(
+            "{} would have lines of text: only `sql` writes Parquet",
+            output.display()
+        )));
+    }
     match verb {
         Verb::Run { example, place } => {
             let (name, parameters) = example.job(place.cluster)?;

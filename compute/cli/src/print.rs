@@ -1,18 +1,21 @@
-//! Answers to queries as text: on the screen, or in files.
+//! Answers to queries in the formats that users choose: on the screen, or in files.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::path::Path;
+use std::sync::Arc;
 
 use clap::ValueEnum;
 use quorate_cluster::Progress;
 use quorate_dataset::datafusion::arrow::array::RecordBatch;
-use quorate_dataset::datafusion::arrow::datatypes::SchemaRef;
-use quorate_dataset::datafusion::arrow::json::writer::{LineDelimited, WriterBuilder};
+use quorate_dataset::datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use quorate_dataset::datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use quorate_dataset::datafusion::arrow::util::pretty::pretty_format_batches;
-use quorate_dataset::{Context, Error, TableWriter};
+use quorate_dataset::{Context, Error, ParquetWriter, TableWriter};
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, Deserialize, Serialize, ValueEnum)]
+use crate::json::Json;
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
     /// Columns side by side, with a heading
@@ -23,15 +26,36 @@ pub enum Format {
     Json,
     /// A table for documents
     Markdown,
+    /// Columns with their types, compressed
+    Parquet,
 }
 
 impl Format {
+    /// The format that the name of an output promises, if it promises one that holds data.
+    pub fn of_name(output: &Path) -> Result<Option<Self>, String> {
+        let extension =
+            |path: &Path| path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+        Ok(match extension(output).as_str() {
+            "csv" => Some(Format::Csv),
+            "json" | "jsonl" | "ndjson" => Some(Format::Json),
+            "parquet" => Some(Format::Parquet),
+            "gz" | "bz2" | "xz" | "zst" | "zstd" if Self::of_name(&output.with_extension(""))?.is_some() => {
+                return Err(format!(
+                    "{} would not be compressed: leave out its last extension",
+                    output.display()
+                ));
+            }
+            _ => None,
+        })
+    }
+
     pub fn extension(self) -> &'static str {
         match self {
             Format::Table => ".txt",
             Format::Csv => ".csv",
             Format::Json => ".json",
             Format::Markdown => ".md",
+            Format::Parquet => ".parquet",
         }
     }
 
@@ -41,18 +65,38 @@ impl Format {
         match self {
             Format::Table => Box::new(Table { schema: schema.clone(), rows: vec![], out }),
             Format::Csv => Box::new(Csv { schema: schema.clone(), out, has_begun }),
-            Format::Json => Box::new(Json(out)),
+            Format::Json => Box::new(Json { schema: with_unique_names(schema), out }),
+            Format::Parquet => Box::new(ParquetWriter::new(&with_unique_names(schema), out)),
             Format::Markdown => Box::new(Markdown { schema: schema.clone(), out, has_begun }),
         }
     }
 }
 
+/// A join can have two columns of one name. The second gets the name that it would get when read from CSV.
+fn with_unique_names(schema: &SchemaRef) -> SchemaRef {
+    let mut fields: Vec<FieldRef> = vec![];
+    for field in schema.fields() {
+        let numbered = (2..).map(|number| format!("{}_{number}", field.name()));
+        let mut names = std::iter::once(field.name().clone()).chain(numbered);
+        let name = names.find(|name| fields.iter().all(|known| known.name() != name)).unwrap_or_default();
+        fields.push(Arc::new(field.as_ref().clone().with_name(name).with_nullable(true)));
+    }
+    Arc::new(Schema::new(fields))
+}
+
 /// Answers a query on the standard output.
 pub fn print(cx: &Context, query: &str, format: Format) -> Result<(), Error> {
+    if format == Format::Parquet && io::stdout().is_terminal() {
+        return Err(Error::Engine("Parquet is not for a terminal: name an --output".into()));
+    }
     let progress = Progress::show();
     let answer = cx.answer(query);
     drop(progress);
     let (schema, rows) = answer?;
+    if schema.fields().is_empty() && format == Format::Parquet {
+        // A statement such as CREATE VIEW has no answer.
+        return Ok(());
+    }
     let mut writer = format.writer(&schema, Box::new(io::stdout()));
     match rows.iter().try_for_each(|rows| writer.write(rows)).and_then(|()| writer.finish()) {
         // Its reader has enough, such as `head`.
@@ -108,7 +152,16 @@ impl TableWriter for Csv {
         if !std::mem::replace(&mut self.has_begun, true) {
             lines.write_record(self.schema.fields().iter().map(|field| field.name()))?;
         }
-        for_each_row(rows, |values| Ok(lines.write_record(values.map(String::into_bytes))?))?;
+        for_each_row(rows, |values| {
+            let values: Vec<String> = values.collect();
+            if values.len() < 2 || values.iter().any(|value| !value.is_empty()) {
+                return Ok(lines.write_record(values)?);
+            }
+            // Nothing but separators would be taken for an empty line of a spreadsheet.
+            let before = std::mem::replace(&mut lines, csv::Writer::from_writer(vec![]));
+            self.out.write_all(&before.into_inner().map_err(csv::IntoInnerError::into_error)?)?;
+            writeln!(self.out, "\"\"{}", ",".repeat(values.len() - 1))
+        })?;
         lines.flush()?;
         self.out.write_all(lines.get_ref())
     }
@@ -118,22 +171,6 @@ impl TableWriter for Csv {
             self.write(&RecordBatch::new_empty(self.schema.clone()))?;
         }
         self.out.flush()
-    }
-}
-
-struct Json(Box<dyn Write + Send>);
-
-impl TableWriter for Json {
-    fn write(&mut self, rows: &RecordBatch) -> io::Result<()> {
-        // All objects have all names, so that a reader knows the columns from any of them.
-        let builder = WriterBuilder::new().with_explicit_nulls(true);
-        let mut lines = vec![];
-        builder.build::<_, LineDelimited>(&mut lines).write(rows).map_err(io::Error::other)?;
-        self.0.write_all(&lines)
-    }
-
-    fn finish(&mut self) -> io::Result<()> {
-        self.0.flush()
     }
 }
 

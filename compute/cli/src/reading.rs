@@ -50,22 +50,23 @@ impl FileSchema {
         let cx = place.context(false)?;
         for pattern in &self.patterns {
             let options = options(&self.readings, "")?;
-            let Some(layout) = cx.layout(pattern, &options)? else {
-                cx.register_files_with("files", pattern, &options)?;
-                let (_, columns) = cx.answer("SELECT column_name AS column, data_type AS type FROM information_schema.columns WHERE table_name = 'files'")?;
-                let columns =
-                    pretty_format_batches(&columns).map_err(|error| Error::Engine(error.to_string()))?;
-                println!("{pattern}: Parquet\n{columns}");
-                continue;
-            };
-            for (form, paths) in forms(&layout) {
-                match &paths[..] {
-                    [path] => println!("{}: {form}", path.display()),
-                    [path, ..] => println!("{} and {} more files: {form}", path.display(), paths.len() - 1),
-                    [] => {}
+            let layout = cx.describe(pattern, &options)?;
+            if layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. })) {
+                println!("{pattern}: Parquet\n{}", stored_columns(&layout)?);
+            } else {
+                for (form, paths) in forms(&layout) {
+                    match &paths[..] {
+                        [path] => println!("{}: {form}", path.display()),
+                        [path, ..] => {
+                            println!("{} and {} more files: {form}", path.display(), paths.len() - 1)
+                        }
+                        [] => {}
+                    }
                 }
+                println!("{}", columns(&layout)?);
             }
-            println!("{}", columns(&layout)?);
+            layout.warnings().for_each(|warning| println!("{warning}"));
+            layout.left_out.iter().for_each(|path| println!("{}: not read", path.display()));
         }
         Ok(())
     }
@@ -87,6 +88,7 @@ fn form(file: &FileLayout) -> String {
         ],
         Form::Json(_) => vec!["JSON".to_owned()],
         Form::Lines => vec!["lines of text".to_owned()],
+        Form::Parquet { .. } => vec!["Parquet".to_owned()],
     };
     parts.extend(file.coding.encoding.clone());
     parts.extend(file.coding.compression.map(|compression| format!("{compression:?}").to_lowercase()));
@@ -99,7 +101,17 @@ fn columns(layout: &Layout) -> Result<String, Error> {
     let names: StringArray = columns.iter().map(|column| Some(&column.name)).collect();
     let types: StringArray = columns.iter().map(|column| Some(column.seen.type_name())).collect();
     let causes: StringArray = columns.iter().map(because).collect();
-    let table = [("column", names), ("type", types), ("because of", causes)];
+    shown([("column", names), ("type", types), ("because of", causes)])
+}
+
+/// With the types of Arrow, as Parquet has them.
+fn stored_columns(layout: &Layout) -> Result<String, Error> {
+    let names = layout.columns.iter().map(|column| Some(&column.name)).collect();
+    let types = layout.columns.iter().map(|column| Some(column.seen.data_type().to_string())).collect();
+    shown([("column", names), ("type", types)])
+}
+
+fn shown<const COLUMNS: usize>(table: [(&str, StringArray); COLUMNS]) -> Result<String, Error> {
     let table = table.map(|(name, values)| (name, Arc::new(values) as ArrayRef, true));
     let shown = RecordBatch::try_from_iter_with_nullable(table)
         .and_then(|table| pretty_format_batches(&[table]).map(|table| table.to_string()));

@@ -20,18 +20,24 @@ pub struct Query {
     /// For example: SELECT count(*) FROM words. Without it, queries are read from a prompt or from the standard input, with semicolons
     /// between them
     query: Option<String>,
-    /// A table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The extension tells its format: csv, json, parquet; others are text with the column `line`.
+    /// A table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The extension tells its format: csv, tsv, json, parquet; others are text with the column `line`.
     /// NAME=keys:PREFIX has keys of the store, with the columns `key` and `value`
     #[arg(long = "table", value_name = "NAME=PATTERN", value_parser = parse_table)]
     tables: Vec<(String, String)>,
-    /// How to write the answer [default: table, but on a cluster and into files lines with tabs between the columns]
+    /// How to write the answer [default: what the name of --output says; otherwise table, but on a cluster and into files lines
+    /// with tabs between the columns]
     #[arg(long, value_enum, conflicts_with = "output_keys")]
     format: Option<Format>,
     /// Whether the answer goes to a screen, where it has one heading.
     #[arg(skip)]
     is_printed: bool,
-    /// How to read files, where that is not found out: comment, dates (day-first, month-first), decimal (,), encoding, escape, format,
-    /// header (yes, no), quote, separator, skip (lines), type.COLUMN (text, bigint, double, boolean, date, timestamp)
+    /// Whether the output is one file, not a folder.
+    #[arg(skip)]
+    #[serde(default)]
+    is_file: bool,
+    /// How to read files, where that is not found out: comment, dates (day-first, month-first), decimal (,), empty-rows (keep),
+    /// encoding, escape, format, header (yes, no), quote, separator, skip (lines), table-log (ignore),
+    /// type.COLUMN (text, bigint, double, boolean, date, timestamp)
     #[arg(long = "read", value_name = "[TABLE:]OPTION=VALUE", value_parser = reading::parse)]
     #[serde(default)]
     readings: Vec<Reading>,
@@ -48,6 +54,17 @@ impl Query {
             *pattern = input::fixed(pattern, place)?;
         }
         self.is_printed = place.output.is_none();
+        let Some(output) = &place.output else { return Ok(self) };
+        match (Format::of_name(output).map_err(quorate_cluster::Error::new)?, self.format) {
+            (Some(named), Some(given)) if named != given => {
+                let cause = format!("the name {} and --format ask for different formats", output.display());
+                return Err(quorate_cluster::Error::new(cause));
+            }
+            (Some(named), None) => {
+                (self.format, self.is_file) = (Some(named), !output.to_string_lossy().ends_with('/'));
+            }
+            _ => {}
+        }
         Ok(self)
     }
 
@@ -137,12 +154,15 @@ pub fn output(cx: &Context, query: &Query) -> Result<Built, Error> {
     let text = query.query.as_deref().ok_or_else(|| Error::Engine("a job needs a query".into()))?;
     let (lines, step) = (cx.sql_as_text(text), Step::here("save_as_text"));
     let output = match query.format {
-        Some(format) => {
-            cx.sql_output(step, text, query.is_printed, format.extension(), move |schema, out| {
-                format.writer(schema, out)
-            })
-        }
+        Some(format) => cx.sql_output(
+            step,
+            text,
+            query.is_printed || query.is_file,
+            format.extension(),
+            move |schema, out| format.writer(schema, out),
+        ),
         None => lines.text_output(step),
     };
+    let output = if query.is_file { output.into_file() } else { output };
     Ok(Built { output, lines, is_escaped: true })
 }

@@ -12,6 +12,7 @@ use tokio::time::interval;
 use crate::error::Error;
 use crate::executor::leader;
 use crate::record::{EXECUTORS, JOBS, PROGRESS, Progress, Record, SCHEDULER, State, build};
+use crate::secret::{FLAG, Secret};
 use crate::signals;
 use crate::store::{Entry, Keys, follow};
 
@@ -25,27 +26,47 @@ pub struct Request {
 }
 
 /// Writes a job into the store, and returns its id.
-pub async fn submit(store: &Client, request: Request) -> Result<String, Error> {
+pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result<String, Error> {
     let Request { name, parameters, output, keys, partitions } = request;
     check_free(&output).map_err(|error| Error::output(&output, error))?;
     let output = absolute(&output)?;
     let state = State::Queued;
     let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
-    let value = serde_json::to_vec(&record).map_err(|error| Error::new(error.to_string()))?;
+    // A signature needs the revision at which the key is created. Until then, the job must look like one that nobody is to run.
+    let reserved = Record { state: State::Cancelled, ..record.clone() };
+    let value = serde_json::to_vec(if secret.is_set() { &reserved } else { &record })?;
     for number in 1.. {
         let id = format!("{}-{number}", record.name);
         let key = format!("{JOBS}{id}");
         let is_free = Compare::version(key.clone(), CompareOp::Equal, 0);
         let creation = Txn::new().when([is_free]).and_then([TxnOp::put(key, value.clone(), None)]);
-        if store.clone().txn(creation).await?.succeeded() {
+        let answer = store.clone().txn(creation).await?;
+        let created = answer.header().map_or(0, |header| header.revision());
+        let entry = Entry { value: vec![], created, modified: created, version: 1 };
+        if answer.succeeded() && (!secret.is_set() || replace(store, secret, &id, &entry, &record).await?) {
             return Ok(id);
         }
     }
     Err(Error::new("no number is free"))
 }
 
+/// Writes a record, unless its key has changed since `entry` was read.
+async fn replace(
+    store: &Client,
+    secret: &Secret,
+    id: &str,
+    entry: &Entry,
+    record: &Record,
+) -> Result<bool, Error> {
+    let key = format!("{JOBS}{id}");
+    let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
+    let change =
+        Txn::new().when([unchanged]).and_then([TxnOp::put(key, record.after(id, entry, secret)?, None)]);
+    Ok(store.clone().txn(change).await?.succeeded())
+}
+
 /// Marks a job as cancelled. False if it has ended.
-pub async fn cancel(store: &Client, id: &str) -> Result<bool, Error> {
+pub async fn cancel(store: &Client, secret: &Secret, id: &str) -> Result<bool, Error> {
     let key = format!("{JOBS}{id}");
     loop {
         let answer = store.clone().get(key.clone(), None).await?;
@@ -54,11 +75,11 @@ pub async fn cancel(store: &Client, id: &str) -> Result<bool, Error> {
         if record.state.has_ended() {
             return Ok(false);
         }
-        let cancelled = Record { state: State::Cancelled, ..record };
-        let value = serde_json::to_vec(&cancelled).unwrap_or_default();
-        let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, kv.mod_revision());
-        let change = Txn::new().when([unchanged]).and_then([TxnOp::put(key.clone(), value, None)]);
-        if store.clone().txn(change).await?.succeeded() {
+        let entry = Entry::from(kv);
+        if Secret::is_in(&entry.value) && !(secret.is_set() && Record::is_signed(id, &entry, secret)) {
+            return Err(Error::new(format!("{id} is signed with a secret: give the same {FLAG}")));
+        }
+        if replace(store, secret, id, &entry, &Record { state: State::Cancelled, ..record }).await? {
             return Ok(true);
         }
     }
@@ -72,7 +93,7 @@ pub fn decode(value: &[u8]) -> Result<Record, Error> {
 ///
 /// # Errors
 /// The job failed or was cancelled.
-pub async fn wait(store: &Client, id: &str) -> Result<Record, Error> {
+pub async fn wait(store: &Client, secret: &Secret, id: &str) -> Result<Record, Error> {
     let mut jobs = follow(store, JOBS).await?;
     let progress = follow(store, PROGRESS).await?;
     let (schedulers, executors) = (follow(store, SCHEDULER).await?, follow(store, EXECUTORS).await?);
@@ -81,14 +102,17 @@ pub async fn wait(store: &Client, id: &str) -> Result<Record, Error> {
     let ended = signals::ended();
     tokio::pin!(ended);
     loop {
-        let record = match jobs.borrow_and_update().get(id) {
-            Some(Entry { value, .. }) => decode(value)?,
+        let (record, is_signed) = match jobs.borrow_and_update().get(id) {
+            Some(entry) => (decode(&entry.value)?, Record::is_signed(id, entry, secret)),
             None => return Err(Error::new(format!("there is no job {id} any more"))),
         };
         if record.state.has_ended() {
             screen.end();
             return match record.state {
-                State::Done { .. } => Ok(record),
+                State::Done { .. } if is_signed => Ok(record),
+                State::Done { .. } => {
+                    Err(Error::new(format!("{id} was ended by a scheduler without this {FLAG}")))
+                }
                 State::Failed(cause) => Err(Error(cause)),
                 _ => Err(Error::new("cancelled")),
             };
@@ -103,7 +127,7 @@ pub async fn wait(store: &Client, id: &str) -> Result<Record, Error> {
             changed = jobs.changed() => changed.map_err(|_| Error::new("lost the connection to the store"))?,
             _ = looks.tick() => {}
             () = &mut ended => {
-                cancel(store, id).await?;
+                cancel(store, secret, id).await?;
                 screen.end();
                 return Err(Error::new("cancelled"));
             }

@@ -9,13 +9,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use ballista_core::serde::BallistaPhysicalExtensionCodec;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
-use quorate_dataset::cluster::{Plan, ReadExec, Setting, Stage, StageExec, is_sum, sum};
+use quorate_dataset::cluster::{
+    Plan, ReadExec, Setting, Stage, StageExec, checked_function, extreme, is_extreme, is_sum, sum,
+};
 use quorate_dataset::datafusion::arrow::ipc::reader::StreamReader;
 use quorate_dataset::datafusion::arrow::ipc::writer::StreamWriter;
 use quorate_dataset::datafusion::arrow::record_batch::RecordBatch;
 use quorate_dataset::datafusion::error::{DataFusionError, Result};
 use quorate_dataset::datafusion::execution::TaskContext;
-use quorate_dataset::datafusion::logical_expr::AggregateUDF;
+use quorate_dataset::datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 use quorate_dataset::{Context, Settings};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +32,9 @@ const READER: &[u8] = b"quorate reader\n";
 
 /// Stands for the `sum` of datasets.
 const SUM: &[u8] = b"quorate sum";
+
+/// Stands for an operator that checks for overflow, or for `min` or `max` of datasets. The name tells which.
+const CHECKED: &[u8] = b"quorate checked";
 
 /// So many jobs are kept ready. Those beyond are made again when a task needs them.
 const READY_JOBS: usize = 8;
@@ -142,17 +147,40 @@ impl PhysicalExtensionCodec for Codec {
         Ok(Arc::new(StageExec::new(stage, inputs.to_vec(), setting)))
     }
 
+    fn try_encode_udf(&self, function: &ScalarUDF, out: &mut Vec<u8>) -> Result<()> {
+        if checked_function(function.name()).as_ref() == Some(function) {
+            out.extend_from_slice(CHECKED);
+            return Ok(());
+        }
+        self.others.try_encode_udf(function, out)
+    }
+
+    fn try_decode_udf(&self, name: &str, bytes: &[u8]) -> Result<Arc<ScalarUDF>> {
+        match checked_function(name) {
+            Some(function) if bytes == CHECKED => Ok(Arc::new(function)),
+            _ => self.others.try_decode_udf(name, bytes),
+        }
+    }
+
     /// A function without bytes is looked up by its name, which is also that of the engine's own.
     fn try_encode_udaf(&self, function: &AggregateUDF, out: &mut Vec<u8>) -> Result<()> {
         if is_sum(function) {
             out.extend_from_slice(SUM);
             return Ok(());
         }
+        if is_extreme(function) {
+            out.extend_from_slice(CHECKED);
+            return Ok(());
+        }
         self.others.try_encode_udaf(function, out)
     }
 
     fn try_decode_udaf(&self, name: &str, bytes: &[u8]) -> Result<Arc<AggregateUDF>> {
-        if bytes == SUM { Ok(Arc::new(sum())) } else { self.others.try_decode_udaf(name, bytes) }
+        match bytes {
+            SUM => Ok(Arc::new(sum())),
+            CHECKED if let Some(function) = extreme(name) => Ok(Arc::new(function)),
+            _ => self.others.try_decode_udaf(name, bytes),
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
-use quorate_dataset::cluster::{Part, commit};
+use quorate_dataset::cluster::{Part, commit, commit_file};
 use quorate_dataset::{Context, Settings};
 use quorate_filesystem::{check_free, create_folder, hidden_beside, is_in_bucket, remove_folder};
 use tokio::sync::watch;
@@ -22,7 +22,7 @@ use crate::jobs::{Built, Job, Jobs};
 use crate::keys::{connect, put_lines};
 use crate::record::{Address, Files, JOBS, PROGRESS, Progress, Record, State};
 use crate::run::{Run, Scheduler};
-use crate::store::{Access, Keys};
+use crate::store::{Access, Entry, Keys};
 
 /// What all jobs of a scheduler share.
 pub struct Driver {
@@ -45,7 +45,7 @@ pub struct Driver {
 struct Held {
     id: String,
     record: Record,
-    modified: i64,
+    entry: Entry,
 }
 
 /// A job is no longer ours: it was cancelled, or another scheduler leads.
@@ -53,8 +53,8 @@ struct Taken;
 
 impl Driver {
     /// Runs a job that has not ended. Drop the future to leave it to somebody else.
-    pub async fn drive(&self, id: String, record: Record, modified: i64) {
-        let mut held = Held { id, record, modified };
+    pub async fn drive(&self, id: String, record: Record, entry: Entry) {
+        let mut held = Held { id, record, entry };
         log::info!("job {}: {}", held.id, held.record.state);
         let begun = Instant::now();
         match self.steps(&mut held, begun).await {
@@ -97,9 +97,9 @@ impl Driver {
             return Ok(Err(error));
         }
         let records = files.parts.iter().map(|(_, _, records)| records).sum();
-        let Files { folder, counters, lineage, .. } = files;
+        let Files { folder, counters, lineage, warnings, .. } = files;
         let seconds = begun.elapsed().as_secs_f64();
-        self.set(held, State::Done { records, seconds, counters, lineage }).await?;
+        self.set(held, State::Done { records, seconds, counters, lineage, warnings }).await?;
         // Until now, the next scheduler might have needed what became keys.
         drop(Scratch(folder));
         Ok(Ok(()))
@@ -118,17 +118,18 @@ impl Driver {
         let (leadership, revision) = &self.leadership;
         let key = format!("{JOBS}{}", held.id);
         let record = Record { state, ..held.record.clone() };
-        let value = serde_json::to_vec(&record).unwrap_or_default();
+        let value = record.after(&held.id, &held.entry, &self.scheduler.secret).unwrap_or_default();
         let change = Txn::new()
             .when([
                 Compare::create_revision(leadership.clone(), CompareOp::Equal, *revision),
-                Compare::mod_revision(key.clone(), CompareOp::Equal, held.modified),
+                Compare::mod_revision(key.clone(), CompareOp::Equal, held.entry.modified),
             ])
             .and_then([TxnOp::put(key.clone(), value.clone(), None)]);
         loop {
             match self.store.clone().txn(change.clone()).await {
                 Ok(answer) if answer.succeeded() => {
-                    held.modified = answer.header().map_or(0, |header| header.revision());
+                    let modified = answer.header().map_or(0, |header| header.revision());
+                    held.entry = Entry { value, modified, version: held.entry.version + 1, ..held.entry };
                     held.record = record;
                     return Ok(());
                 }
@@ -139,7 +140,7 @@ impl Driver {
                     let Some(kv) = now.kvs().first().filter(|kv| kv.value() == value) else {
                         return Err(Taken);
                     };
-                    held.modified = kv.mod_revision();
+                    held.entry = kv.into();
                     held.record = record;
                     return Ok(());
                 }
@@ -187,19 +188,33 @@ impl Driver {
         let cx = Context::on(Arc::new(run), &text, &settings);
         connect(&cx, &self.access);
         let _cancel = Cancel(cx.clone());
-        let (jobs, folder, counters) = (self.jobs.clone(), partial.0.clone(), cx.clone());
+        let (jobs, folder, context) = (self.jobs.clone(), partial.0.clone(), cx.clone());
         let written = tokio::task::spawn_blocking(move || {
             let Built { output, is_escaped, .. } = jobs.build(&cx, &job)?;
-            Ok::<_, Error>((output.write(&folder)?, output.extension().to_owned(), is_escaped))
+            Ok::<_, Error>((
+                output.write(&folder)?,
+                output.extension().to_owned(),
+                is_escaped,
+                output.is_file(),
+            ))
         });
-        let (written, extension, is_escaped) = tokio::select! {
+        let (written, extension, is_escaped, is_file) = tokio::select! {
             written = written => written.map_err(|error| Error::new(error.to_string()))??,
             never = self.publish(&held.id, progress) => match never {},
         };
         let parts = written.into_iter().map(|part| (part.partition, part.name, part.records)).collect();
         let lineage = std::mem::take(&mut history.lock().unwrap_or_else(PoisonError::into_inner).lineage);
-        let counters = counters.counters();
-        Ok(Files { folder: partial.keep(), parts, counters, lineage, extension, is_escaped })
+        let (counters, warnings) = (context.counters(), context.warnings());
+        Ok(Files {
+            folder: partial.keep(),
+            parts,
+            counters,
+            lineage,
+            extension,
+            is_escaped,
+            is_file,
+            warnings,
+        })
     }
 
     /// An attempt's folder for what its tasks share, and that for its files until the output is complete. The second is beside the
@@ -275,5 +290,9 @@ fn make_visible(files: &Files, output: &Path) -> Result<(), Error> {
         records: *records,
     };
     let parts: Vec<Part> = files.parts.iter().map(part).collect();
-    commit(&files.folder, &parts, &files.extension, output).map_err(|error| Error::output(output, error))
+    let committed = match files.is_file {
+        true => commit_file(&files.folder, &parts, output),
+        false => commit(&files.folder, &parts, &files.extension, output),
+    };
+    committed.map_err(|error| Error::output(output, error))
 }

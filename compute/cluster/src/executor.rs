@@ -16,9 +16,7 @@ use ballista_core::serde::protobuf::ExecutorRegistration;
 use ballista_core::serde::protobuf::executor_grpc_server::ExecutorGrpcServer;
 use ballista_core::serde::protobuf::scheduler_grpc_client::SchedulerGrpcClient;
 use ballista_core::serde::scheduler::{ExecutorOperatingSystemSpecification, ExecutorSpecification};
-use ballista_core::utils::{
-    GrpcClientConfig, GrpcServerConfig, create_grpc_client_connection, create_grpc_server,
-};
+use ballista_core::utils::{GrpcClientConfig, create_grpc_client_endpoint};
 use ballista_executor::execution_loop::poll_loop;
 use ballista_executor::executor::Executor;
 use ballista_executor::flight_service::BallistaFlightService;
@@ -43,6 +41,7 @@ use crate::orders::Orders;
 use crate::record::{Address, EXECUTORS, SCHEDULER, build};
 use crate::run::{MESSAGE_BYTES, ballista};
 use crate::scratch::Scratch;
+use crate::secret::{FLAG, Secret};
 use crate::signals;
 use crate::store::{Access, Keys, Lease, follow};
 use crate::task::Engine;
@@ -82,6 +81,8 @@ impl Options {
 
 /// Runs tasks until the process is told to end.
 pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
+    let secret = options.store.secret()?;
+    options.listen.warn_if_open(&secret).await;
     let store = options.store.connect().await?;
     let build = build()?;
     let mut schedulers = follow(&store, SCHEDULER).await?;
@@ -99,7 +100,15 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
                     );
                     std::future::pending().await
                 }
-                Some((_, scheduler)) => serve_one(options, &store, &jobs, scheduler, &build, lease.id).await,
+                Some((_, Address { host, port, secret: theirs, .. })) if *theirs != secret.fingerprint() => {
+                    log::warn!(
+                        "the scheduler at {host}:{port} and this executor do not have the same {FLAG}, so it waits for the next one"
+                    );
+                    std::future::pending().await
+                }
+                Some((_, scheduler)) => {
+                    serve_one(options, &secret, &store, &jobs, scheduler, &build, lease.id).await
+                }
                 None => std::future::pending().await,
             }
         };
@@ -132,6 +141,7 @@ async fn another(schedulers: &mut watch::Receiver<Keys>, known: &Option<(i64, Ad
 /// Runs tasks for one scheduler.
 async fn serve_one(
     options: &Options,
+    secret: &Secret,
     store: &Client,
     jobs: &Arc<Jobs>,
     scheduler: &Address,
@@ -144,20 +154,24 @@ async fn serve_one(
     // An executor that is started again at its port is another one: it has neither the tasks nor the data of the first.
     let id = format!("{}:{port}#{lease:x}", options.listen.host);
     let cores = options.settings().partitions;
-    let executor = executor(options, &id, port, &folder)?;
+    let executor = executor(options, secret.clone(), &id, port, &folder)?;
 
     let flight = FlightServiceServer::new(BallistaFlightService::new(folder.path().display().to_string()))
         .max_decoding_message_size(MESSAGE_BYTES)
         .max_encoding_message_size(MESSAGE_BYTES);
-    let server = create_grpc_server(&GrpcServerConfig::default())
-        .add_service(flight)
-        .add_service(ExecutorGrpcServer::new(Orders(executor.clone())));
+    let server =
+        secret.server()?.add_service(flight).add_service(ExecutorGrpcServer::new(Orders(executor.clone())));
     let mut serving = JoinSet::new();
     serving.spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 
-    let endpoint = format!("http://{}:{}", scheduler.host, scheduler.port);
+    let scheme = if secret.is_set() { "https" } else { "http" };
+    let endpoint = format!("{scheme}://{}:{}", scheduler.host, scheduler.port);
+    let connector = create_grpc_client_endpoint(endpoint.clone(), Some(&GrpcClientConfig::default()));
+    let connector = connector.map_err(Into::into).and_then(&*secret.client());
+    let connector = connector
+        .map_err(|error| Error::new(format!("cannot reach the scheduler at {endpoint}: {error}")))?;
     let channel = loop {
-        match create_grpc_client_connection(endpoint.clone(), &GrpcClientConfig::default()).await {
+        match connector.connect().await {
             Ok(channel) => break channel,
             // If it is gone, its key in the store will be, too.
             Err(error) => log::warn!("cannot reach the scheduler at {endpoint}: {error}"),
@@ -174,14 +188,27 @@ async fn serve_one(
         codec,
     );
 
-    let address = Address { host: options.listen.host.clone(), port, cores, build: build.to_owned() };
-    let value = serde_json::to_vec(&address).unwrap_or_default();
-    store.clone().put(format!("{EXECUTORS}{id}"), value, Some(PutOptions::new().with_lease(lease))).await?;
+    let address = Address {
+        host: options.listen.host.clone(),
+        port,
+        cores,
+        build: build.to_owned(),
+        secret: secret.fingerprint(),
+    };
+    let key = format!("{EXECUTORS}{id}");
+    let value = secret.sign(&key, &address)?;
+    store.clone().put(key, value, Some(PutOptions::new().with_lease(lease))).await?;
     println!("the executor {}:{port} serves the scheduler at {endpoint}", options.listen.host);
     Ok(poll_loop(client, executor, codec, None, None, ExecutorHealth::new()).await?)
 }
 
-fn executor(options: &Options, id: &str, port: u16, folder: &Scratch) -> Result<Arc<Executor>, Error> {
+fn executor(
+    options: &Options,
+    secret: Secret,
+    id: &str,
+    port: u16,
+    folder: &Scratch,
+) -> Result<Arc<Executor>, Error> {
     let settings = options.settings();
     let cores = settings.partitions;
     let specification = ExecutorSpecification::default().with_vcores(cores as u32);
@@ -199,7 +226,7 @@ fn executor(options: &Options, id: &str, port: u16, folder: &Scratch) -> Result<
         metadata,
         &folder.path().display().to_string(),
         Arc::new(move |_| Ok(environment.clone())),
-        Arc::new(move || ballista(configuration(&settings))),
+        Arc::new(move || secret.configure(ballista(configuration(&settings)))),
         Arc::new(BallistaFunctionRegistry::from(&SessionContext::new().state())),
         Arc::new(LoggingMetricsCollector::default()),
         cores,

@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `jobs`, `codec` | jobs by name, and their stages as bytes |
 //! | `lineage`, `partitions`, `reports`, `history` | what happens when an executor dies, and the check that no record was lost or doubled |
-//! | `listen`, `signals` | where a process is reached, and when it ends |
+//! | `listen`, `secret`, `signals` | where a process is reached and by whom, and when it ends |
 //! | `store`, `record` | the keys under `/compute/` |
 //! | `keys` | other keys, as input and output |
 //! | `app`, `command`, `place`, `progress`, `try_out` | the command line |
@@ -39,6 +39,7 @@ mod reports;
 mod run;
 mod scheduler;
 mod scratch;
+mod secret;
 mod signals;
 mod store;
 mod task;

@@ -4,18 +4,19 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, lookup_host};
 use tokio::time::sleep;
 
 use crate::error::Error;
+use crate::secret::{FLAG, Secret};
 
 /// So long a port may still belong to a process that is ending.
 const TAKEN: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone, Debug)]
 pub struct Listen {
-    /// The address at which the cluster's other processes reach this one. Whoever reaches it can run jobs and read their data: keep
-    /// it in a private network
+    /// The address at which the cluster's other processes reach this one. Without --secret-file, whoever reaches it can run
+    /// jobs and read their data
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     pub host: String,
     /// 0 for any that is free
@@ -24,6 +25,17 @@ pub struct Listen {
 }
 
 impl Listen {
+    /// Says so if other machines can connect, and need no secret.
+    pub async fn warn_if_open(&self, secret: &Secret) {
+        let mut addresses = lookup_host((&*self.host, self.port)).await.into_iter().flatten();
+        if !secret.is_set() && addresses.any(|address| !address.ip().is_loopback()) {
+            eprintln!(
+                "warning: whoever reaches {} can run jobs and commands and read their data, since there is no {FLAG}",
+                self.host
+            );
+        }
+    }
+
     pub async fn bind(&self) -> Result<TcpListener, Error> {
         let begun = Instant::now();
         loop {

@@ -33,7 +33,8 @@ pub struct Place {
     /// must reach it under this path, or it is s3://BUCKET/FOLDER: a result without --output passes through it
     #[arg(long, global = true, value_name = "FOLDER")]
     pub scratch: Option<PathBuf>,
-    /// A new folder for the result, on a disk or as s3://BUCKET/FOLDER, instead of printing it
+    /// A new folder for the result, on a disk or as s3://BUCKET/FOLDER, instead of printing it. For a query, a name that
+    /// ends with .csv, .json or .parquet is one new file of that format, unless --format is given
     #[arg(long, global = true, value_name = "FOLDER")]
     pub output: Option<PathBuf>,
     /// Put the result into the store: each line is a key without this prefix, a tab, and a value
@@ -138,7 +139,7 @@ impl Place {
 
     #[tokio::main]
     async fn run_on_cluster(&self, name: &str, parameters: Value) -> Result<(), Error> {
-        let store = self.store.connect().await?;
+        let (secret, store) = (self.store.secret()?, self.store.connect().await?);
         let (target, _parent) = self.target()?;
         let request = Request {
             name: name.to_owned(),
@@ -147,10 +148,13 @@ impl Place {
             keys: self.output_keys.clone(),
             partitions: self.partitions,
         };
-        let id = submit(&store, request).await?;
-        let record = wait(&store, &id).await?;
+        let id = submit(&store, &secret, request).await?;
+        let record = wait(&store, &secret, &id).await?;
         if self.output.is_none() && self.output_keys.is_none() {
             print_and_remove(&target)?;
+        }
+        if let State::Done { warnings, .. } = &record.state {
+            warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         }
         eprintln!("{id}: {}", record.state);
         if let State::Done { counters, .. } = record.state {

@@ -6,6 +6,9 @@
 //! | `/compute/progress/ID` | [`Progress`] | the scheduler, under its lease |
 //! | `/compute/scheduler/…` | [`Address`] | candidates, each under its lease: an election as etcd's clients know it |
 //! | `/compute/executors/ID` | [`Address`] | each executor, under its lease |
+//!
+//! With a [`Secret`], records and the addresses of executors are signed. A record's signature covers the revision at which its key
+//! was created and the key's version, which never occur together again. So a job cannot be run again by writing back an old value.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,6 +17,10 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::error::Error;
+use crate::secret::Secret;
+use crate::store::Entry;
 
 pub const JOBS: &str = "/compute/jobs/";
 pub const PROGRESS: &str = "/compute/progress/";
@@ -28,6 +35,9 @@ pub struct Address {
     pub cores: usize,
     /// See [`build`].
     pub build: String,
+    /// See [`Secret::fingerprint`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -59,6 +69,8 @@ pub enum State {
         seconds: f64,
         counters: BTreeMap<String, u64>,
         lineage: String,
+        #[serde(default)]
+        warnings: Vec<String>,
     },
     Failed(String),
     Cancelled,
@@ -78,6 +90,27 @@ pub struct Files {
     /// See [`Built`](crate::Built).
     #[serde(default)]
     pub is_escaped: bool,
+    /// Whether the only part becomes the output itself.
+    #[serde(default)]
+    pub is_file: bool,
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
+impl Record {
+    /// The value that is to replace `entry`.
+    pub fn after(&self, id: &str, entry: &Entry, secret: &Secret) -> Result<Vec<u8>, Error> {
+        secret.sign(&place(id, entry.created, entry.version + 1), self)
+    }
+
+    /// Whether somebody with the secret has written `entry`.
+    pub fn is_signed(id: &str, entry: &Entry, secret: &Secret) -> bool {
+        secret.has_signed(&place(id, entry.created, entry.version), &entry.value)
+    }
+}
+
+fn place(id: &str, created: i64, version: i64) -> String {
+    format!("{created} {version} {JOBS}{id}")
 }
 
 impl State {

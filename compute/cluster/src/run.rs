@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ballista_core::JobId;
 use ballista_core::client::BallistaClient;
-use ballista_core::extension::SessionConfigExt;
+use ballista_core::extension::{BallistaConfigGrpcEndpoint, SessionConfigExt};
 use ballista_core::serde::protobuf::PartitionLocation;
 use ballista_core::serde::protobuf::job_status::Status;
 use ballista_scheduler::cluster::JobState;
@@ -27,6 +27,7 @@ use tokio::time::{interval, sleep};
 use crate::history;
 use crate::record::Progress;
 use crate::reports;
+use crate::secret::Secret;
 use crate::task::{message, reports_folder};
 
 /// The largest message between processes. Plans are small; data is sent in pieces.
@@ -41,6 +42,7 @@ pub struct Scheduler {
     pub ended: Arc<dyn JobState>,
     /// Where the scheduler runs. A driver has a runtime of its own, which ends with it.
     pub runtime: Handle,
+    pub secret: Secret,
 }
 
 /// One job's way to the cluster.
@@ -136,7 +138,8 @@ impl Drop for Running {
 impl Run {
     async fn attempt(&self, plan: &Plan) -> Result<Output, Failure> {
         let partitions = plan.properties().output_partitioning().partition_count();
-        let config = ballista(SessionConfig::new().with_target_partitions(self.partitions));
+        let secret = &self.scheduler.secret;
+        let config = secret.configure(ballista(SessionConfig::new().with_target_partitions(self.partitions)));
         let context =
             Arc::new(SessionContext::new_with_config_rt(config, environment(&Settings::default())?));
         let (sender, statuses) = mpsc::channel(64);
@@ -147,7 +150,7 @@ impl Run {
         running.0 = None;
         self.remember(&id).await;
         let locations = ended?;
-        let partitions = fetch(locations, partitions).await.map_err(|cause| {
+        let partitions = fetch(locations, partitions, secret).await.map_err(|cause| {
             Failure::Lost(format!("the result was lost before it could be fetched: {cause}"))
         })?;
         let folder = reports_folder(self.folder.clone(), &id);
@@ -226,6 +229,7 @@ impl Run {
 async fn fetch(
     locations: Vec<PartitionLocation>,
     partitions: usize,
+    secret: &Secret,
 ) -> Result<Vec<Vec<RecordBatch>>, ballista_core::error::BallistaError> {
     let by_partition = |location: PartitionLocation| {
         location.partition_id.clone().map(|id| (id.partition_id as usize, (id, location)))
@@ -235,8 +239,10 @@ async fn fetch(
     for (partition, (id, location)) in latest {
         let Some(executor) = &location.executor_meta else { continue };
         let port = executor.port as u16;
+        let tls = Some(Arc::new(BallistaConfigGrpcEndpoint::new(secret.client())));
         let mut client =
-            BallistaClient::try_new(&executor.host, port, MESSAGE_BYTES, false, None, 3, 200, 0, 0).await?;
+            BallistaClient::try_new(&executor.host, port, MESSAGE_BYTES, secret.is_set(), tls, 3, 200, 0, 0)
+                .await?;
         let batches = client
             .fetch_partition(&executor.id, &id.into(), location.file_id, location.layout(), true)
             .await?;

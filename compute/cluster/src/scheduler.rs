@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ballista_core::config::TaskSchedulingPolicy;
 use ballista_core::serde::protobuf::ExecutorStoppedParams;
-use ballista_core::serde::protobuf::scheduler_grpc_server::SchedulerGrpc;
+use ballista_core::serde::protobuf::scheduler_grpc_server::{SchedulerGrpc, SchedulerGrpcServer};
 use ballista_scheduler::cluster::BallistaCluster;
 use ballista_scheduler::config::{SchedulerConfig, TaskDistributionPolicy};
 use ballista_scheduler::scheduler_process::{create_scheduler, start_grpc_service_with_listener};
@@ -18,6 +18,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
+use tonic::transport::server::TcpIncoming;
 
 use crate::codec::Codec;
 use crate::driver::Driver;
@@ -27,6 +28,7 @@ use crate::lineage::Lineage;
 use crate::listen::Listen;
 use crate::record::{Address, EXECUTORS, JOBS, Record, SCHEDULER, State, build};
 use crate::run::{MESSAGE_BYTES, Scheduler, ballista};
+use crate::secret::{FLAG, Secret};
 use crate::signals;
 use crate::store::{Access, Entry, Keys, Lease, follow};
 
@@ -52,10 +54,18 @@ pub struct Options {
 
 /// Waits for the leadership, and then runs jobs until it is lost.
 pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
+    let secret = options.store.secret()?;
+    options.listen.warn_if_open(&secret).await;
     let store = options.store.connect().await?;
     let listener = options.listen.bind().await?;
     let port = listener.local_addr()?.port();
-    let address = Address { host: options.listen.host.clone(), port, cores: 0, build: build()? };
+    let address = Address {
+        host: options.listen.host.clone(),
+        port,
+        cores: 0,
+        build: build()?,
+        secret: secret.fingerprint(),
+    };
     let lease = Lease::grant(&store, &options.store).await?;
     let value = serde_json::to_vec(&address).unwrap_or_default();
     let mut candidate = store.clone();
@@ -72,8 +82,9 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let leader = elected.leader().ok_or_else(|| Error::new("the store has elected nobody"))?;
     println!("the scheduler leads at {}:{port}", options.listen.host);
     let leadership = (leader.key().to_vec(), leader.rev());
+    let scheduler = start(options, secret, &jobs, listener).await?;
     tokio::select! {
-        ended = lead(options, store, jobs, listener, leadership, &lease, address.build) => ended,
+        ended = lead(options, store, jobs, scheduler, leadership, &lease, address.build) => ended,
         () = lease.lost() => Err(Error::new("lost the connection to the store, and with it the leadership")),
         () = told_to_end => {
             lease.revoke().await;
@@ -86,14 +97,14 @@ async fn lead(
     options: &Options,
     store: Client,
     jobs: Arc<Jobs>,
-    listener: TcpListener,
+    scheduler: Scheduler,
     leadership: (Vec<u8>, i64),
     lease: &Lease,
     build: String,
 ) -> Result<(), Error> {
-    let executors = follow(&store, EXECUTORS).await?;
+    let secret = scheduler.secret.clone();
+    let executors = signed(follow(&store, EXECUTORS).await?, secret.clone());
     let mut records = follow(&store, JOBS).await?;
-    let scheduler = start(options, &jobs, listener).await?;
     let driver = Arc::new(Driver {
         store: store.clone(),
         access: options.store.clone(),
@@ -110,7 +121,13 @@ async fn lead(
     let mut running = JoinSet::new();
     let mut known = HashMap::new();
     loop {
-        let now = decoded(&records.borrow_and_update());
+        let mut now = decoded(&records.borrow_and_update());
+        let is_unsigned = |id: &String, (record, entry): &mut (Record, Entry)| {
+            !record.state.has_ended() && !Record::is_signed(id, entry, &secret)
+        };
+        for (id, (record, entry)) in now.extract_if(.., is_unsigned) {
+            refuse(&store, &secret, &id, record, &entry).await;
+        }
         known.retain(|id, task: &mut tokio::task::AbortHandle| {
             match now.get(id).map(|(record, _)| &record.state) {
                 Some(state) if !state.has_ended() => return true,
@@ -120,16 +137,16 @@ async fn lead(
             }
             false
         });
-        for (id, (record, modified)) in &now {
+        for (id, (record, entry)) in &now {
             if record.state.has_ended() || known.contains_key(id) {
                 continue;
             }
             let (driver, places) = (driver.clone(), places.clone());
-            let (name, record, modified) = (id.clone(), record.clone(), *modified);
+            let (name, record, entry) = (id.clone(), record.clone(), entry.clone());
             let task = running.spawn(async move {
                 // The semaphore is never closed.
                 let _place = places.acquire().await;
-                driver.drive(name, record, modified).await;
+                driver.drive(name, record, entry).await;
             });
             known.insert(id.clone(), task);
         }
@@ -139,22 +156,51 @@ async fn lead(
     }
 }
 
-/// Jobs with the revision of their records. What is no record is left alone.
-fn decoded(keys: &Keys) -> BTreeMap<String, (Record, i64)> {
+/// The executors that have the secret.
+fn signed(mut all: watch::Receiver<Keys>, secret: Secret) -> watch::Receiver<Keys> {
+    let current = move |all: &mut watch::Receiver<Keys>| {
+        let mut executors = all.borrow_and_update().clone();
+        executors.retain(|id, entry| secret.has_signed(&format!("{EXECUTORS}{id}"), &entry.value));
+        executors
+    };
+    let (sender, receiver) = watch::channel(current(&mut all));
+    tokio::spawn(
+        async move { while all.changed().await.is_ok() && sender.send(current(&mut all)).is_ok() {} },
+    );
+    receiver
+}
+
+/// Tells the client of a job without a signature why it does not run.
+async fn refuse(store: &Client, secret: &Secret, id: &str, record: Record, entry: &Entry) {
+    log::warn!("job {id}: refused, since it is not signed with the secret");
+    let state = State::Failed(format!(
+        "the cluster takes only jobs of clients that have its secret: give the same {FLAG}"
+    ));
+    let (key, Ok(value)) = (format!("{JOBS}{id}"), Record { state, ..record }.after(id, entry, secret))
+    else {
+        return;
+    };
+    let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
+    // The next change tries again.
+    let _ = store.clone().txn(Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)])).await;
+}
+
+/// Jobs with their entries. What is no record is left alone.
+fn decoded(keys: &Keys) -> BTreeMap<String, (Record, Entry)> {
     let decode = |(id, entry): (&String, &Entry)| {
-        serde_json::from_slice(&entry.value).ok().map(|record| (id.clone(), (record, entry.modified)))
+        serde_json::from_slice(&entry.value).ok().map(|record| (id.clone(), (record, entry.clone())))
     };
     keys.iter().filter_map(decode).collect()
 }
 
 /// Removes the records of jobs that ended long ago.
-async fn forget_oldest(store: &Client, records: &BTreeMap<String, (Record, i64)>) {
+async fn forget_oldest(store: &Client, records: &BTreeMap<String, (Record, Entry)>) {
     let mut ended: Vec<_> = records.iter().filter(|(_, (record, _))| record.state.has_ended()).collect();
-    ended.sort_by_key(|(_, (_, modified))| *modified);
+    ended.sort_by_key(|(_, (_, entry))| entry.modified);
     let surplus = ended.len().saturating_sub(KEPT_JOBS);
-    for (id, (_, modified)) in ended.into_iter().take(surplus) {
+    for (id, (_, entry)) in ended.into_iter().take(surplus) {
         let key = format!("{JOBS}{id}");
-        let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, *modified);
+        let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
         let removal = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
         // The next change tries again.
         let _ = store.clone().txn(removal).await;
@@ -162,7 +208,12 @@ async fn forget_oldest(store: &Client, records: &BTreeMap<String, (Record, i64)>
 }
 
 /// Starts Ballista's scheduler.
-async fn start(options: &Options, jobs: &Arc<Jobs>, listener: TcpListener) -> Result<Scheduler, Error> {
+async fn start(
+    options: &Options,
+    secret: Secret,
+    jobs: &Arc<Jobs>,
+    listener: TcpListener,
+) -> Result<Scheduler, Error> {
     let codec = Arc::new(Codec::new(jobs.clone(), options.store.clone(), true));
     let mut config = SchedulerConfig {
         external_host: options.listen.host.clone(),
@@ -178,6 +229,7 @@ async fn start(options: &Options, jobs: &Arc<Jobs>, listener: TcpListener) -> Re
         stage_max_failures: 100,
         grpc_server_max_decoding_message_size: MESSAGE_BYTES as u32,
         grpc_server_max_encoding_message_size: MESSAGE_BYTES as u32,
+        override_create_grpc_client_endpoint: Some(secret.client()),
         override_physical_codec: Some(codec),
         override_config_producer: Some(Arc::new(|| ballista(SessionConfig::new()))),
         ..SchedulerConfig::default()
@@ -187,8 +239,17 @@ async fn start(options: &Options, jobs: &Arc<Jobs>, listener: TcpListener) -> Re
         TaskDistributionPolicy::Custom(Arc::new(Lineage::new(cluster.cluster_state())));
     let ended = cluster.job_state();
     let server = create_scheduler(cluster, Arc::new(config)).await?;
-    tokio::spawn(start_grpc_service_with_listener(listener, server.clone()));
-    Ok(Scheduler { server, ended, runtime: Handle::current() })
+    if secret.is_set() {
+        let service = SchedulerGrpcServer::new(server.clone())
+            .max_decoding_message_size(MESSAGE_BYTES)
+            .max_encoding_message_size(MESSAGE_BYTES);
+        let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+        tokio::spawn(secret.server()?.add_service(service).serve_with_incoming(incoming));
+    } else {
+        // This one also answers Ballista's health checks, but it has no TLS.
+        tokio::spawn(start_grpc_service_with_listener(listener, server.clone()));
+    }
+    Ok(Scheduler { server, ended, runtime: Handle::current(), secret })
 }
 
 /// Tells Ballista of executors whose lease has ended, so that it need not wait for its own time limit.

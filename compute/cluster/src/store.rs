@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::error::Error;
+use crate::secret::Secret;
 
 /// Seconds after which a process that is silent counts as dead.
 pub const LEASE_SECONDS: i64 = 5;
@@ -23,7 +24,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(6);
 /// Between two attempts to reach the store.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Names and variables are those of `etcdctl`.
+/// For the store, names and variables are those of `etcdctl`.
 #[derive(Args, Clone, Debug)]
 pub struct Access {
     /// The store's addresses
@@ -47,9 +48,16 @@ pub struct Access {
     /// The store's user, as NAME:PASSWORD
     #[arg(long, global = true, env = "ETCDCTL_USER", value_name = "USER", hide_env_values = true)]
     pub user: Option<String>,
+    /// A file with the secret of the computing cluster. Its schedulers, executors and clients must all have the same
+    #[arg(long, global = true, env = "QUORATE_COMPUTE_SECRET_FILE", value_name = "FILE")]
+    pub secret_file: Option<PathBuf>,
 }
 
 impl Access {
+    pub fn secret(&self) -> Result<Secret, Error> {
+        self.secret_file.as_deref().map_or_else(|| Ok(Secret::default()), Secret::read)
+    }
+
     pub async fn connect(&self) -> Result<Client, Error> {
         let read = |path: &PathBuf| {
             std::fs::read(path).map_err(|error| Error::new(format!("{}: {error}", path.display())))
@@ -86,6 +94,18 @@ pub struct Entry {
     pub value: Vec<u8>,
     pub created: i64,
     pub modified: i64,
+    pub version: i64,
+}
+
+impl From<&KeyValue> for Entry {
+    fn from(kv: &KeyValue) -> Self {
+        Entry {
+            value: kv.value().to_vec(),
+            created: kv.create_revision(),
+            modified: kv.mod_revision(),
+            version: kv.version(),
+        }
+    }
 }
 
 /// Keys by what follows the prefix.
@@ -131,8 +151,7 @@ async fn read(client: &mut Client, prefix: &str) -> Result<(Keys, i64), Error> {
 
 fn entry(prefix: &str, kv: &KeyValue) -> (String, Entry) {
     let name = String::from_utf8_lossy(&kv.key()[prefix.len()..]).into_owned();
-    let (created, modified) = (kv.create_revision(), kv.mod_revision());
-    (name, Entry { value: kv.value().to_vec(), created, modified })
+    (name, kv.into())
 }
 
 async fn watch_from(

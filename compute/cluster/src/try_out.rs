@@ -31,6 +31,7 @@ pub struct Options {
 /// Runs a scheduler and executors until Ctrl-C. One that dies is started again.
 pub async fn serve(options: &Options) -> Result<(), Error> {
     // Says at once if there is no store.
+    options.store.secret()?;
     options.store.connect().await?;
     let (ending, _) = watch::channel(());
     let mut children = JoinSet::new();
@@ -78,8 +79,12 @@ fn start(options: &Options, is_executor: bool) -> Result<Child, Error> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg(if is_executor { "executor" } else { "scheduler" });
     command.arg("--endpoints").arg(options.store.endpoints.join(","));
-    let files =
-        [("--cacert", &options.store.cacert), ("--cert", &options.store.cert), ("--key", &options.store.key)];
+    let files = [
+        ("--cacert", &options.store.cacert),
+        ("--cert", &options.store.cert),
+        ("--key", &options.store.key),
+        ("--secret-file", &options.store.secret_file),
+    ];
     for (flag, path) in files {
         if let Some(path) = path {
             command.arg(flag).arg(path);

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::dataframe::DataFrame;
 use datafusion::prelude::SessionContext;
-use quorate_reader::{Format, Layout, Options};
+use quorate_reader::{Form, Format, Layout, Options};
 
 use crate::dataset::Dataset;
 use crate::encode::Batches;
@@ -17,8 +17,7 @@ use crate::job::Job;
 use crate::node::Node;
 use crate::remote::Cluster;
 use crate::row::{Row, Text};
-use crate::source::files::{self, ColumnFiles};
-use crate::source::inputs::Inputs;
+use crate::source::files::{ColumnFiles, FileTable, for_queries};
 use crate::source::list::List;
 use crate::source::query;
 use crate::source::table::{self, Columns, Rows, Table};
@@ -28,7 +27,7 @@ use crate::step::{Flow, Step};
 
 /// The place where datasets are computed: threads of this process, or a cluster.
 ///
-/// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it. Paths that begin with `s3://`
+/// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it, to any depth. Paths that begin with `s3://`
 /// are in a bucket of the server that the `AWS_*` variables name. Nothing is read before an
 /// action runs, so it is also an action that reports a missing file or a wrong query.
 #[derive(Clone)]
@@ -162,7 +161,7 @@ impl Context {
     }
 
     /// Lets [`sql`](Context::sql) read files under this name, in place of a table that has it. Their extension decides how: `csv`,
-    /// `json` or `parquet`, also if they are compressed, and all others as text with the column `line`.
+    /// `tsv`, `json` or `parquet`, also if they are compressed, and all others as text with the column `line`.
     pub fn register_files(&self, name: &str, pattern: &str) -> Result<(), Error> {
         self.register_files_with(name, pattern, &Options::default())
     }
@@ -173,32 +172,49 @@ impl Context {
             // An executor gets plans. It needs no table to make their stages.
             return Ok(());
         }
-        let (session, pattern, options) = (self.0.session.clone(), pattern.to_owned(), options.clone());
-        let table = self.wait(async move { files::table(&session, &pattern, options).await })?;
-        self.0.register(name, table)
+        self.0.register(name, Arc::new(self.file_table(pattern, options)?))
     }
 
-    /// How files would be read as a table. None for Parquet, which says it itself.
+    fn file_table(&self, pattern: &str, options: &Options) -> Result<FileTable, Error> {
+        let (inputs, pattern) = (self.0.inputs.clone(), pattern.to_owned());
+        let options = for_queries(&self.0.session.state(), options.clone());
+        self.wait(async move { FileTable::new(&inputs, &pattern, options).await })
+    }
+
+    /// How files would be read as a table, and what would be left out.
+    pub fn describe(&self, pattern: &str, options: &Options) -> Result<Layout, Error> {
+        let table = self.file_table(pattern, options)?;
+        let mut layout = Arc::unwrap_or_clone(table.layout());
+        if let Some((file, cause)) = layout.files.first_mut().zip(table.without_columns) {
+            file.warnings.push(format!("it is read as lines because of {cause}"));
+        }
+        Ok(layout)
+    }
+
+    /// Like [`describe`](Context::describe), but None for Parquet.
     pub fn layout(&self, pattern: &str, options: &Options) -> Result<Option<Layout>, Error> {
-        let (session, pattern, options) = (self.0.session.clone(), pattern.to_owned(), options.clone());
-        self.wait(async move { files::layout(&session, &pattern, options).await })
+        let layout = self.describe(pattern, options)?;
+        Ok(Some(layout)
+            .filter(|layout| !layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }))))
     }
 
     /// All rows of the answer to a query.
     pub fn answer(&self, query: &str) -> Result<(SchemaRef, Vec<RecordBatch>), Error> {
+        self.0.inputs.warnings.clear();
         self.0.run(|| {
             let (session, query) = (self.0.session.clone(), query.to_owned());
             self.wait(async move {
-                let answered = async {
-                    let answer = query::plan(&session, &query).await?;
-                    let schema = answer.schema().inner().clone();
-                    Ok((schema, answer.collect().await?))
-                };
-                answered
-                    .await
-                    .map_err(|error| query::explain(&Inputs::of(&session.task_ctx()), &query, error))
+                let answer = query::plan(&session, &query).await?;
+                let schema = answer.schema().inner().clone();
+                Ok((schema, answer.collect().await?))
             })
         })
+    }
+
+    /// What was left out of inputs, or may not mean what it seems to, since the last [`answer`](Context::answer) began. A local
+    /// context has also written it to the standard error.
+    pub fn warnings(&self) -> Vec<String> {
+        self.0.inputs.warnings.all()
     }
 
     /// Ends all running actions with [`Error::Cancelled`].

@@ -19,6 +19,7 @@ use futures::future::{Either, select};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
+use crate::checked::Arithmetic;
 use crate::encode::BATCH_ROWS;
 use crate::error::Error;
 use crate::job::Job;
@@ -27,10 +28,12 @@ use crate::node::{Node, Planner};
 use crate::remote::{Cluster, Remote, run};
 use crate::source::external;
 use crate::source::inputs::Inputs;
+use crate::source::ordering::OrderedText;
 use crate::source::stores::Stores;
 use crate::spill::SpillFolder;
 use crate::stage::Threads;
 use crate::sum::sum;
+use crate::warnings::Warnings;
 
 /// What a context may use.
 #[derive(Clone, Debug)]
@@ -97,7 +100,7 @@ pub struct Engine {
     failure: Option<Error>,
     /// The program whose datasets these are.
     pub job: Job,
-    inputs: Arc<Inputs>,
+    pub inputs: Arc<Inputs>,
     counters: Mutex<BTreeMap<String, u64>>,
     /// Changes to cancel all that runs.
     cancel: watch::Sender<()>,
@@ -106,10 +109,14 @@ pub struct Engine {
 impl Engine {
     pub fn new(settings: &Settings, job: Job, cluster: Option<Arc<dyn Cluster>>) -> Self {
         let mut config = configuration(settings);
+        let warnings = Arc::new(Warnings::new(cluster.is_none() && !job.is_replay()));
         if let Some(cluster) = cluster {
             config = cluster.configure(config).with_extension(Arc::new(Remote(cluster)));
         }
-        let inputs = Arc::new(Inputs::new(settings.scratch.clone().unwrap_or_else(std::env::temp_dir)));
+        let inputs = Arc::new(Inputs::new(
+            settings.scratch.clone().unwrap_or_else(std::env::temp_dir),
+            warnings.clone(),
+        ));
         config = config.with_extension(inputs.clone());
         // A stage's partition occupies a thread, and long chains of stages run at the same time.
         let runtime = Builder::new_multi_thread().enable_all().max_blocking_threads(1 << 15).build();
@@ -121,6 +128,8 @@ impl Engine {
         };
         let session = SessionContext::new_with_config_rt(config, environment.unwrap_or_default());
         session.register_udaf(sum());
+        session.add_analyzer_rule(Arc::new(Arithmetic));
+        session.add_analyzer_rule(Arc::new(OrderedText(warnings)));
         external::install(&session);
         Engine {
             runtime: runtime.ok(),

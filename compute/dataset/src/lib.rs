@@ -30,12 +30,13 @@
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | the graph behind a dataset, and the engine's plan of it |
 //! | `engine`, `memory`, `spill` | threads, the memory that they share, and the files for what does not fit |
-//! | `sum` | what queries have instead of the engine's function |
+//! | `sum`, `checked`, `extreme` | what queries have where the engine's arithmetic gives wrong numbers |
 //! | [`cluster`], `remote`, `job`, `report`, `stored` | what lets other processes run a part |
-//! | `step`, `error` | what went wrong where |
+//! | `step`, `error`, `warnings` | what went wrong where, and what was left out |
 
 mod action;
 mod cache;
+mod checked;
 pub mod cluster;
 mod context;
 mod dataset;
@@ -44,6 +45,7 @@ mod engine;
 mod error;
 mod escape;
 mod exec;
+mod extreme;
 mod groups;
 mod hidden;
 mod job;
@@ -69,6 +71,7 @@ mod stored;
 mod streaming;
 mod sum;
 mod table;
+mod warnings;
 
 pub use datafusion;
 pub use quorate_reader as reader;
@@ -80,7 +83,7 @@ pub use error::Error;
 pub use keyed::Cogrouped;
 pub use line::Line;
 pub use mapreduce::{MapReduce, Out};
-pub use output::TableWriter;
+pub use output::{ParquetWriter, TableWriter};
 pub use row::{Key, Reader, Row, Text, Writer};
 pub use step::Step;
 pub use streaming::Streaming;

@@ -1,4 +1,4 @@
-//! Saving a dataset as a folder of files.
+//! Saving a dataset as a folder of files, or as one file.
 //!
 //! Tasks write into a folder beside the output, whose name begins with a dot, each under a name of its own, and report what
 //! they have written. Only when all have succeeded do the files get their final names, and last the folder: what exists under
@@ -58,6 +58,14 @@ pub fn commit(partial: &Path, parts: &[Part], extension: &str, folder: &Path) ->
     filesystem::publish(partial, &parts.iter().map(names).collect::<Vec<_>>(), folder)
 }
 
+/// Like [`commit`], but the only part becomes the output itself.
+pub fn commit_file(partial: &Path, parts: &[Part], file: &Path) -> io::Result<()> {
+    let [part] = parts else {
+        return Err(io::Error::other(format!("there are {} parts for one file", parts.len())));
+    };
+    filesystem::publish_file(partial, &part.name, file)
+}
+
 /// A new folder beside `folder`, whose name begins with a dot. It is removed unless it is kept.
 struct Partial {
     path: PathBuf,
@@ -98,9 +106,19 @@ pub struct FileOutput {
     stage: Arc<Stage>,
     inputs: Vec<Arc<Node>>,
     extension: &'static str,
+    is_file: bool,
 }
 
 impl FileOutput {
+    /// For an output with one partition: it is saved as a file, not as a folder.
+    pub fn into_file(self) -> Self {
+        FileOutput { is_file: true, ..self }
+    }
+
+    pub fn is_file(&self) -> bool {
+        self.is_file
+    }
+
     /// What the names of its files end with.
     pub fn extension(&self) -> &'static str {
         self.extension
@@ -120,7 +138,10 @@ impl FileOutput {
         let failed = |error: io::Error| Error::Output { path: folder.to_owned(), cause: error.to_string() };
         let mut partial = Partial::beside(folder).map_err(failed)?;
         let parts = self.write(&partial.path)?;
-        let committed = commit(&partial.path, &parts, self.extension, folder);
+        let committed = match self.is_file {
+            true => commit_file(&partial.path, &parts, folder),
+            false => commit(&partial.path, &parts, self.extension, folder),
+        };
         // A rename that is still under way must not find half of the files.
         let is_refused = committed.as_ref().is_err_and(|error| error.kind() == ErrorKind::AlreadyExists);
         partial.is_kept = filesystem::is_in_bucket(folder) && !is_refused;
@@ -134,7 +155,13 @@ impl<T: 'static> Dataset<T> {
         let steps = self.steps.iter().copied().chain([step]).collect();
         let written = encoded(move |task, inputs, out| out.push(&write_part(step, task, inputs, &*write)?));
         let stage = self.engine.job.stage(steps, <(u64, Text, u64)>::schema(), written);
-        FileOutput { engine: self.engine.clone(), stage, inputs: self.inputs.clone(), extension }
+        FileOutput {
+            engine: self.engine.clone(),
+            stage,
+            inputs: self.inputs.clone(),
+            extension,
+            is_file: false,
+        }
     }
 
     /// Writes each record as a [`Line`] into files in a new folder, one for each partition, and returns the number of records.
@@ -246,18 +273,49 @@ fn write_parquet(
     schema: &SchemaRef,
     produce: impl FnOnce(&mut dyn FnMut(RecordBatch) -> Flow) -> Flow<u64>,
 ) -> Flow<u64> {
-    /// A row group is kept in memory until it is this large.
-    const GROUP_BYTES: usize = 32 << 20;
     let failed = |error| Error::step(step, format!("cannot write the output: {error}"));
-    let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
-    let mut writer = ArrowWriter::try_new(file, schema.clone(), Some(properties)).map_err(failed)?;
-    let records = produce(&mut |batch| {
-        writer.write(&RecordBatch::try_new(schema.clone(), batch.columns().to_vec())?).map_err(failed)?;
+    let mut writer = ParquetWriter::new(schema, Box::new(file.clone()));
+    let records = produce(&mut |batch| Ok(writer.write(&batch).map_err(failed)?))?;
+    writer.finish().map_err(failed)?;
+    Ok(records)
+}
+
+/// Writes a Parquet file. The columns get the names of its schema.
+pub struct ParquetWriter {
+    schema: SchemaRef,
+    /// An error is reported by the first call.
+    writer: Result<ArrowWriter<Box<dyn Write + Send>>, String>,
+}
+
+impl ParquetWriter {
+    pub fn new(schema: &SchemaRef, out: Box<dyn Write + Send>) -> Self {
+        let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
+        let writer = ArrowWriter::try_new(out, schema.clone(), Some(properties));
+        ParquetWriter { schema: schema.clone(), writer: writer.map_err(|error| error.to_string()) }
+    }
+
+    fn writer(&mut self) -> io::Result<&mut ArrowWriter<Box<dyn Write + Send>>> {
+        self.writer.as_mut().map_err(|cause| io::Error::other(cause.clone()))
+    }
+}
+
+impl TableWriter for ParquetWriter {
+    fn write(&mut self, rows: &RecordBatch) -> io::Result<()> {
+        /// A row group is kept in memory until it is this large.
+        const GROUP_BYTES: usize = 32 << 20;
+        let rows =
+            RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec()).map_err(io::Error::other)?;
+        let writer = self.writer()?;
+        writer.write(&rows)?;
         if writer.in_progress_size() > GROUP_BYTES {
-            writer.flush().map_err(failed)?;
+            writer.flush()?;
         }
         Ok(())
-    })?;
-    writer.close().map_err(failed)?;
-    Ok(records)
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        let writer = self.writer()?;
+        writer.finish()?;
+        writer.inner_mut().flush()
+    }
 }

@@ -4,13 +4,14 @@
 //! number of rows, and travel between partitions as `DECIMAL(38, 0)`. Only the result is converted back. So a sum that fits is
 //! right whatever its parts are, and does not depend on how rows are divided.
 
+mod decimal;
 mod groups;
 
 use std::sync::Arc;
 
 use ahash::RandomState;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
-use datafusion::arrow::compute::cast;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, PrimitiveArray};
+use datafusion::arrow::compute::{cast, not, nullif, prep_null_mask_filter};
 use datafusion::arrow::datatypes::{
     ArrowPrimitiveType, DataType, Decimal128Type, Field, FieldRef, Int64Type, UInt64Type,
 };
@@ -26,6 +27,7 @@ use datafusion::logical_expr::{
 };
 use hashbrown::HashMap;
 
+use self::decimal::{Total, Totals};
 use self::groups::Groups;
 use crate::error::Error;
 
@@ -47,6 +49,18 @@ struct Sum(Wrapping);
 
 fn is_checked(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Int64 | DataType::UInt64 | DataType::Duration(_))
+}
+
+fn is_decimal(args: &AccumulatorArgs) -> bool {
+    matches!(args.return_type(), DataType::Decimal128(..)) && !args.is_distinct
+}
+
+/// The values with nulls in the place of those that a filter leaves out.
+pub fn passing(values: ArrayRef, filter: Option<&BooleanArray>) -> Result<ArrayRef> {
+    let Some(filter) = filter else { return Ok(values) };
+    // Null is no reason to count a value.
+    let filter = if filter.null_count() > 0 { &prep_null_mask_filter(filter) } else { filter };
+    Ok(nullif(&values, &not(filter)?)?)
 }
 
 fn wide_field(field: &FieldRef) -> FieldRef {
@@ -74,6 +88,9 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        if is_decimal(&args) {
+            return Ok(Box::new(Total::new(Whole::new(&args))));
+        }
         if !is_checked(args.return_type()) {
             return self.0.accumulator(args);
         }
@@ -90,7 +107,7 @@ impl AggregateUDFImpl for Sum {
                 let sum = Exact { sum: 0, count: 0, result: Whole::new(&args) };
                 Ok(Box::new(SlidingDistinct { counts: HashMap::default(), sum }))
             }
-            (data_type, false) if is_checked(data_type) => self.accumulator(args),
+            (data_type, false) if is_checked(data_type) || is_decimal(&args) => self.accumulator(args),
             _ => self.0.create_sliding_accumulator(args),
         }
     }
@@ -100,6 +117,9 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        if is_decimal(&args) {
+            return Ok(Box::new(Totals::new(Whole::new(&args))));
+        }
         if !is_checked(args.return_type()) {
             return self.0.create_groups_accumulator(args);
         }

@@ -2,34 +2,71 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use glob::{Pattern, glob_with};
 
-use crate::names::{COMPLETE, Found, is_hidden, match_options};
+use crate::matches::{Match, Matches};
+use crate::names::{COMPLETE, exists_already, is_hidden, match_options};
 
 /// What exists under the very name of a pattern is meant, whatever characters it has.
-pub fn matching(pattern: &str) -> io::Result<Found> {
-    let mut files = vec![];
+pub fn matching(pattern: &str) -> io::Result<Matches> {
+    let mut found = Matches::default();
     let literal = Path::new(pattern).exists().then(|| Pattern::escape(pattern));
     for path in glob_with(literal.as_deref().unwrap_or(pattern), match_options()).map_err(io::Error::other)? {
         let path = path.map_err(io::Error::other)?;
-        if !path.is_dir() {
-            files.push(path);
-            continue;
-        }
-        for entry in path.read_dir()? {
-            let entry = entry?;
-            if entry.path().is_file() && !is_hidden(entry.file_name().as_encoded_bytes()) {
-                files.push(entry.path());
-            }
+        if path.is_dir() {
+            add_folder(&mut found, &path, 0)?;
+        } else {
+            found.files.push(Match { path, depth: 0 });
         }
     }
-    let has_folders = files.is_empty()
-        && Path::new(pattern)
-            .read_dir()
-            .is_ok_and(|mut entries| entries.any(|entry| entry.is_ok_and(|entry| entry.path().is_dir())));
-    Ok(Found { files, has_folders })
+    Ok(found)
+}
+
+/// Links to folders are not followed: one such as `latest` would double rows.
+fn add_folder(found: &mut Matches, folder: &Path, depth: usize) -> io::Result<()> {
+    let entries = match folder.read_dir() {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && depth > 0 => {
+            found.skipped.push(folder.to_owned());
+            return Ok(());
+        }
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let (path, is_visible) = (entry.path(), !is_hidden(entry.file_name().as_encoded_bytes()));
+        if is_visible && entry.file_type()?.is_dir() {
+            add_folder(found, &path, depth + 1)?;
+        } else if is_visible && path.is_file() {
+            found.files.push(Match { path, depth });
+        } else {
+            found.skipped.push(path);
+        }
+    }
+    Ok(())
+}
+
+/// Gives a file the name of the output. Unlike a rename, a link fails if another file has that name.
+pub fn publish_file(file: &Path, output: &Path) -> io::Result<()> {
+    let identity = |path: &Path| path.symlink_metadata().map(|file| (file.dev(), file.ino()));
+    if let Err(error) = fs::hard_link(file, output) {
+        match (identity(file), identity(output)) {
+            // An earlier attempt has done it.
+            (Ok(file), Ok(output)) if file == output => {}
+            (Err(gone), Ok(_)) if gone.kind() == ErrorKind::NotFound => {}
+            (_, Ok(_)) => return Err(exists_already()),
+            // The file system has no links.
+            (Ok(_), Err(free)) if free.kind() == ErrorKind::NotFound => fs::rename(file, output)?,
+            _ => return Err(error),
+        }
+    }
+    File::open(parent(output))?.sync_all()
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Gives the files their final names, and then their folder that of the output.
@@ -44,7 +81,7 @@ fn publish_with(
     output: &Path,
     mut sync: impl FnMut(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    let parent = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let parent = parent(output);
     let complete = partial.join(COMPLETE);
     let is_left = |(name, _): &(String, String)| partial.join(name).exists();
     if output.exists() && !complete.exists() && !names.iter().any(is_left) {
@@ -68,6 +105,19 @@ fn publish_with(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_is_published_again_but_replaces_no_other() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let [first, second, output] = ["first", "second", "output"].map(|name| folder.path().join(name));
+        fs::write(&first, "first").and_then(|()| fs::write(&second, "second")).expect("two files");
+        publish_file(&first, &output).and_then(|()| publish_file(&first, &output)).expect("it is published");
+        assert_eq!(
+            publish_file(&second, &output).map_err(|error| error.kind()),
+            Err(ErrorKind::AlreadyExists)
+        );
+        assert_eq!(fs::read_to_string(output).expect("the output"), "first");
+    }
 
     #[test]
     fn the_name_of_the_output_is_made_durable_also_by_a_repeated_attempt() {

@@ -1,12 +1,12 @@
 //! Files and folders, on a disk or in a bucket of S3.
 //!
 //! A path that begins with `s3://` names an object, or the objects below a prefix. All functions block, and may be called from
-//! any thread. Only the errors of [`matching`] name the path: the others leave that to the caller, as those of [`std::fs`] do.
+//! any thread. Only the errors of [`find`] and [`matching`] name the path: the others leave that to the caller, as those of [`std::fs`] do.
 //!
 //! | module | what |
 //! |---|---|
 //! | `file` | reading and writing one file |
-//! | `names` | rules for names, which hold on a disk and in a bucket |
+//! | `names`, `matches` | rules for names and patterns, which hold on a disk and in a bucket |
 //! | `blocking` | waiting, for one file or for many |
 //! | `disk` | patterns and publishing on a disk |
 //! | `s3` | the same in a bucket, and the requests behind it |
@@ -14,6 +14,7 @@
 mod blocking;
 mod disk;
 mod file;
+mod matches;
 mod names;
 mod s3;
 
@@ -23,32 +24,46 @@ use std::path::{Path, PathBuf};
 
 pub use blocking::concurrently;
 pub use file::{File, NewFile, Purpose};
+pub use matches::{Match, Matches, below};
 pub use names::unique_name;
 pub use s3::{is_in_bucket, store};
 
-use crate::names::{Found, exists_already, is_hidden};
+use crate::names::{exists_already, is_hidden};
 use crate::s3::Location;
 
-/// The files that match a pattern, in order, each once. A folder means the files in it, without those whose names begin with `.`
-/// or `_`: outputs that are not complete, and notes of other tools.
+/// The files that match a pattern. A folder means the files in it, to any depth, without those whose names begin with `.` or `_`:
+/// outputs that are not complete, and notes of other tools.
 ///
 /// # Errors
 /// Also if there is no such file.
-pub fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
+pub fn find(pattern: &str) -> io::Result<Matches> {
     let found = Location::of(Path::new(pattern)).and_then(|location| match location {
         Some(location) => s3::matching(&location, pattern.ends_with('/')),
         None => disk::matching(pattern),
     });
-    let Found { mut files, has_folders } =
-        found.map_err(|error| io::Error::other(format!("cannot read {pattern}: {error}")))?;
-    if files.is_empty() {
-        let hint =
-            if has_folders { ": it has folders only; name what is in them, such as */*.csv" } else { "" };
-        return Err(io::Error::new(ErrorKind::NotFound, format!("no file matches {pattern}{hint}")));
+    let found = found.map_err(|error| io::Error::other(format!("cannot read {pattern}: {error}")))?;
+    let found = found.tidied(Path::new(pattern));
+    if found.files.is_empty() {
+        let hint = found.skipped.first().map(|path| format!(": {} is left out", path.display()));
+        let cause = format!("no file matches {pattern}{}", hint.unwrap_or_default());
+        return Err(io::Error::new(ErrorKind::NotFound, cause));
     }
-    files.sort();
-    files.dedup();
-    Ok(files)
+    Ok(found)
+}
+
+/// The paths of the files that [`find`] finds.
+pub fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
+    Ok(find(pattern)?.files.into_iter().map(|file| file.path).collect())
+}
+
+/// The names of all files and folders in a folder.
+pub fn names_in(folder: &Path) -> io::Result<Vec<String>> {
+    if let Some(location) = Location::of(folder)? {
+        let listing = location.list()?;
+        return Ok(listing.files.iter().chain(&listing.folders).map(|one| one.name().to_owned()).collect());
+    }
+    let entries = fs::read_dir(Path::new(".").join(folder))?;
+    entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
 /// The files of a folder, in order, without those whose names begin with `.` or `_`.
@@ -156,6 +171,20 @@ pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io:
             Ok(())
         }
         (None, None) => disk::publish(partial, names, output).and_then(|()| remove_folder(partial)),
+        _ => Err(io::Error::other("files are not moved between a disk and a bucket")),
+    }
+}
+
+/// Like [`publish`], but one file of `partial` becomes the new file `output`.
+pub fn publish_file(partial: &Path, name: &str, output: &Path) -> io::Result<()> {
+    match (Location::of(partial)?, Location::of(output)?) {
+        (Some(partial), Some(output)) => {
+            s3::publish_file(&partial, name, &output)?;
+            // As in `publish`.
+            let _ = partial.remove_all();
+            Ok(())
+        }
+        (None, None) => disk::publish_file(&partial.join(name), output).and_then(|()| remove_folder(partial)),
         _ => Err(io::Error::other("files are not moved between a disk and a bucket")),
     }
 }

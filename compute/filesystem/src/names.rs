@@ -2,20 +2,11 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
 
 use glob::MatchOptions;
 
 /// The folder, within that of a partial output, in which the files get their final names. No task knows it.
 pub const COMPLETE: &str = "complete";
-
-/// What a pattern has found.
-#[derive(Default)]
-pub struct Found {
-    pub files: Vec<PathBuf>,
-    /// Whether the pattern names a folder with folders in it.
-    pub has_folders: bool,
-}
 
 /// As in a shell, `*` matches no leading dot.
 pub fn match_options() -> MatchOptions {
@@ -25,6 +16,24 @@ pub fn match_options() -> MatchOptions {
 /// Whether a file is left out when its folder is an input.
 pub fn is_hidden(name: &[u8]) -> bool {
     name.starts_with(b".") || name.starts_with(b"_")
+}
+
+/// Whether Hadoop, Spark or a table format has given this name to something that holds no rows of the table.
+pub fn is_bookkeeping(name: &str) -> bool {
+    const NAMES: [&str; 5] = ["_metadata", "_common_metadata", "_temporary", "_spark_metadata", "_delta_log"];
+    is_mark(name) || NAMES.contains(&name) || name.starts_with("_committed_") || name.starts_with("_started_")
+}
+
+/// Whether a name is that of a mark, a checksum or an unfinished output, so that leaving it out needs no warning.
+pub fn is_mark(name: &str) -> bool {
+    let is_ours = name == ".started" || name.contains(".partial-") || name.contains(".scratch-");
+    name == "_SUCCESS"
+        || name.ends_with("_$folder$")
+        || name.starts_with('.') && (is_ours || name.ends_with(".crc"))
+}
+
+pub fn has_wildcard(text: &str) -> bool {
+    text.contains(['*', '?', '['])
 }
 
 /// 128 random bits as text.

@@ -6,10 +6,12 @@
 //! | `request` | the threads on which requests run |
 //! | `location` | `s3://BUCKET/KEY`, and single requests about it |
 //! | `download`, `upload` | an object as a stream of bytes |
+//! | `list` | what is in a folder |
 //! | `pattern` | which objects a pattern means |
 //! | `publish` | how an output appears |
 
 mod download;
+mod list;
 mod location;
 mod pattern;
 mod publish;
@@ -20,5 +22,5 @@ mod upload;
 pub use download::Download;
 pub use location::{Location, is_in_bucket, store};
 pub use pattern::matching;
-pub use publish::publish;
+pub use publish::{publish, publish_file};
 pub use upload::Upload;

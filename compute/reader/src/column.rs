@@ -8,7 +8,10 @@ use arrow::array::{
 };
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, Fields};
+use arrow::error::ArrowError;
 
+use crate::convert::convert;
+use crate::declared;
 use crate::json::{Token, items, members};
 use crate::number::{self, NumberType};
 use crate::options::Notation;
@@ -20,16 +23,22 @@ enum Builder {
     Nothing(StringBuilder),
     Boolean(BooleanBuilder),
     Int64(Int64Builder),
-    Float64(Float64Builder),
+    Float64 {
+        values: Float64Builder,
+        is_final: bool,
+    },
     Decimal {
         values: Decimal128Builder,
         scale: u8,
-        is_uniform: bool,
     },
     Date(Date32Builder),
     Microseconds(TimestampMicrosecondBuilder, Clock),
     Nanoseconds(TimestampNanosecondBuilder, Clock),
     Text(StringBuilder),
+    /// Text, but no time with another offset than this clock's.
+    QuotedTime(StringBuilder, Clock),
+    /// Text that Arrow parses at the end.
+    Given(StringBuilder, DataType),
     List {
         offsets: Vec<i32>,
         are_valid: NullBufferBuilder,
@@ -55,19 +64,25 @@ impl Column {
             Seen::Boolean => Builder::Boolean(BooleanBuilder::new()),
             Seen::Number(shape) => match shape.number_type() {
                 NumberType::Int64 => Builder::Int64(Int64Builder::new()),
-                NumberType::Float64 => Builder::Float64(Float64Builder::new()),
-                NumberType::Decimal { scale, is_uniform } => {
+                NumberType::Float64 { is_final } => {
+                    Builder::Float64 { values: Float64Builder::new(), is_final }
+                }
+                NumberType::Decimal { scale } => {
                     let values = Decimal128Builder::new().with_data_type(seen.data_type());
-                    Builder::Decimal { values, scale, is_uniform }
+                    Builder::Decimal { values, scale }
                 }
                 NumberType::Text => Builder::Text(StringBuilder::new()),
             },
             Seen::Date => Builder::Date(Date32Builder::new()),
-            Seen::Time(clock) if clock.has_nanoseconds() => Builder::Nanoseconds(
+            Seen::Given(given) => Builder::Given(StringBuilder::new(), given.0.clone()),
+            Seen::QuotedTime(clock) if !clock.has_offsets => {
+                Builder::QuotedTime(StringBuilder::new(), *clock)
+            }
+            Seen::Time(clock) | Seen::QuotedTime(clock) if clock.has_nanoseconds() => Builder::Nanoseconds(
                 TimestampNanosecondBuilder::new().with_data_type(seen.data_type()),
                 *clock,
             ),
-            Seen::Time(clock) => Builder::Microseconds(
+            Seen::Time(clock) | Seen::QuotedTime(clock) => Builder::Microseconds(
                 TimestampMicrosecondBuilder::new().with_data_type(seen.data_type()),
                 *clock,
             ),
@@ -89,10 +104,13 @@ impl Column {
 
     pub fn push_null(&mut self) {
         match &mut self.builder {
-            Builder::Nothing(values) | Builder::Text(values) => values.append_null(),
+            Builder::Nothing(values)
+            | Builder::Text(values)
+            | Builder::QuotedTime(values, _)
+            | Builder::Given(values, _) => values.append_null(),
             Builder::Boolean(values) => values.append_null(),
             Builder::Int64(values) => values.append_null(),
-            Builder::Float64(values) => values.append_null(),
+            Builder::Float64 { values, .. } => values.append_null(),
             Builder::Decimal { values, .. } => values.append_null(),
             Builder::Date(values) => values.append_null(),
             Builder::Microseconds(values, _) => values.append_null(),
@@ -122,11 +140,12 @@ impl Column {
             self.push_null();
             return true;
         }
-        if let Builder::Text(values) = &mut self.builder {
-            values.append_value(text);
-            return true;
+        match &mut self.builder {
+            Builder::Text(values) => values.append_value(text),
+            Builder::Given(values, data_type) if data_type.is_string() => values.append_value(text),
+            _ => return self.push_typed(text.trim_matches(' ')),
         }
-        self.push_typed(text.trim_matches(' '))
+        true
     }
 
     fn push_typed(&mut self, text: &str) -> bool {
@@ -144,7 +163,7 @@ impl Column {
     }
 
     fn is_number(&self) -> bool {
-        matches!(self.builder, Builder::Int64(_) | Builder::Float64(_) | Builder::Decimal { .. })
+        matches!(self.builder, Builder::Int64(_) | Builder::Float64 { .. } | Builder::Decimal { .. })
     }
 
     /// Appends a value if it has the column's type.
@@ -153,6 +172,16 @@ impl Column {
         match &mut self.builder {
             Builder::Nothing(_) | Builder::List { .. } | Builder::Object { .. } => return false,
             Builder::Text(values) => values.append_value(text),
+            Builder::QuotedTime(_, of)
+                if time::time(text).is_some_and(|(_, clock)| clock.zone != of.zone) =>
+            {
+                return false;
+            }
+            Builder::QuotedTime(values, _) => values.append_value(text),
+            Builder::Given(values, data_type) => {
+                let value = declared::for_cast(text, data_type, self.notation);
+                return value.map(|value| values.append_value(value)).is_some();
+            }
             Builder::Boolean(values) if is_boolean(text) => {
                 values.append_value(text.eq_ignore_ascii_case("true"));
             }
@@ -161,12 +190,12 @@ impl Column {
                 let value = if is_chosen { text.parse().ok() } else { number::int64(text) };
                 return value.map(|value| values.append_value(value)).is_some();
             }
-            Builder::Float64(values) => {
-                let value = if is_chosen { text.parse().ok() } else { number::float64(text) };
+            Builder::Float64 { values, is_final } => {
+                let value = if is_chosen { text.parse().ok() } else { number::float64(text, *is_final) };
                 return value.map(|value| values.append_value(value)).is_some();
             }
-            Builder::Decimal { values, scale, is_uniform } => {
-                let value = number::decimal(text, *scale, *is_uniform);
+            Builder::Decimal { values, scale } => {
+                let value = number::decimal(text, *scale);
                 return value.map(|value| values.append_value(value)).is_some();
             }
             Builder::Date(values) => {
@@ -174,10 +203,14 @@ impl Column {
                 return value.map(|value| values.append_value(value)).is_some();
             }
             Builder::Microseconds(values, clock) => {
-                return time::ticks(text, *clock).map(|value| values.append_value(value)).is_some();
+                return time::ticks(text, *clock, self.notation.dates)
+                    .map(|value| values.append_value(value))
+                    .is_some();
             }
             Builder::Nanoseconds(values, clock) => {
-                return time::ticks(text, *clock).map(|value| values.append_value(value)).is_some();
+                return time::ticks(text, *clock, self.notation.dates)
+                    .map(|value| values.append_value(value))
+                    .is_some();
             }
         }
         true
@@ -193,14 +226,21 @@ impl Column {
         match (&mut self.builder, token) {
             (Builder::Text(values), Token::Text(text)) => values.append_value(text),
             (Builder::Text(values), _) => values.append_value(json),
-            (Builder::Boolean(_), Token::Boolean) => return self.append(json),
-            (Builder::Int64(_) | Builder::Float64(_) | Builder::Decimal { .. }, Token::Number) => {
+            (
+                Builder::QuotedTime(..) | Builder::Microseconds(..) | Builder::Nanoseconds(..),
+                Token::Text(text),
+            ) => {
+                return self.append(&text);
+            }
+            (Builder::Given(..), Token::Text(text)) => return self.append(&text),
+            (Builder::Boolean(_), Token::Boolean) | (Builder::Given(..), _) => return self.append(json),
+            (Builder::Int64(_) | Builder::Float64 { .. } | Builder::Decimal { .. }, Token::Number) => {
                 return self.append(json);
             }
             (Builder::List { offsets, are_valid, items: column }, Token::List) => {
                 let Ok(items) = items(json) else { return false };
                 let end = offsets[offsets.len() - 1] as usize + items.len();
-                let fits = items.iter().all(|item| column.push_json(item.get()));
+                let fits = items.iter().all(|item| column.push_json(item));
                 let Ok(end) = i32::try_from(end) else { return false };
                 offsets.push(end);
                 are_valid.append_non_null();
@@ -209,13 +249,14 @@ impl Column {
             (Builder::Object { fields, are_valid }, Token::Object) => {
                 let Ok(members) = members(json) else { return false };
                 let is_known = |name: &str| fields.iter().any(|(known, _)| known == name);
-                if !members.iter().all(|(name, value)| is_known(name) || value.get() == "null") {
+                if !self.is_chosen && !members.iter().all(|(name, value)| is_known(name) || *value == "null")
+                {
                     return false;
                 }
                 are_valid.append_non_null();
                 return fields.iter_mut().all(|(name, column)| {
                     match members.iter().rev().find(|(known, _)| known == name) {
-                        Some((_, value)) => column.push_json(value.get()),
+                        Some((_, value)) => column.push_json(value),
                         None => {
                             column.push_null();
                             true
@@ -230,35 +271,41 @@ impl Column {
     }
 
     /// Hands over the values, and is empty afterwards.
-    pub fn finish(&mut self) -> ArrayRef {
-        match &mut self.builder {
-            Builder::Nothing(values) | Builder::Text(values) => Arc::new(values.finish()),
+    pub fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
+        Ok(match &mut self.builder {
+            Builder::Nothing(values) | Builder::Text(values) | Builder::QuotedTime(values, _) => {
+                Arc::new(values.finish())
+            }
+            Builder::Given(values, data_type) => {
+                convert(&(Arc::new(values.finish()) as ArrayRef), data_type)?
+            }
             Builder::Boolean(values) => Arc::new(values.finish()),
             Builder::Int64(values) => Arc::new(values.finish()),
-            Builder::Float64(values) => Arc::new(values.finish()),
+            Builder::Float64 { values, .. } => Arc::new(values.finish()),
             Builder::Decimal { values, .. } => Arc::new(values.finish()),
             Builder::Date(values) => Arc::new(values.finish()),
             Builder::Microseconds(values, _) => Arc::new(values.finish()),
             Builder::Nanoseconds(values, _) => Arc::new(values.finish()),
             Builder::List { offsets, are_valid, items } => {
-                let items = items.finish();
+                let items = items.finish()?;
                 let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
                 let offsets = OffsetBuffer::new(std::mem::replace(offsets, vec![0]).into());
                 Arc::new(ListArray::new(field, offsets, items, are_valid.finish()))
             }
             Builder::Object { fields, are_valid } => {
                 let length = are_valid.len();
-                let arrays: Vec<ArrayRef> = fields.iter_mut().map(|(_, column)| column.finish()).collect();
+                let arrays: Vec<ArrayRef> =
+                    fields.iter_mut().map(|(_, column)| column.finish()).collect::<Result<_, _>>()?;
                 let field = |((name, _), array): (&(String, Column), &ArrayRef)| {
                     Field::new(name, DataType::clone(array.data_type()), true)
                 };
                 let names: Fields = fields.iter().zip(&arrays).map(field).collect();
                 let nulls = are_valid.finish();
                 if arrays.is_empty() {
-                    return Arc::new(StructArray::new_empty_fields(length, nulls));
+                    return Ok(Arc::new(StructArray::new_empty_fields(length, nulls)));
                 }
                 Arc::new(StructArray::new(names, arrays, nulls))
             }
-        }
+        })
     }
 }

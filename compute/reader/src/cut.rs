@@ -19,7 +19,7 @@ pub const PART_BYTES: u64 = 256 << 10;
 /// What is read behind an offset to find a record's beginning.
 const WINDOW_BYTES: u64 = 64 << 10;
 
-/// A part of a file.
+/// A part of a file. In a Parquet file it is one row group, whose number is `from`.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Split {
     pub file: usize,
@@ -30,11 +30,36 @@ pub struct Split {
 
 /// Divides the files among readers: each gets about as many bytes, in the order of the files.
 pub fn splits(layout: &Layout, partitions: usize) -> io::Result<Vec<Vec<Split>>> {
-    let total: u64 = layout.files.iter().map(|file| file.bytes).sum();
+    splits_of(layout, partitions, |_, _| true)
+}
+
+/// Like [`splits`], for some files and row groups only. `is_wanted` gets the numbers of both; a file of text has the one group 0.
+pub fn splits_of(
+    layout: &Layout,
+    partitions: usize,
+    is_wanted: impl Fn(usize, usize) -> bool,
+) -> io::Result<Vec<Vec<Split>>> {
+    let mut parts = vec![];
+    for (at, file) in layout.files.iter().enumerate() {
+        let groups = if let Form::Parquet { groups, .. } = &file.form { groups } else { &vec![file.bytes] };
+        let wanted = groups.iter().enumerate().filter(|(group, _)| is_wanted(at, *group));
+        parts.extend(wanted.map(|(group, bytes)| (at, group as u64, *bytes)));
+    }
+    let total: u64 = parts.iter().map(|(.., bytes)| bytes).sum();
     let per_partition = total.div_ceil(partitions.max(1) as u64).max(1);
     let mut splits = vec![vec![]; partitions.max(1)];
     let mut before = 0;
-    for (at, file) in layout.files.iter().enumerate() {
+    for (at, group, bytes) in parts {
+        let file = &layout.files[at];
+        if let Form::Parquet { .. } = file.form {
+            splits[((before + bytes / 2) / per_partition) as usize].push(Split {
+                file: at,
+                from: group,
+                to: None,
+            });
+            before += bytes;
+            continue;
+        }
         let mut from = 0;
         while from < file.bytes {
             let partition = (before + from) / per_partition;
@@ -62,6 +87,7 @@ fn boundary(file: &FileLayout, offset: u64) -> io::Result<Option<u64>> {
     file.coding.open_part(&file.path, offset, offset + WINDOW_BYTES)?.read_to_end(&mut window)?;
     let begin = match &file.form {
         Form::Json(_) | Form::Lines => memchr::memchr(b'\n', &window).map(|end| end + 1),
+        Form::Parquet { .. } => None,
         Form::Csv { start, .. } if offset < *start => None,
         Form::Csv { dialect, columns, .. } => record(&window, *dialect, columns.len()),
     };

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::options::{Notation, Options};
+use crate::heading::{Heading, Lines, Record};
+use crate::options::Options;
 use crate::records::{Dialect, Fault, Fields};
-use crate::seen::Seen;
 
 /// Separators in the order in which they are tried. Commas come last: they are in the numbers and texts of many other files.
 const SEPARATORS: &[u8] = b"\t;|,";
@@ -23,19 +23,7 @@ pub struct Found {
     /// The first byte and the first line behind the header.
     pub start: usize,
     pub line: u64,
-}
-
-struct Record {
-    from: usize,
-    to: usize,
-    line: u64,
-    values: Vec<String>,
-}
-
-impl Record {
-    fn is_blank(&self) -> bool {
-        self.values.iter().all(String::is_empty)
-    }
+    pub heading: Heading,
 }
 
 /// A sample, read in one dialect.
@@ -46,7 +34,7 @@ struct Reading {
     fault: Option<Fault>,
     /// The most frequent number of fields.
     width: usize,
-    /// The first record that has it.
+    /// The first record that has it, not counting empty fields at its end.
     first: usize,
     /// Whether all behind it have it, too.
     is_regular: bool,
@@ -69,12 +57,14 @@ impl Reading {
             };
             let text = String::from_utf8_lossy(&sample[at..at + length]);
             let values: Vec<String> = fields.iter(&text).map(|value| value.trim().to_owned()).collect();
-            let record = Record { from: at, to: at + length, line, values };
-            if !record.is_blank() || fields.has_quotes {
+            let next_line = line + lines(&sample[at..at + length]);
+            let is_spaced = fields.iter(&text).skip(1).any(|value| value.starts_with(' '));
+            let record = Record { from: at, to: at + length, line, next_line, values, is_spaced };
+            if record.needed() > 0 || fields.has_quotes {
                 records.push(record);
                 are_spaced &= fields.are_spaced;
             }
-            line += lines(&sample[at..at + length]);
+            line = next_line;
             at += length;
         }
         let mut counts = BTreeMap::new();
@@ -82,7 +72,8 @@ impl Reading {
         let width =
             counts.iter().max_by_key(|(width, count)| (**count, **width)).map_or(1, |(width, _)| *width);
         let first = records.iter().position(|record| record.values.len() == width).unwrap_or(0);
-        let is_regular = records.iter().skip(first).all(|record| has_width(&record.values, width));
+        let regular = regular_from(&records);
+        let (first, is_regular) = (first.min(regular), regular <= first);
         Reading { dialect, records, fault, width, first, is_regular, are_spaced }
     }
 
@@ -92,7 +83,7 @@ impl Reading {
             _ if self.dialect.has_spaces && (!self.are_spaced || self.width == 1) => 0,
             _ if self.fault.is_some() && (self.width == 1 || self.first > 0) => 0,
             _ if self.width > 1 && self.is_regular && self.first == 0 && self.fault.is_none() => 6,
-            _ if self.width > 1 && self.begins_with_title() => 5,
+            _ if self.width > 1 && self.is_regular && self.lines().has_title() => 5,
             // A record has a field too many or too few. Whoever reads it will say which.
             _ if self.width > 1 && self.first == 0 => 4,
             _ if self.width > 1 && self.dialect.separator == b',' => 3,
@@ -101,16 +92,19 @@ impl Reading {
         }
     }
 
-    /// Whether what comes before the first full record is a title, not the header of a single column.
-    fn begins_with_title(&self) -> bool {
-        let before = self.first.checked_sub(1).and_then(|before| self.records.get(before..=self.first));
-        let Some([last, first]) = before else { return false };
-        let is_separate = first.line > last.line + 1 || self.records[0].values[0].starts_with('#');
-        let has_numbers = |record: &Record| record.values.iter().any(|value| is_typed(value));
-        let has_names =
-            !has_numbers(first) && (self.width > 2 || self.records[self.first..].iter().any(has_numbers));
-        self.is_regular && (is_separate || has_names)
+    fn lines(&self) -> Lines<'_> {
+        Lines { records: &self.records, first: self.first, has_separators: self.width > 1 }
     }
+}
+
+/// The first record from which on all have the same number of fields, if empty ones at their ends do not count.
+fn regular_from(records: &[Record]) -> usize {
+    let (mut needed, mut width) = (0, usize::MAX);
+    let is_irregular = |record: &Record| {
+        (needed, width) = (needed.max(record.needed()), width.min(record.values.len()));
+        needed > width
+    };
+    records.iter().rposition(is_irregular).map_or(0, |at| at + 1)
 }
 
 fn lines(text: &[u8]) -> u64 {
@@ -120,10 +114,6 @@ fn lines(text: &[u8]) -> u64 {
 /// Spreadsheets end records with separators that nobody needs.
 pub fn has_width<T: AsRef<str>>(values: &[T], width: usize) -> bool {
     values.len() >= width && values[width..].iter().all(|value| value.as_ref().is_empty())
-}
-
-fn is_typed(value: &str) -> bool {
-    !matches!(Seen::of(value, Notation::default()), Seen::Nothing | Seen::Text)
 }
 
 /// Looks at the beginning of a file. `is_last` if there is no more of it.
@@ -160,7 +150,7 @@ impl Found {
             comment: options.comment,
             has_spaces: false,
         };
-        Found { dialect, names: None, width: 0, start: 0, line: 1 }
+        Found { dialect, names: None, width: 0, start: 0, line: 1, heading: Heading::default() }
     }
 }
 
@@ -185,49 +175,23 @@ fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
 }
 
 fn found(reading: Reading, length: usize, options: &Options) -> Found {
-    let mut first = if options.skip.is_none() && reading.begins_with_title() { reading.first } else { 0 };
-    let Reading { dialect, records, width, .. } = reading;
-    // A title that a spreadsheet has filled up with separators. Without a header, it could be values.
-    let may_have_title = options.skip.is_none() && options.has_header != Some(false);
-    while let Some([title, next]) = records.get(first..first + 2)
-        && width > 1
-        && is_title(&title.values, &next.values)
-        && may_have_title
-    {
-        first += 1;
-    }
-    let Some(header) = records.get(first) else {
+    let heading = reading.lines().heading(options);
+    let Some(first) = reading.records.get(heading.title) else {
         return Found { start: length, ..Found::empty(options) };
     };
-    let has_header = options.has_header.unwrap_or_else(|| is_header(&header.values, &records[first + 1..]));
-    let names = has_header.then(|| names(&header.values));
-    let line = records.get(first + 1).map_or(header.line + 1, |next| next.line);
-    let (start, line) = if has_header { (header.to, line) } else { (header.from, header.line) };
-    Found { dialect, names, width: header.values.len(), start, line }
-}
-
-fn is_title(values: &[String], next: &[String]) -> bool {
-    let is_filled = |value: &String| !value.is_empty();
-    let is_comment = values[0].starts_with("# ");
-    is_comment || is_filled(&values[0]) && !values[1..].iter().any(is_filled) && next.iter().all(is_filled)
-}
-
-/// Names are no numbers and no dates, except years or numbers in a row: `name,2024,2025` or `name,1,2,3`.
-fn is_header(first: &[String], others: &[Record]) -> bool {
-    let typed: Vec<&String> = first.iter().filter(|value| is_typed(value)).collect();
-    let numbers: Vec<i32> = typed.iter().filter_map(|value| value.parse().ok()).collect();
-    let are_years = numbers.iter().all(|year| (1000..3000).contains(year));
-    let are_counted = numbers.len() == typed.len()
-        && numbers.len() > if are_years { 1 } else { 2 }
-        && numbers.windows(2).all(|pair| pair[1].abs_diff(pair[0]) == 1);
-    let has_type = |at: usize, value: &String| {
-        let of = |text: &str| Seen::of(text, Notation::default()).data_type();
-        let mut values =
-            others.iter().filter_map(|record| record.values.get(at)).filter(|value| !value.is_empty());
-        values.next().is_none_or(|other| of(other) == of(value))
-    };
-    let is_record = first.iter().enumerate().any(|(at, value)| is_typed(value) && has_type(at, value));
-    are_counted || !is_record
+    let mut values = first.values.clone();
+    if reading.is_regular && reading.first <= heading.title {
+        // A separator at the end of some lines adds no field.
+        let lengths = reading.records[heading.title..].iter().map(|record| record.values.len());
+        values.truncate(lengths.min().unwrap_or_default());
+    }
+    if heading.is_commented {
+        values[0] = values[0].trim_start_matches(['#', ' ']).to_owned();
+    }
+    let names = heading.has_header.then(|| names(&values));
+    let (start, line) =
+        if heading.has_header { (first.to, first.next_line) } else { (first.from, first.line) };
+    Found { dialect: reading.dialect, names, width: values.len(), start, line, heading }
 }
 
 /// Names as they stand in the file, except that none is empty or there twice.

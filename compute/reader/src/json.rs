@@ -7,8 +7,8 @@ use memchr::memchr2;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::number;
 use crate::seen::Seen;
+use crate::{number, time};
 
 /// The kind of a value, by its first character.
 pub enum Token<'a> {
@@ -28,7 +28,7 @@ impl<'a> Token<'a> {
                 let inner = json.get(1..json.len() - 1).unwrap_or_default();
                 match memchr::memchr(b'\\', inner.as_bytes()) {
                     None => Token::Text(inner.into()),
-                    Some(_) => Token::Text(serde_json::from_str::<String>(json).unwrap_or_default().into()),
+                    Some(_) => Token::Text(unescaped(json).into()),
                 }
             }
             Some(b't' | b'f') => Token::Boolean,
@@ -40,39 +40,99 @@ impl<'a> Token<'a> {
     }
 }
 
-/// What a value is. Text stays text, whatever it looks like.
+/// The text of a valid string. Half a surrogate pair, as a program leaves it that cuts text, becomes U+FFFD.
+fn unescaped(json: &str) -> String {
+    struct Lossy;
+
+    impl Visitor<'_> for Lossy {
+        type Value = String;
+
+        fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
+            f.write_str("a string")
+        }
+
+        /// A surrogate has three bytes that are no UTF-8, of which the first is this one.
+        fn visit_bytes<E>(self, bytes: &[u8]) -> Result<String, E> {
+            let replacement = |invalid: &[u8]| if invalid.starts_with(&[0xED]) { "\u{fffd}" } else { "" };
+            Ok(bytes.utf8_chunks().flat_map(|chunk| [chunk.valid(), replacement(chunk.invalid())]).collect())
+        }
+    }
+
+    serde_json::Deserializer::from_str(json).deserialize_bytes(Lossy).unwrap_or_else(|_| json.to_owned())
+}
+
+/// What a value is. Text stays text, even if it looks like a number.
 pub fn seen(json: &str) -> Result<Seen, serde_json::Error> {
     Ok(match Token::of(json) {
         Token::Null => Seen::Nothing,
         Token::Boolean => Seen::Boolean,
         Token::Number => number::shape(json).map_or(Seen::Text, Seen::Number),
-        Token::Text(_) => Seen::Text,
+        Token::Text(text) => match time::time(&text) {
+            Some((_, clock)) if clock.zone.is_some() => Seen::QuotedTime(clock),
+            _ => Seen::Text,
+        },
         Token::List => {
             let mut seen = Seen::Nothing;
             for item in items(json)? {
-                seen.merge(self::seen(item.get())?);
+                seen.merge(self::seen(item)?);
             }
             Seen::List(Box::new(seen))
         }
         Token::Object => {
             let mut fields = Seen::Object(vec![]);
             for (name, value) in members(json)? {
-                fields.merge(Seen::Object(vec![(name.into_owned(), self::seen(value.get())?)]));
+                fields.merge(Seen::Object(vec![(name.into_owned(), self::seen(value)?)]));
             }
             fields
         }
     })
 }
 
-pub fn items(json: &str) -> Result<Vec<&RawValue>, serde_json::Error> {
-    serde_json::from_str(json)
+pub fn items(json: &str) -> Result<Vec<&str>, serde_json::Error> {
+    let parse = |json| serde_json::from_str::<Vec<&RawValue>>(json);
+    parse(json).map(|items| items.into_iter().map(RawValue::get).collect()).or_else(|error| {
+        let masked = masked(json).ok_or(error)?;
+        Ok(items(&masked)?.into_iter().map(|item| original(json, &masked, item)).collect())
+    })
 }
 
-pub type Members<'a> = Vec<(Cow<'a, str>, &'a RawValue)>;
+pub type Members<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
 /// The members of an object in their order.
 pub fn members(json: &str) -> Result<Members<'_>, serde_json::Error> {
-    serde_json::from_str::<Object>(json).map(|object| object.0)
+    serde_json::from_str::<Object>(json).map(|object| object.0).or_else(|error| {
+        let masked = masked(json).ok_or(error)?;
+        let members = members(&masked)?.into_iter();
+        Ok(members.map(|(name, value)| (name.into_owned().into(), original(json, &masked, value))).collect())
+    })
+}
+
+/// The text with a number of the same length for each `NaN` and `Infinity`, which Python writes and JSON does not have. None if
+/// there is none.
+fn masked(json: &str) -> Option<String> {
+    const MASKS: [(&str, &str); 2] = [("NaN", "0e0"), ("Infinity", "0e000000")];
+    let (bytes, mut masked, mut at) = (json.as_bytes(), json.to_owned(), 0);
+    let is_apart =
+        |byte: Option<&u8>| !byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'.');
+    while let Some(byte) = bytes.get(at) {
+        if *byte == b'"' {
+            at = string_end(bytes, at + 1)?;
+        } else if let Some((word, mask)) =
+            MASKS.iter().find(|(word, _)| bytes[at..].starts_with(word.as_bytes()))
+            && is_apart(bytes[..at].last())
+            && is_apart(bytes.get(at + word.len()))
+        {
+            masked.replace_range(at..at + word.len(), mask);
+        }
+        at += 1;
+    }
+    (masked != json).then_some(masked)
+}
+
+/// What stands in `json` where `part` stands in `masked`.
+fn original<'a>(json: &'a str, masked: &str, part: &str) -> &'a str {
+    let from = part.as_ptr().addr() - masked.as_ptr().addr();
+    &json[from..from + part.len()]
 }
 
 struct Object<'a>(Members<'a>);
@@ -94,8 +154,8 @@ impl<'de> Deserialize<'de> for Object<'de> {
 
             fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Object<'de>, M::Error> {
                 let mut members = vec![];
-                while let Some((Key(name), value)) = map.next_entry()? {
-                    members.push((name, value));
+                while let Some((Key(name), value)) = map.next_entry::<_, &RawValue>()? {
+                    members.push((name, value.get()));
                 }
                 Ok(Object(members))
             }
@@ -146,6 +206,28 @@ pub fn next(data: &[u8], is_last: bool, arrangement: Arrangement) -> Next {
         Some(length) => Next::Value(from, from + length),
         None if is_last => Next::Value(from, data.len()),
         None => Next::Incomplete,
+    }
+}
+
+/// The arrays that are open around the objects of a file.
+#[derive(Default)]
+pub struct Brackets(usize);
+
+impl Brackets {
+    /// Takes note of what [`next`] has passed over. `is_end` if the file ends there.
+    pub fn pass(&mut self, between: &[u8], is_end: bool) -> Result<(), &'static str> {
+        for byte in between {
+            match byte {
+                b'[' => self.0 += 1,
+                b']' => self.0 = self.0.checked_sub(1).ok_or("an array ends that has not begun")?,
+                _ => {}
+            }
+        }
+        if is_end && self.0 > 0 {
+            Err("the file ends within an array, so it is not complete")
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -53,6 +53,14 @@ pub enum Form {
     Json(Arrangement),
     /// The only column has the lines.
     Lines,
+    Parquet {
+        /// The bytes of each row group.
+        groups: Vec<u64>,
+        /// For each column of the file, its column in the table.
+        columns: Vec<Option<usize>>,
+        /// The leaf columns of the type INT96 that need nanoseconds. The others are read in microseconds, which reach further.
+        nanoseconds: Vec<usize>,
+    },
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -63,6 +71,36 @@ pub struct FileLayout {
     pub form: Form,
     /// Places between two records, if all of them were looked at.
     pub cuts: Option<Vec<u64>>,
+    /// Columns of the table whose value stands in the name of a folder.
+    pub constants: Vec<(usize, String)>,
+    /// Members of JSON objects whose column has the name in another case.
+    pub aliases: Vec<(String, usize)>,
+    /// What is left out or guessed, in sentences for the user.
+    pub warnings: Vec<String>,
+    /// Whether it is known to have rows without any value.
+    pub has_empty_rows: bool,
+}
+
+impl FileLayout {
+    pub(crate) fn new(path: &Path, bytes: u64, coding: Coding, form: Form) -> Self {
+        let (constants, aliases, warnings) = Default::default();
+        FileLayout {
+            path: path.to_owned(),
+            bytes,
+            coding,
+            form,
+            cuts: None,
+            constants,
+            aliases,
+            warnings,
+            has_empty_rows: false,
+        }
+    }
+
+    /// The value of a column in all rows, if a folder gives it.
+    pub fn constant(&self, column: usize) -> Option<&str> {
+        self.constants.iter().find(|(at, _)| *at == column).map(|(_, value)| value.as_str())
+    }
 }
 
 /// The value that made a column what it is.
@@ -76,12 +114,16 @@ pub struct Witness {
 
 impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        const CHARS: usize = 40;
-        let end = self.value.char_indices().nth(CHARS).map_or(self.value.len(), |(end, _)| end);
-        let rest = if end < self.value.len() { "…" } else { "" };
-        write!(f, "{:?}{rest} in {}", &self.value[..end], self.path.display())?;
+        write!(f, "{} in {}", quoted(&self.value), self.path.display())?;
         self.line.map_or(Ok(()), |line| write!(f, ", line {line}"))
     }
+}
+
+/// The beginning of a text, for a message.
+pub fn quoted(text: &str) -> String {
+    const CHARS: usize = 40;
+    let end = text.char_indices().nth(CHARS).map_or(text.len(), |(end, _)| end);
+    format!("{:?}{}", &text[..end], if end < text.len() { "…" } else { "" })
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -90,6 +132,8 @@ pub struct ColumnLayout {
     pub seen: Seen,
     /// None if the user chose the type, or no value was seen.
     pub witness: Option<Witness>,
+    /// Whether it is text, although most of its values look like numbers or times.
+    pub has_numbers_as_text: bool,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -99,9 +143,22 @@ pub struct Layout {
     pub notation: Notation,
     /// Whether all values were looked at. Otherwise files are also cut where that is only probably between two records.
     pub is_complete: bool,
+    /// Whether the columns are declared, so that others in the files do not count.
+    pub is_declared: bool,
+    pub keeps_empty_rows: bool,
+    /// Files and folders beside those of the table that are not read.
+    #[serde(skip)]
+    pub left_out: Vec<PathBuf>,
 }
 
 impl Layout {
+    /// What is left out of the files or guessed about them, each with its file.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.files
+            .iter()
+            .flat_map(|file| file.warnings.iter().map(|text| format!("{}: {text}", file.path.display())))
+    }
+
     pub fn schema(&self) -> SchemaRef {
         let field = |column: &ColumnLayout| Field::new(&column.name, column.seen.data_type(), true);
         Arc::new(Schema::new(self.columns.iter().map(field).collect::<Vec<_>>()))

@@ -1,4 +1,4 @@
-//! Reads tables from text files as people write them, and never changes a value.
+//! Reads tables from files as people write them: the result is what a careful person would get, or an error names the cause.
 //!
 //! [`look`] finds out how each file of a table is written, and which types hold all values of its columns. [`splits`] divides the
 //! files among readers, and a [`Reader`] makes record batches of its part. A look at a sample is quick; what it has missed makes a
@@ -9,14 +9,22 @@
 //! | `options` | what need not be found out |
 //! | `open` | compression and encodings |
 //! | `records`, `json` | where a record ends, and its values |
-//! | `dialect` | separator, quotes and header of a CSV file |
-//! | `number`, `time`, `seen` | which type holds a column |
+//! | `dialect`, `heading` | separator and quotes of a CSV file; its title and header |
+//! | `parquet`, `int96` | Parquet files, and the times that Spark writes into them |
+//! | `partition` | folders such as `year=2026` |
+//! | `number`, `time`, `seen`, `tally` | which type holds a column |
+//! | `given`, `declared`, `convert` | types that files store or users declare |
 //! | `look`, `merge`, `layout` | what is known before a table is read |
 //! | `cut`, `read`, `column` | reading it |
 
 mod column;
+mod convert;
 mod cut;
+mod declared;
 mod dialect;
+mod given;
+mod heading;
+mod int96;
 mod json;
 mod layout;
 mod look;
@@ -24,12 +32,16 @@ mod merge;
 mod number;
 mod open;
 mod options;
+mod parquet;
+mod partition;
 mod read;
 mod records;
 mod seen;
+mod tally;
 mod time;
 
-pub use cut::{Split, splits};
+pub use self::parquet::{Bounds, bounds};
+pub use cut::{Split, splits, splits_of};
 pub use json::Arrangement;
 pub use layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
 pub use look::{Depth, look};

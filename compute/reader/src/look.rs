@@ -1,21 +1,24 @@
 //! Looks at every file of a table before it is read.
 
-use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use quorate_filesystem::concurrently;
+
 use crate::column::Column;
 use crate::cut::PART_BYTES;
 use crate::dialect::{self, Found, has_width, unnamed};
-use crate::json::{self, Arrangement, Next};
-use crate::layout::{Error, FileLayout, Form, Layout, Witness};
+use crate::json::{self, Arrangement, Brackets, Next, Token};
+use crate::layout::{Error, FileLayout, Form, Layout, Witness, quoted};
 use crate::merge::{Columns, Look, merge};
 use crate::open::Coding;
 use crate::options::{Format, Notation, Options};
 use crate::records::{Buffer, Fields};
 use crate::seen::Seen;
+use crate::tally::looks_like_number;
+use crate::{declared, parquet, partition};
 
 /// How much is looked at.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -38,6 +41,10 @@ const SPOT_BYTES: u64 = 32 << 10;
 /// # Errors
 /// Names the file, the line and the cause.
 pub fn look(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Layout, Error> {
+    if format == Format::Json && options.notation != Notation::default() {
+        // JSON has one way to write numbers.
+        return look(paths, format, &Options { notation: Notation::default(), ..options.clone() }, depth);
+    }
     let looks = match look_at(paths, format, options, depth) {
         Err(_) if depth == Depth::Sample => return look(paths, format, options, Depth::All),
         looks => looks?,
@@ -58,6 +65,13 @@ pub fn look(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) 
 }
 
 fn look_at(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Vec<Look>, Error> {
+    if format == Format::Parquet {
+        // These looks wait for a disk or a server, not for a processor.
+        return concurrently(paths, |path| {
+            let bytes = quorate_filesystem::size(path).map_err(|error| Error::new(path, None, error))?;
+            parquet::decoding(path, || parquet::look(path, bytes, options, depth))
+        });
+    }
     let sample = (SAMPLE_BYTES / paths.len().max(1) as u64).clamp(*FILE_BYTES.start(), *FILE_BYTES.end());
     let (next, looks) = (AtomicUsize::new(0), Mutex::new(vec![]));
     std::thread::scope(|scope| {
@@ -99,21 +113,14 @@ impl Looking<'_> {
             let mut columns = Columns::default();
             let at = columns.position("line");
             columns.all[at].seen = Seen::Text;
-            let file =
-                FileLayout { path: self.path.to_owned(), bytes, coding, form: Form::Lines, cuts: None };
+            let file = FileLayout::new(self.path, bytes, coding, Form::Lines);
             return Ok(Look { file, columns, nameless: None });
         }
         let mut head = vec![];
         let text = coding.open(self.path).map_err(failed)?;
         text.take(self.sample).read_to_end(&mut head).map_err(failed)?;
         let is_last = (head.len() as u64) < self.sample;
-        let mut file = FileLayout {
-            path: self.path.to_owned(),
-            bytes,
-            coding,
-            form: Form::Json(Arrangement::Lines),
-            cuts: None,
-        };
+        let mut file = FileLayout::new(self.path, bytes, coding, Form::Json(Arrangement::Lines));
         if format == Format::Json {
             file.form = Form::Json(arrangement(&head, is_last));
             return self.json(file, &head, is_last);
@@ -151,23 +158,27 @@ impl Looking<'_> {
     }
 
     fn csv(&self, file: &FileLayout, found: &Found, head: &[u8], is_last: bool) -> Result<Look, Error> {
-        let mut columns = Columns::default();
+        if let Some((line, cause)) = &found.heading.doubt {
+            return Err(self.error(*line, cause));
+        }
+        let mut rows = Rows::default();
         for at in 0..found.width {
-            columns.position(&found.names.as_ref().map_or_else(|| unnamed(at), |names| names[at].clone()));
+            rows.columns
+                .position(&found.names.as_ref().map_or_else(|| unnamed(at), |names| names[at].clone()));
         }
         let mut cuts = None;
         if self.depth == Depth::All {
             let mut text = file.coding.open(self.path).map_err(|error| self.error(None, error))?;
             let skipped = io::copy(&mut text.by_ref().take(found.start as u64), &mut io::sink());
             skipped.map_err(|error| self.error(None, error))?;
-            let places = self.records(Buffer::new(text), found, Some(found.line), &mut columns, true)?;
+            let places = self.records(Buffer::new(text), found, Some(found.line), &mut rows, true)?;
             let begin = found.start as u64 + file.coding.mark_bytes();
             cuts = Some(places.into_iter().map(|place| begin + place).collect());
         } else {
             let text = Buffer::new(&head[found.start..]);
-            self.records(text, found, Some(found.line), &mut columns, is_last)?;
+            self.records(text, found, Some(found.line), &mut rows, is_last)?;
             if !is_last && file.coding.is_plain() {
-                self.spots(file, found, &mut columns).map_err(|error| self.error(None, error))?;
+                self.spots(file, found, &mut rows).map_err(|error| self.error(None, error))?;
             }
         }
         let form = Form::Csv {
@@ -176,32 +187,50 @@ impl Looking<'_> {
             start: found.start as u64,
             columns: vec![],
         };
+        let mut warnings = found.heading.warnings.clone();
+        if rows.has_empty && !self.options.keeps_empty_rows {
+            let first =
+                rows.first_empty.map(|line| format!(", the first in line {line}")).unwrap_or_default();
+            warnings.push(format!(
+                "rows without any value are left out{first}. The option empty-rows=keep keeps them"
+            ));
+        }
         let nameless = found.names.is_none().then_some(found.width).filter(|width| *width > 0);
-        Ok(Look { file: FileLayout { form, cuts, ..file.clone() }, columns, nameless })
+        let file = FileLayout { form, cuts, warnings, has_empty_rows: rows.has_empty, ..file.clone() };
+        Ok(Look { file, columns: rows.columns, nameless })
     }
 
     /// Looks at some places of a long file. With quotes near them it is not certain what is a record, so these are left out.
-    fn spots(&self, file: &FileLayout, found: &Found, columns: &mut Columns) -> io::Result<()> {
+    fn spots(&self, file: &FileLayout, found: &Found, rows: &mut Rows) -> io::Result<()> {
         for spot in 1..=SPOTS {
             let (from, mut text) = (file.bytes / (SPOTS + 1) * spot, vec![]);
             file.coding.open_part(self.path, from, from + SPOT_BYTES)?.read_to_end(&mut text)?;
             let begin = memchr::memchr(b'\n', &text).map_or(text.len(), |end| end + 1);
-            if memchr::memchr(found.dialect.quote, &text).is_none() {
+            if from >= found.start as u64 && memchr::memchr(found.dialect.quote, &text).is_none() {
                 // What is wrong there, readers will find.
-                let _ = self.records(Buffer::new(&text[begin..]), found, None, columns, false);
+                let _ = self.records(Buffer::new(&text[begin..]), found, None, rows, false);
             }
         }
         Ok(())
     }
 
-    /// The types that the user chose, if values are to be compared with them: otherwise a reader does that, without a line number.
-    fn chosen(&self, columns: &Columns) -> HashMap<usize, Chosen> {
-        let types = self.options.types.iter().filter(|_| self.depth == Depth::All);
-        let chosen = types.filter_map(|(name, seen)| {
-            let at = columns.all.iter().position(|column| column.name == *name)?;
-            Some((at, Chosen { seen: seen.clone(), notation: self.options.notation }))
-        });
-        chosen.collect()
+    /// What checks values against a type that the user chose. For a sample, readers do that, without a line number.
+    fn chosen(&self, seen: Option<&Seen>) -> Option<Chosen> {
+        let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;
+        Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })
+    }
+
+    /// The same for each field of a CSV file.
+    fn chosen_fields(&self, columns: &Columns) -> Vec<Option<Chosen>> {
+        let names: Vec<&str> = columns.all.iter().map(|column| column.name.as_str()).collect();
+        let folders = partition::values(self.path, self.options.root.as_deref());
+        match declared::places(&self.options.columns, &names, &folders) {
+            Ok(places) if !self.options.columns.is_empty() => places
+                .into_iter()
+                .map(|place| self.chosen(place.map(|at| &self.options.columns[at].1)))
+                .collect(),
+            _ => names.iter().map(|name| self.chosen(self.options.types.get(*name))).collect(),
+        }
     }
 
     /// Looks at all records of a text, and returns places between them at which it can be cut.
@@ -210,11 +239,13 @@ impl Looking<'_> {
         mut text: Buffer<R>,
         found: &Found,
         mut line: Option<u64>,
-        columns: &mut Columns,
+        rows: &mut Rows,
         is_whole: bool,
     ) -> Result<Vec<u64>, Error> {
         let (mut fields, mut cuts) = (Fields::default(), vec![]);
-        let chosen = self.chosen(columns);
+        let mut chosen = self.chosen_fields(&rows.columns);
+        let with_hint =
+            |cause| found.heading.hint.iter().fold(cause, |cause, hint| format!("{cause}. {hint}"));
         loop {
             if text.consumed >= cuts.last().unwrap_or(&0) + PART_BYTES {
                 cuts.push(text.consumed);
@@ -231,16 +262,22 @@ impl Looking<'_> {
             };
             let record = utf8(&text.data()[..length]).map_err(|cause| self.error(line, cause))?;
             if !fields.is_blank(record.as_bytes(), found.width) {
-                check_width(&fields, record, found.width).map_err(|cause| self.error(line, cause))?;
+                check_width(&fields, record, found.width)
+                    .map_err(|cause| self.error(line, with_hint(cause)))?;
                 for (at, value) in fields.iter(record).enumerate().take(found.width) {
-                    chosen
-                        .get(&at)
-                        .map_or(Ok(()), |chosen| chosen.check(value))
-                        .map_err(|cause| self.error(line, cause))?;
-                    if !columns.all[at].seen.is_settled() {
-                        columns.add(at, Seen::of(value, self.options.notation), self.witness(value, line));
+                    if let Some(chosen) = &mut chosen[at] {
+                        chosen.check(value, Column::push).map_err(|cause| self.error(line, cause))?;
+                    }
+                    if rows.columns.is_open(at) && !value.trim_matches(' ').is_empty() {
+                        let seen = Seen::of(value, self.options.notation);
+                        let is_number =
+                            !matches!(seen, Seen::Text | Seen::Boolean) || looks_like_number(value);
+                        rows.columns.tallies[at].add(value, is_number);
+                        rows.columns.add(at, seen, self.witness(value, line));
                     }
                 }
+            } else if fields.is_empty_row(record.as_bytes(), found.width) {
+                (rows.has_empty, rows.first_empty) = (true, rows.first_empty.or(line));
             }
             let lines = memchr::memchr_iter(b'\n', record.as_bytes()).count() as u64;
             line = line.map(|line| line + lines);
@@ -277,19 +314,22 @@ impl Looking<'_> {
         columns: &mut Columns,
         is_whole: bool,
     ) -> Result<(), Error> {
-        let mut line = 1;
+        let lines = |data: &[u8]| memchr::memchr_iter(b'\n', data).count() as u64;
+        let (mut line, mut brackets, mut chosen) = (1, Brackets::default(), vec![]);
         loop {
             let (from, to) = match json::next(text.data(), text.has_ended && is_whole, arrangement) {
                 Next::Value(from, to) => (from, to),
-                Next::End => return Ok(()),
+                Next::End => {
+                    return brackets.pass(text.data(), true).map_err(|cause| self.error(line, cause));
+                }
                 Next::Incomplete if text.has_ended => return Ok(()),
                 Next::Incomplete => {
                     text.fill().map_err(|error| self.error(None, error))?;
                     continue;
                 }
             };
-            let lines = |data: &[u8]| memchr::memchr_iter(b'\n', data).count() as u64;
             line += lines(&text.data()[..from]);
+            brackets.pass(&text.data()[..from], false).map_err(|cause| self.error(line, cause))?;
             let object = utf8(&text.data()[from..to]).map_err(|cause| self.error(line, cause))?;
             let members = json::members(object).map_err(|error| {
                 let at = line + error.line().saturating_sub(1) as u64;
@@ -297,9 +337,20 @@ impl Looking<'_> {
             })?;
             for (name, value) in &members {
                 let at = columns.position(name);
-                if !columns.all[at].seen.is_settled() {
-                    let seen = json::seen(value.get()).map_err(|error| self.error(line, error))?;
-                    columns.add(at, seen, self.witness(value.get(), Some(line)));
+                if at == chosen.len() {
+                    chosen.push(self.chosen(declared::type_of(self.options, name)));
+                }
+                if let Some(chosen) = &mut chosen[at] {
+                    chosen.check(value, Column::push_json).map_err(|cause| self.error(line, cause))?;
+                }
+                if columns.is_open(at) {
+                    let seen = json::seen(value).map_err(|error| self.error(line, error))?;
+                    match Token::of(value) {
+                        Token::Null => {}
+                        Token::Text(text) => columns.tallies[at].add(value, looks_like_number(&text)),
+                        token => columns.tallies[at].add(value, matches!(token, Token::Number)),
+                    }
+                    columns.add(at, seen, self.witness(value, Some(line)));
                 }
             }
             line += lines(object.as_bytes());
@@ -308,16 +359,25 @@ impl Looking<'_> {
     }
 }
 
+/// What the rows of a CSV file have shown.
+#[derive(Default)]
+struct Rows {
+    columns: Columns,
+    /// Whether one has no value.
+    has_empty: bool,
+    first_empty: Option<u64>,
+}
+
 /// A type that the user chose for a column.
 struct Chosen {
-    seen: Seen,
-    notation: Notation,
+    name: String,
+    column: Column,
 }
 
 impl Chosen {
-    fn check(&self, value: &str) -> Result<(), String> {
-        let fits = Column::new(&self.seen, self.notation, true).push(value);
-        if fits { Ok(()) } else { Err(format!("{value:?} is no {}", self.seen.type_name())) }
+    fn check(&mut self, value: &str, push: fn(&mut Column, &str) -> bool) -> Result<(), String> {
+        let fits = push(&mut self.column, value) && self.column.finish().is_ok();
+        if fits { Ok(()) } else { Err(format!("{} is no {}", quoted(value), self.name)) }
     }
 }
 

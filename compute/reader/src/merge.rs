@@ -7,11 +7,15 @@ use crate::dialect::unnamed;
 use crate::layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
 use crate::options::Options;
 use crate::seen::Seen;
+use crate::tally::Tally;
+use crate::{declared, given, partition};
 
 /// Names, types and the values that made them so.
 #[derive(Default)]
 pub struct Columns {
     pub all: Vec<ColumnLayout>,
+    /// One for each column.
+    pub tallies: Vec<Tally>,
     /// Where a column is, by its name.
     known: HashMap<String, usize>,
 }
@@ -22,9 +26,20 @@ impl Columns {
         if let Some(at) = self.known.get(name) {
             return *at;
         }
-        self.all.push(ColumnLayout { name: name.to_owned(), seen: Seen::Nothing, witness: None });
+        self.all.push(ColumnLayout {
+            name: name.to_owned(),
+            seen: Seen::Nothing,
+            witness: None,
+            has_numbers_as_text: false,
+        });
+        self.tallies.push(Tally::default());
         self.known.insert(name.to_owned(), self.all.len() - 1);
         self.all.len() - 1
+    }
+
+    /// Whether more values of a column can tell anything.
+    pub fn is_open(&self, at: usize) -> bool {
+        !self.all[at].seen.is_settled() || !self.tallies[at].has_enough()
     }
 
     pub fn add(&mut self, at: usize, seen: Seen, witness: impl FnOnce() -> Option<Witness>) {
@@ -42,12 +57,61 @@ impl Columns {
     }
 
     /// The name that a column of another file has here: `ID` is `Id`, unless that file has several such names.
-    fn name_of(&self, name: &str, others: &[ColumnLayout]) -> Option<String> {
+    fn name_of(&self, name: &str, others: &[ColumnLayout]) -> String {
         let is_same = |column: &&ColumnLayout| column.name.eq_ignore_ascii_case(name);
         if self.known.contains_key(name) || others.iter().filter(is_same).count() > 1 {
-            return None;
+            return name.to_owned();
         }
-        self.all.iter().find(is_same).map(|column| column.name.clone())
+        self.all.iter().find(is_same).map_or(name, |column| &column.name).to_owned()
+    }
+
+    /// Adds the columns of a file, and returns where each of them is.
+    fn add_file(&mut self, look: &Look) -> Result<Vec<Option<usize>>, Error> {
+        let Columns { all: columns, tallies, .. } = &look.columns;
+        let names: Vec<String> = columns.iter().map(|column| self.name_of(&column.name, columns)).collect();
+        let mut places = vec![];
+        for (at, (column, name)) in columns.iter().zip(names).enumerate() {
+            let is_needed =
+                look.nameless.is_some() || column.seen != Seen::Nothing || column.name != unnamed(at);
+            let place = is_needed.then(|| self.position(&name));
+            if let Some(place) = place {
+                check_types(&self.all[place], column, &look.file.path)?;
+                self.add(place, column.seen.clone(), || column.witness.clone());
+                self.tallies[place].merge(&tallies[at]);
+            }
+            places.push(place);
+        }
+        Ok(places)
+    }
+
+    /// Adds the columns that the folders of a file give. One that the file has itself keeps its own values.
+    fn add_folders(&mut self, file: &mut FileLayout, own: &[Option<usize>], options: &Options) {
+        for (name, value) in partition::values(&file.path, options.root.as_deref()) {
+            let place = match &options.columns[..] {
+                [] => Some(self.position(&self.name_of(&name, &[]))),
+                columns => declared::by_name(columns, &name),
+            };
+            let Some(place) = place.filter(|place| !own.contains(&Some(*place))) else { continue };
+            if options.columns.is_empty() && !value.is_empty() {
+                let seen = Seen::of(&value, options.notation);
+                self.tallies[place].add(&value, seen != Seen::Text);
+                self.add(place, seen, || {
+                    Some(Witness { value: value.clone(), path: file.path.clone(), line: None })
+                });
+            }
+            file.constants.push((place, value));
+        }
+    }
+}
+
+/// Text can hold any value of a file of text, but not any of a Parquet file.
+fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<(), Error> {
+    match (&known.seen, &new.seen, &known.witness) {
+        (Seen::Given(a), Seen::Given(b), Some(witness)) if given::unite(&a.0, &b.0).is_none() => {
+            let cause = format!("{} is {}, but {} in {}", new.name, b.0, a.0, witness.path.display());
+            Err(Error::new(path, None, cause))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -62,37 +126,82 @@ pub struct Look {
 /// Brings the columns of all files together by name.
 ///
 /// # Errors
-/// A file has none of the names of the others, or without names another number of columns.
-pub fn merge(looks: Vec<Look>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
+/// A file has none of the names of the others, or without names another number of columns; or no type holds a column of all files.
+pub fn merge(mut looks: Vec<Look>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
+    let is_declared = !options.columns.is_empty();
     let header = looks.iter().find(|look| look.nameless.is_none() && !look.columns.all.is_empty());
-    let header = header.map(|look| {
+    let header = header.filter(|_| !is_declared).map(|look| {
         let names: Vec<String> = look.columns.all.iter().map(|column| column.name.clone()).collect();
         (look.file.path.clone(), names)
     });
-    let (mut table, mut files) = (Columns::default(), vec![]);
-    for Look { mut file, columns: Columns { all: mut columns, .. }, nameless } in looks {
+    let mut table = Columns::default();
+    for (name, seen) in &options.columns {
+        let at = table.position(name);
+        table.all[at].seen = seen.clone();
+    }
+    let mut all_places = vec![];
+    for look in &mut looks {
         if let Some(header) = &header {
-            take_names(&file, &mut columns, nameless, header)?;
+            take_names(&look.file, &mut look.columns.all, look.nameless, header)?;
         }
-        let renamed: Vec<_> = columns.iter().map(|column| table.name_of(&column.name, &columns)).collect();
-        let mut positions = vec![];
-        for (at, (column, renamed)) in columns.into_iter().zip(renamed).enumerate() {
-            let is_needed = nameless.is_some() || column.seen != Seen::Nothing || column.name != unnamed(at);
-            let is_csv = matches!(file.form, Form::Csv { .. });
-            let name = renamed.filter(|_| is_csv).unwrap_or(column.name);
-            let position = is_needed.then(|| table.position(&name));
-            if let Some(position) = position {
-                table.add(position, column.seen, || column.witness);
+        all_places.push(if is_declared { declared_places(look, options)? } else { table.add_file(look)? });
+    }
+    let mut files = vec![];
+    for (Look { mut file, columns: own, .. }, places) in looks.into_iter().zip(all_places) {
+        table.add_folders(&mut file, &places, options);
+        match &mut file.form {
+            Form::Csv { columns, .. } | Form::Parquet { columns, .. } => *columns = places,
+            Form::Json(_) => {
+                let named =
+                    own.all.into_iter().zip(places).filter_map(|(column, place)| Some((column.name, place?)));
+                file.aliases = named.filter(|(name, place)| table.all[*place].name != *name).collect();
             }
-            positions.push(position);
-        }
-        if let Form::Csv { columns, .. } = &mut file.form {
-            *columns = positions;
+            Form::Lines => {}
         }
         files.push(file);
     }
-    let columns = with_types(table.all, &files, options)?;
-    Ok(Layout { files, columns, notation: options.notation, is_complete })
+    let mut columns = with_types(table.all, &files, options)?;
+    for (column, tally) in columns.iter_mut().zip(&table.tallies) {
+        let is_guessed = column.witness.is_some() && !options.is_text;
+        column.has_numbers_as_text =
+            is_guessed && column.seen.data_type().is_string() && tally.has_mostly_numbers();
+    }
+    let keeps_empty_rows = options.keeps_empty_rows;
+    Ok(Layout {
+        files,
+        columns,
+        notation: options.notation,
+        is_complete,
+        is_declared,
+        keeps_empty_rows,
+        left_out: vec![],
+    })
+}
+
+/// For each column of a file, the declared one.
+fn declared_places(look: &Look, options: &Options) -> Result<Vec<Option<usize>>, Error> {
+    let path = &look.file.path;
+    let names: Vec<&str> = look.columns.all.iter().map(|column| column.name.as_str()).collect();
+    if let Form::Csv { .. } = look.file.form {
+        let folders = partition::values(path, options.root.as_deref());
+        return declared::places(&options.columns, &names, &folders)
+            .map_err(|cause| Error::new(path, None, cause));
+    }
+    let place = |name: &&str| {
+        // Of `id` and `ID`, only one can be meant.
+        let is_meant =
+            |at: &usize| options.columns[*at].0 == *name || !names.contains(&options.columns[*at].0.as_str());
+        declared::by_name(&options.columns, name).filter(is_meant)
+    };
+    let places: Vec<Option<usize>> = names.iter().map(place).collect();
+    if !names.is_empty() && places.iter().all(Option::is_none) {
+        return Err(Error::new(
+            path,
+            None,
+            format!("it has none of the declared columns, but {}", names.join(", ")),
+        ));
+    }
+    Ok(places)
 }
 
 /// Checks that a file has names of the header, which is another file's. Without a header of its own, it gets them.

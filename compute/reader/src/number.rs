@@ -1,6 +1,6 @@
 //! Numbers as text: what must be kept of them, and their values.
 
-use std::cmp::{max, min};
+use std::cmp::max;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,18 +10,20 @@ use crate::options::Notation;
 pub const DECIMAL_DIGITS: u8 = 38;
 
 /// What some numbers need, so that none of them loses a digit or a zero. Merging takes the most of each.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Shape {
     /// The most digits before the point.
     pub whole: u8,
-    /// The least and the most digits behind the point, among numbers that have a point.
-    pub fraction: Option<(u8, u8)>,
+    /// The most digits behind the point, among numbers that have a point.
+    pub fraction: Option<u8>,
     /// One ends with a zero that a floating-point number would not show, as 5.50 does.
     pub has_zeros: bool,
-    /// One is written like 1e9.
-    pub has_exponent: bool,
+    /// One is written as only floating-point numbers are: 1e9, NaN, inf.
+    pub is_floating: bool,
     /// One has more digits than a floating-point number keeps.
     pub is_precise: bool,
+    /// One has more than any program prints of a floating-point number, so it must not be rounded.
+    pub is_exact: bool,
     /// One is not within the range of `i64`.
     pub is_large: bool,
 }
@@ -30,11 +32,13 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum NumberType {
     Int64,
-    Float64,
-    /// With so many digits behind the point. `is_uniform`: a number with a point must have all of them.
+    /// `is_final`: no decimal could take its place, so a number may have zeros at its end.
+    Float64 {
+        is_final: bool,
+    },
+    /// With so many digits behind the point.
     Decimal {
         scale: u8,
-        is_uniform: bool,
     },
     /// None does.
     Text,
@@ -42,32 +46,29 @@ pub enum NumberType {
 
 impl Shape {
     pub fn merge(self, other: Self) -> Self {
-        let fraction = match (self.fraction, other.fraction) {
-            (Some((least, most)), Some((less, more))) => Some((min(least, less), max(most, more))),
-            (fraction, None) | (None, fraction) => fraction,
-        };
         Shape {
             whole: max(self.whole, other.whole),
-            fraction,
+            fraction: max(self.fraction, other.fraction),
             has_zeros: self.has_zeros || other.has_zeros,
-            has_exponent: self.has_exponent || other.has_exponent,
+            is_floating: self.is_floating || other.is_floating,
             is_precise: self.is_precise || other.is_precise,
+            is_exact: self.is_exact || other.is_exact,
             is_large: self.is_large || other.is_large,
         }
     }
 
     pub fn number_type(&self) -> NumberType {
-        let (least, most) = self.fraction.unwrap_or_default();
-        let fits = self.whole + most <= DECIMAL_DIGITS;
+        let scale = self.fraction.unwrap_or_default();
+        let is_decimal = !self.is_floating && self.whole + scale <= DECIMAL_DIGITS;
         match self {
-            _ if self.has_exponent && (self.is_precise || self.has_zeros) => NumberType::Text,
-            _ if self.has_exponent => NumberType::Float64,
+            Shape { is_exact: true, .. } if !is_decimal => NumberType::Text,
+            Shape { fraction: None, is_floating: false, .. } if !is_decimal => NumberType::Text,
+            _ if !is_decimal => NumberType::Float64 { is_final: true },
             Shape { fraction: None, is_large: false, .. } => NumberType::Int64,
-            Shape { fraction: Some(_), has_zeros: false, is_precise: false, .. } => NumberType::Float64,
-            // 1.9 and 1.10 are versions of something: as numbers, 1.10 would be less.
-            _ if self.has_zeros && least != most => NumberType::Text,
-            _ if fits => NumberType::Decimal { scale: most, is_uniform: self.has_zeros },
-            _ => NumberType::Text,
+            Shape { fraction: Some(_), has_zeros: false, is_precise: false, .. } => {
+                NumberType::Float64 { is_final: false }
+            }
+            _ => NumberType::Decimal { scale },
         }
     }
 }
@@ -80,7 +81,7 @@ struct Parts<'a> {
     has_exponent: bool,
 }
 
-/// None if it is no number, or one that would change: 007, -0, +5.
+/// None if it is no number, or one that would change: 007, +5.
 fn parts(text: &[u8]) -> Option<Parts<'_>> {
     let (is_negative, rest) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -104,33 +105,40 @@ fn parts(text: &[u8]) -> Option<Parts<'_>> {
     }
     let has_leading_zero = whole.len() > 1 && whole[0] == b'0';
     let digits = whole.len() + fraction.map_or(0, <[u8]>::len);
-    let is_negative_zero = is_negative && whole == b"0" && fraction.is_none();
-    let is_number = digits > 0 && digits < 100 && !has_leading_zero && !is_negative_zero;
+    let is_number = digits > 0 && digits < 100 && !has_leading_zero;
     is_number.then_some(Parts { is_negative, whole, fraction, has_exponent })
 }
 
-/// The shape of a number with a decimal point. None if the text is none.
+/// Whether a text is NaN or infinity, as programs print them.
+pub fn is_not_finite(text: &str) -> bool {
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    matches!(unsigned, "NaN" | "nan" | "NAN" | "inf" | "Inf" | "INF" | "Infinity" | "infinity")
+}
+
+/// The shape of a number with a decimal point. None if the text is none, or beyond the range of floating-point numbers.
 pub fn shape(text: &str) -> Option<Shape> {
-    let Parts { whole, fraction, has_exponent, .. } = parts(text.as_bytes())?;
-    let length = fraction.map(|digits| digits.len().max(1) as u8);
+    /// So many digits tell any two floating-point numbers apart.
+    const FLOAT_DIGITS: usize = 17;
+    let floating = Shape { is_floating: true, ..Shape::default() };
+    let Some(Parts { whole, fraction, has_exponent, .. }) = parts(text.as_bytes()) else {
+        return is_not_finite(text).then_some(floating);
+    };
+    let is_zero = |digit: &&u8| **digit == b'0';
+    let behind = fraction.unwrap_or_default();
+    let digits = || whole.iter().chain(behind).skip_while(is_zero).count();
     if has_exponent {
-        // Whoever writes so has floating-point numbers.
-        let is_finite = text.parse::<f64>().ok()?.is_finite();
-        return is_finite.then_some(Shape {
-            whole: whole.len() as u8,
-            fraction: None,
-            has_zeros: false,
-            has_exponent,
-            is_precise: false,
-            is_large: false,
-        });
+        let value: f64 = text.parse().ok()?;
+        return (value.is_finite() && (value != 0.0 || digits() == 0)).then_some(floating);
     }
+    let zeros = behind.iter().rev().take_while(is_zero).count();
+    let is_precise = whole.len() + behind.len() > 15 && !is_kept_by_float(text);
     Some(Shape {
         whole: whole.len() as u8,
-        fraction: length.map(|length| (length, length)),
-        has_zeros: fraction.is_some_and(|digits| digits.len() > 1 && digits.ends_with(b"0")),
-        has_exponent,
-        is_precise: whole.len() + fraction.map_or(0, <[u8]>::len) > 15 && !is_kept_by_float(text),
+        fraction: fraction.map(|digits| digits.len().max(1) as u8),
+        has_zeros: behind.len() > 1 && zeros > 0,
+        is_floating: false,
+        is_precise,
+        is_exact: is_precise && (zeros == behind.len() || digits() > FLOAT_DIGITS + zeros),
         is_large: fraction.is_none() && whole.len() > 18 && text.parse::<i64>().is_err(),
     })
 }
@@ -154,7 +162,7 @@ pub fn int64(text: &str) -> Option<i64> {
     };
     match digits {
         [] => None,
-        [b'0'] => (!is_negative).then_some(0),
+        [b'0'] => Some(0),
         [b'0', ..] => None,
         _ if digits.len() > 18 => text.parse().ok().filter(|_| digits[0] != b'+'),
         _ => {
@@ -171,10 +179,10 @@ pub fn int64(text: &str) -> Option<i64> {
     }
 }
 
-/// A number that a floating-point number holds as it is written.
+/// A number of a column whose type is [`NumberType::Float64`].
 #[inline]
-pub fn float64(text: &str) -> Option<f64> {
-    short_float(text.as_bytes()).or_else(|| long_float(text))
+pub fn float64(text: &str, is_final: bool) -> Option<f64> {
+    short_float(text.as_bytes()).or_else(|| long_float(text, is_final))
 }
 
 /// Up to 15 digits: both the digits and the power of ten are exact, so their quotient is the nearest number.
@@ -206,27 +214,25 @@ fn short_float(text: &[u8]) -> Option<f64> {
     is_plain.then_some(if is_negative { -value } else { value })
 }
 
-fn long_float(text: &str) -> Option<f64> {
+fn long_float(text: &str, is_final: bool) -> Option<f64> {
     let shape = shape(text)?;
-    let is_kept = !shape.has_zeros && !shape.is_precise;
-    is_kept.then(|| text.parse().ok()).flatten()
+    let fits = if is_final { !shape.is_exact } else { !shape.has_zeros && !shape.is_precise };
+    // The sign that C prints before some NaNs would sort them before all numbers.
+    let value = text.parse().ok().filter(|_| fits);
+    value.map(|value: f64| if value.is_nan() { f64::NAN } else { value })
 }
 
 /// A number as a multiple of 10^-`scale`.
-pub fn decimal(text: &str, scale: u8, is_uniform: bool) -> Option<i128> {
+pub fn decimal(text: &str, scale: u8) -> Option<i128> {
     let Parts { is_negative, whole, fraction, has_exponent } = parts(text.as_bytes())?;
-    let length = fraction.map_or(0, <[u8]>::len);
-    let has_scale = match fraction {
-        Some(digits) if is_uniform => digits.len() == usize::from(scale),
-        Some(digits) => digits.len() <= usize::from(scale) && !(digits.len() > 1 && digits.ends_with(b"0")),
-        None => true,
-    };
-    if has_exponent || !has_scale || whole.len() + usize::from(scale) > usize::from(DECIMAL_DIGITS) {
+    let fraction = fraction.unwrap_or_default();
+    let missing = usize::from(scale).checked_sub(fraction.len())?;
+    if has_exponent || whole.len() + usize::from(scale) > usize::from(DECIMAL_DIGITS) {
         return None;
     }
-    let digits = whole.iter().chain(fraction.unwrap_or_default());
-    let value = digits.fold(0i128, |value, digit| value * 10 + i128::from(digit - b'0'));
-    let value = value * 10i128.pow(u32::from(scale) - length as u32);
+    let value =
+        whole.iter().chain(fraction).fold(0i128, |value, digit| value * 10 + i128::from(digit - b'0'));
+    let value = value * 10i128.pow(missing as u32);
     Some(if is_negative { -value } else { value })
 }
 

@@ -22,7 +22,8 @@ const MAGIC: [(&[u8], Compression); 3] = [
 ];
 
 /// What is no text, by its first bytes.
-const OTHERS: [(&[u8], &str); 4] = [
+const OTHERS: [(&[u8], &str); 5] = [
+    (b"PAR1\x15", "this is a Parquet file: read it with the option format=parquet"),
     (b"PK\x03\x04", "this is a workbook or another ZIP archive: save the sheet as CSV, or unpack it"),
     (b"\xd0\xcf\x11\xe0", "this is a workbook of Excel: save the sheet as CSV"),
     (b"%PDF", "this is a PDF, not a table"),
@@ -68,6 +69,17 @@ impl Coding {
         let encoding = if mark > 0 { found } else { given.unwrap_or(found) };
         let encoding = (encoding != UTF_8).then(|| encoding.name().to_owned());
         Ok(Coding { compression, encoding, has_mark: mark > 0 })
+    }
+
+    /// Whether a file begins with something other than text.
+    pub fn is_binary(path: &Path) -> bool {
+        let mut head = vec![];
+        let read =
+            Self::detect(path, None).and_then(|coding| coding.open(path)?.take(4096).read_to_end(&mut head));
+        match read {
+            Ok(_) => head.contains(&0),
+            Err(error) => OTHERS.iter().any(|(_, cause)| error.to_string() == *cause),
+        }
     }
 
     /// Whether the file's bytes are those of its text, so that it can be read from any of them.

@@ -1,6 +1,7 @@
 //! What a reader is told, so that it need not find it out.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +57,16 @@ pub struct Options {
     pub types: BTreeMap<String, Seen>,
     /// All values as they are written, as text.
     pub is_text: bool,
+    /// Whether a row with nothing but separators is a row of nulls. Otherwise it is left out.
+    pub keeps_empty_rows: bool,
+    /// Whether the files of a Delta Lake, Iceberg or Hudi table are read, although they include replaced rows.
+    pub ignores_table_log: bool,
+    /// All columns of the table, if they are declared.
+    pub columns: Vec<(String, Seen)>,
+    /// Below this folder, a name such as `year=2026` gives a column.
+    pub root: Option<PathBuf>,
+    /// Whether text in Parquet files becomes `Utf8View`.
+    pub has_views: bool,
 }
 
 impl Options {
@@ -84,6 +95,10 @@ impl Options {
                 let known = known.ok_or_else(|| format!("there is no encoding {value}"))?;
                 self.encoding = Some(known.name().to_owned());
             }
+            "empty-rows" => self.keeps_empty_rows = choice(name, value, &[("keep", true), ("skip", false)])?,
+            "table-log" => {
+                self.ignores_table_log = choice(name, value, &[("ignore", true), ("refuse", false)])?
+            }
             "decimal" => {
                 self.notation.has_decimal_comma = choice(name, value, &[(",", true), (".", false)])?;
             }
@@ -94,8 +109,8 @@ impl Options {
             }
             _ => {
                 return Err(format!(
-                    "there is no option {name}: comment, dates, decimal, encoding, escape, format, header, quote, separator, skip, \
-                     type.COLUMN"
+                    "there is no option {name}: comment, dates, decimal, empty-rows, encoding, escape, format, header, quote, \
+                     separator, skip, table-log, type.COLUMN"
                 ));
             }
         }

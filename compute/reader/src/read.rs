@@ -8,10 +8,10 @@ use arrow::datatypes::SchemaRef;
 
 use crate::column::Column;
 use crate::cut::Split;
-use crate::json::{self, Next};
+use crate::json::{self, Brackets, Next};
 use crate::layout::{Error, FileLayout, Form, Layout};
 use crate::look::{check_width, utf8};
-use crate::options::Notation;
+use crate::parquet::Batches;
 use crate::records::{Buffer, Dialect, Fields};
 
 /// A batch ends at this many bytes of text, so that long records do not pile up.
@@ -29,6 +29,10 @@ pub struct Reader {
     /// The columns that are wanted, each with its place in the table.
     columns: Vec<(usize, Column)>,
     part: Option<Part>,
+    /// The file that was opened last.
+    file: usize,
+    /// Does all the reading if the files are Parquet.
+    parquet: Option<Batches>,
 }
 
 /// The split that is being read.
@@ -38,6 +42,7 @@ struct Part {
     fields: Fields,
     /// For each field of a CSV file, its place among the columns of the reader.
     places: Vec<Place>,
+    brackets: Brackets,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -53,15 +58,25 @@ impl Reader {
         let schema = Arc::new(
             layout.schema().project(projection).unwrap_or_else(|_| layout.schema().as_ref().clone()),
         );
-        let is_json = layout.files.iter().any(|file| matches!(file.form, Form::Json(_)));
-        let notation = if is_json { Notation::default() } else { layout.notation };
         let column = |&at: &usize| {
             let column = &layout.columns[at];
             let is_chosen = column.witness.is_none();
-            (at, Column::new(&column.seen, notation, is_chosen))
+            (at, Column::new(&column.seen, layout.notation, is_chosen))
         };
         let columns = projection.iter().map(column).collect();
-        Reader { layout, splits: splits.into_iter(), schema, batch_rows, columns, part: None }
+        let is_parquet = layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }));
+        let parquet = is_parquet
+            .then(|| Batches::new(layout.clone(), splits.clone(), projection, schema.clone(), batch_rows));
+        Reader {
+            layout,
+            splits: splits.into_iter(),
+            schema,
+            batch_rows,
+            columns,
+            part: None,
+            file: 0,
+            parquet,
+        }
     }
 
     pub fn schema(&self) -> SchemaRef {
@@ -75,11 +90,12 @@ impl Reader {
             Some(place) => Place::Column(place),
             None => Place::NotWanted,
         };
+        let unknown = if self.layout.is_declared { Place::NotWanted } else { Place::Nowhere };
         let (start, places) = match &file.form {
             Form::Csv { start, columns, .. } => {
-                (*start, columns.iter().map(|at| at.map_or(Place::Nowhere, place)).collect())
+                (*start, columns.iter().map(|at| at.map_or(unknown, place)).collect())
             }
-            Form::Json(_) | Form::Lines => (0, vec![]),
+            _ => (0, vec![]),
         };
         let mut text = if file.coding.is_plain() {
             let mark = file.coding.mark_bytes();
@@ -91,14 +107,22 @@ impl Reader {
         if !file.coding.is_plain() {
             std::io::copy(&mut text.by_ref().take(start), &mut std::io::sink()).map_err(failed)?;
         }
-        Ok(Part { file: split.file, text: Buffer::new(text), fields: Fields::default(), places })
+        Ok(Part {
+            file: split.file,
+            text: Buffer::new(text),
+            fields: Fields::default(),
+            places,
+            brackets: Brackets::default(),
+        })
     }
 
     fn finish(&mut self, rows: usize) -> Result<RecordBatch, Error> {
-        let columns: Vec<ArrayRef> = self.columns.iter_mut().map(|(_, column)| column.finish()).collect();
+        let columns: Result<Vec<ArrayRef>, _> =
+            self.columns.iter_mut().map(|(_, column)| column.finish()).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)
-            .map_err(|error| Error::new(&self.layout.files[0].path, None, error))
+        columns
+            .and_then(|columns| RecordBatch::try_new_with_options(self.schema.clone(), columns, &options))
+            .map_err(|error| Error::new(&self.layout.files[self.file].path, None, error))
     }
 
     /// Appends records until a batch is full or the splits end, and returns how many.
@@ -107,18 +131,20 @@ impl Reader {
         while rows < self.batch_rows && bytes < BATCH_BYTES {
             if self.part.is_none() {
                 let Some(split) = self.splits.next() else { break };
-                self.part = Some(self.open(split)?);
+                (self.part, self.file) = (Some(self.open(split)?), split.file);
             }
             let Some(part) = &mut self.part else { break };
             let before = part.text.consumed;
             let wanted = Wanted { rows: self.batch_rows - rows, consumed: before + BATCH_BYTES - bytes };
             let read = match &self.layout.files[part.file].form {
                 Form::Csv { dialect, .. } => part.csv(*dialect, &self.layout, &mut self.columns, wanted)?,
-                Form::Json(_) | Form::Lines => part.values(&self.layout, &mut self.columns, wanted)?,
+                _ => part.values(&self.layout, &mut self.columns, wanted)?,
             };
             rows += read;
             bytes += part.text.consumed - before;
             if part.text.has_ended && part.text.data().is_empty() {
+                let path = &self.layout.files[part.file].path;
+                part.brackets.pass(&[], true).map_err(|cause| Error::new(path, None, cause))?;
                 self.part = None;
             }
         }
@@ -137,6 +163,9 @@ impl Iterator for Reader {
     type Item = Result<RecordBatch, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if let Some(parquet) = &mut self.parquet {
+            return parquet.next().transpose();
+        }
         match self.fill() {
             Ok(0) => None,
             Ok(rows) => Some(self.finish(rows)),
@@ -154,11 +183,11 @@ impl Part {
         columns: &mut [(usize, Column)],
         wanted: Wanted,
     ) -> Result<usize, Error> {
-        let rows = self.records(dialect, &layout.files[self.file], columns, wanted)?;
-        for (at, (_, column)) in columns.iter_mut().enumerate() {
-            if !self.places.contains(&Place::Column(at)) {
-                // The file does not have it.
-                (0..rows).for_each(|_| column.push_null());
+        let (file, rows) = (&layout.files[self.file], self.records(dialect, layout, columns, wanted)?);
+        for (place, (at, column)) in columns.iter_mut().enumerate() {
+            if !self.places.contains(&Place::Column(place)) {
+                let pushed = (0..rows).try_for_each(|_| push_missing(file, *at, column));
+                pushed.map_err(|cause| Error::new(&file.path, None, cause))?;
             }
         }
         Ok(rows)
@@ -167,10 +196,11 @@ impl Part {
     fn records(
         &mut self,
         dialect: Dialect,
-        file: &FileLayout,
+        layout: &Layout,
         columns: &mut [(usize, Column)],
         wanted: Wanted,
     ) -> Result<usize, Error> {
+        let file = &layout.files[self.file];
         let failed = |cause: String| Error::new(&file.path, None, cause);
         let mut rows = 0;
         while rows < wanted.rows && self.text.consumed < wanted.consumed {
@@ -197,6 +227,18 @@ impl Part {
                     }
                 }
                 rows += 1;
+            } else if self.fields.is_empty_row(&self.text.data()[..length], self.places.len()) {
+                if layout.keeps_empty_rows {
+                    for place in &self.places {
+                        if let Place::Column(place) = place {
+                            columns[*place].1.push_null();
+                        }
+                    }
+                    rows += 1;
+                } else if !file.has_empty_rows {
+                    // A look at all of the file warns of it.
+                    return Err(failed("a row has no value".into()));
+                }
             }
             self.text.consume(length);
         }
@@ -222,6 +264,7 @@ impl Part {
             let (from, to) = match next {
                 Next::Value(from, to) => (from, to),
                 Next::End => {
+                    self.brackets.pass(data, true).map_err(|cause| failed(cause.into()))?;
                     self.text.consume(data.len());
                     return Ok(rows);
                 }
@@ -230,12 +273,18 @@ impl Part {
                     continue;
                 }
             };
+            self.brackets.pass(&data[..from], false).map_err(|cause| failed(cause.into()))?;
             let value = utf8(&data[from..to]).map_err(failed)?;
             match file.form {
-                Form::Json(_) => push_object(value, layout, columns).map_err(failed)?,
+                Form::Json(_) => push_object(value, layout, file, columns).map_err(failed)?,
                 _ => {
                     let line = value.strip_suffix('\n').map(|line| line.strip_suffix('\r').unwrap_or(line));
-                    columns.iter_mut().for_each(|(_, column)| column.push_text(line.unwrap_or(value)));
+                    for (at, column) in columns.iter_mut() {
+                        match at {
+                            0 => column.push_text(line.unwrap_or(value)),
+                            _ => push_missing(file, *at, column).map_err(failed)?,
+                        }
+                    }
                 }
             }
             rows += 1;
@@ -255,7 +304,22 @@ fn next_line(data: &[u8], is_last: bool) -> Next {
     }
 }
 
-fn push_object(object: &str, layout: &Layout, columns: &mut [(usize, Column)]) -> Result<(), String> {
+/// Appends the value of a column that a record does not have: that of the file's folder, or a null.
+fn push_missing(file: &FileLayout, at: usize, column: &mut Column) -> Result<(), String> {
+    let value = file.constant(at).unwrap_or_default();
+    if column.push(value) {
+        Ok(())
+    } else {
+        Err(format!("{value:?} in the name of its folder does not fit its column"))
+    }
+}
+
+fn push_object(
+    object: &str,
+    layout: &Layout,
+    file: &FileLayout,
+    columns: &mut [(usize, Column)],
+) -> Result<(), String> {
     let members = json::members(object).map_err(|error| json::cause(&error))?;
     // For each column of the table, its value.
     let mut values = vec![None; layout.columns.len()];
@@ -263,9 +327,17 @@ fn push_object(object: &str, layout: &Layout, columns: &mut [(usize, Column)]) -
         // Most objects have the same members in the same order.
         let is_here = |column: &usize| layout.columns.get(*column).is_some_and(|column| column.name == *name);
         let column = Some(at).filter(is_here).or_else(|| (0..values.len()).find(is_here));
-        match column {
-            Some(column) => values[column] = Some(value.get()),
-            None if value.get() == "null" => {}
+        let alias = || file.aliases.iter().find(|(alias, _)| alias == name).map(|(_, column)| *column);
+        let declared = || {
+            layout
+                .columns
+                .iter()
+                .position(|column| layout.is_declared && column.name.eq_ignore_ascii_case(name))
+        };
+        match column.or_else(alias) {
+            Some(column) => values[column] = Some(*value),
+            None if let Some(column) = declared() => values[column] = values[column].or(Some(*value)),
+            None if *value == "null" || layout.is_declared => {}
             None => return Err(format!("{name:?} is a new column")),
         }
     }
@@ -275,7 +347,7 @@ fn push_object(object: &str, layout: &Layout, columns: &mut [(usize, Column)]) -
                 return Err(format!("{value} does not fit the column {:?}", layout.columns[*at].name));
             }
             Some(_) => {}
-            None => column.push_null(),
+            None => push_missing(file, *at, column)?,
         }
     }
     Ok(())

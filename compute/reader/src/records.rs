@@ -82,6 +82,11 @@ impl Fields {
         let is_empty = self.ranges.iter().all(|(from, to, _)| from == to);
         is_empty && !self.has_quotes || width > 1 && self.len() == 1 && record.trim_ascii().is_empty()
     }
+
+    /// Whether a [blank](Fields::is_blank) record may be a row of nulls: it has separators, or a row needs none.
+    pub fn is_empty_row(&self, record: &[u8], width: usize) -> bool {
+        self.len() > 1 || width == 1 && record.trim_ascii().is_empty()
+    }
 }
 
 impl Dialect {

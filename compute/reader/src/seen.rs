@@ -7,6 +7,7 @@
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use serde::{Deserialize, Serialize};
 
+use crate::given::{self, Given};
 use crate::number::{self, NumberType, Shape};
 use crate::options::Notation;
 use crate::time::{self, Clock};
@@ -24,6 +25,10 @@ pub enum Seen {
     List(Box<Seen>),
     /// Fields in the order in which they were first seen.
     Object(Vec<(String, Seen)>),
+    /// Strings of JSON with times that have a zone. They are text unless their offsets differ, since text would then sort wrongly.
+    QuotedTime(Clock),
+    /// A type that a file stores, or that is declared.
+    Given(Given),
 }
 
 impl Seen {
@@ -41,6 +46,7 @@ impl Seen {
                 }
             }
             _ if is_boolean(text) => Seen::Boolean,
+            _ if number::is_not_finite(text) => number::shape(text).map_or(Seen::Text, Seen::Number),
             _ => Seen::Text,
         }
     }
@@ -50,27 +56,34 @@ impl Seen {
     /// # Errors
     /// There is no such type.
     pub fn named(name: &str) -> Result<Self, String> {
-        let integer = Shape {
-            whole: 18,
-            fraction: None,
-            has_zeros: false,
-            has_exponent: false,
-            is_precise: false,
-            is_large: false,
-        };
+        let integer = Shape { whole: 18, ..Shape::default() };
         Ok(match name.to_ascii_lowercase().as_str() {
             "text" | "varchar" | "string" => Seen::Text,
             "bigint" | "integer" | "int" => Seen::Number(integer),
-            "double" | "float" => Seen::Number(Shape { has_exponent: true, ..integer }),
+            "double" | "float" => Seen::Number(Shape { is_floating: true, ..integer }),
             "boolean" => Seen::Boolean,
             "date" => Seen::Date,
-            "timestamp" => Seen::Time(Clock { zone: None, digits: 6, is_far: false }),
+            "timestamp" => Seen::Time(Clock { digits: 6, ..Clock::default() }),
             _ => {
                 return Err(format!(
                     "there is no type {name}: text, bigint, double, boolean, date, timestamp"
                 ));
             }
         })
+    }
+
+    /// A column that is declared with a type of Arrow.
+    pub fn declared(data_type: &DataType) -> Self {
+        match data_type {
+            DataType::List(item) => Seen::List(Box::new(Seen::declared(item.data_type()))),
+            DataType::Struct(fields) => Seen::Object(
+                fields
+                    .iter()
+                    .map(|field| (field.name().clone(), Seen::declared(field.data_type())))
+                    .collect(),
+            ),
+            other => Seen::Given(Given(other.clone())),
+        }
     }
 
     pub fn merge(&mut self, other: Seen) {
@@ -80,6 +93,13 @@ impl Seen {
             (Seen::Date, Seen::Date) => Seen::Date,
             (Seen::Number(a), Seen::Number(b)) => Seen::Number(a.merge(b)),
             (Seen::Time(a), Seen::Time(b)) => a.merge(b).map_or(Seen::Text, Seen::Time),
+            (Seen::Date, Seen::Time(clock)) | (Seen::Time(clock), Seen::Date) if clock.zone.is_none() => {
+                Seen::Time(clock)
+            }
+            (Seen::QuotedTime(a), Seen::QuotedTime(b)) => a.merge(b).map_or(Seen::Text, Seen::QuotedTime),
+            (Seen::Given(a), b) | (b, Seen::Given(a)) => {
+                given::unite(&a.0, &b.data_type()).map_or(Seen::Text, |united| Seen::Given(Given(united)))
+            }
             (Seen::List(mut a), Seen::List(b)) => {
                 a.merge(*b);
                 Seen::List(a)
@@ -109,14 +129,14 @@ impl Seen {
             Seen::Boolean => DataType::Boolean,
             Seen::Number(shape) => match shape.number_type() {
                 NumberType::Int64 => DataType::Int64,
-                NumberType::Float64 => DataType::Float64,
-                NumberType::Decimal { scale, .. } => {
-                    DataType::Decimal128(number::DECIMAL_DIGITS, scale as i8)
-                }
+                NumberType::Float64 { .. } => DataType::Float64,
+                NumberType::Decimal { scale } => DataType::Decimal128(number::DECIMAL_DIGITS, scale as i8),
                 NumberType::Text => DataType::Utf8,
             },
             Seen::Date => DataType::Date32,
-            Seen::Time(clock) => {
+            Seen::Given(given) => given.0.clone(),
+            Seen::QuotedTime(clock) if !clock.has_offsets => DataType::Utf8,
+            Seen::Time(clock) | Seen::QuotedTime(clock) => {
                 let unit = if clock.has_nanoseconds() { TimeUnit::Nanosecond } else { TimeUnit::Microsecond };
                 DataType::Timestamp(unit, clock.zone_name().map(Into::into))
             }
@@ -130,7 +150,8 @@ impl Seen {
     /// The type as users know it.
     pub fn type_name(&self) -> String {
         match self.data_type() {
-            DataType::Utf8 => "text".into(),
+            text if text.is_string() => "text".into(),
+            DataType::Int32 => "integer".into(),
             DataType::Int64 => "bigint".into(),
             DataType::Float64 => "double".into(),
             DataType::Boolean => "boolean".into(),
@@ -142,13 +163,14 @@ impl Seen {
         }
     }
 
-    /// The same columns with nothing but text in them.
+    /// The same columns with text wherever a type was guessed.
     pub fn as_text(self) -> Self {
         match self {
             Seen::List(items) => Seen::List(Box::new(items.as_text())),
             Seen::Object(fields) => {
                 Seen::Object(fields.into_iter().map(|(name, seen)| (name, seen.as_text())).collect())
             }
+            Seen::Given(given) => Seen::Given(given),
             _ => Seen::Text,
         }
     }

@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 use crate::options::Dates;
 
 /// What some times have in common.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Clock {
     /// Minutes east of Greenwich. None if the times have no zone.
     pub zone: Option<i32>,
+    /// The times have different offsets, and `zone` is UTC.
+    pub has_offsets: bool,
     /// Digits of the second's fraction.
     pub digits: u8,
     /// One is out of the range of nanoseconds, which is from 1677 to 2262.
@@ -22,8 +24,12 @@ impl Clock {
     /// None if no type can hold both.
     pub fn merge(self, other: Self) -> Option<Self> {
         let digits = max(self.digits, other.digits);
-        let merged = Clock { zone: self.zone, digits, is_far: self.is_far || other.is_far };
-        (self.zone == other.zone && !(merged.is_far && merged.has_nanoseconds())).then_some(merged)
+        let has_offsets = self.has_offsets || other.has_offsets || self.zone != other.zone;
+        let zone = if has_offsets { Some(0) } else { self.zone };
+        let merged = Clock { zone, has_offsets, digits, is_far: self.is_far || other.is_far };
+        let fits =
+            self.zone.is_some() == other.zone.is_some() && !(merged.is_far && merged.has_nanoseconds());
+        fits.then_some(merged)
     }
 
     /// Whether microseconds are too few.
@@ -88,9 +94,9 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, Clock)> {
             rest = &after[digits..];
         }
     }
-    let zone = match rest {
+    let zone = match rest.trim_ascii_start() {
         [] => None,
-        b"Z" => Some(0),
+        b"Z" | b"UTC" => Some(0),
         [sign @ (b'+' | b'-'), hours @ ..] => {
             let (hours, minutes) = match hours {
                 [a, b] => (number(&[*a, *b])?, 0),
@@ -105,17 +111,27 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, Clock)> {
     let day = NaiveDate::from_num_days_from_ce_opt(day + 719_163)?;
     let time = NaiveTime::from_hms_nano_opt(hour, minute, second, nanoseconds)?;
     let time = NaiveDateTime::new(day, time);
-    let clock = Clock { zone, digits: digits as u8, is_far: !(1678..2262).contains(&time.year()) };
+    let clock = Clock {
+        zone,
+        has_offsets: false,
+        digits: digits as u8,
+        is_far: !(1678..2262).contains(&time.year()),
+    };
     clock.merge(clock).map(|clock| (time, clock))
 }
 
-/// A time in the unit of its clock, if it is one of that clock.
-pub fn ticks(text: &str, of: Clock) -> Option<i64> {
-    let (time, clock) = time(text)?;
-    if clock.zone != of.zone || clock.digits > if of.has_nanoseconds() { 9 } else { 6 } {
+/// A time in the unit of its clock, if it is one of that clock. Among times without a zone, a date is its midnight.
+pub fn ticks(text: &str, of: Clock, dates: Dates) -> Option<i64> {
+    let midnight = || {
+        let day = NaiveDate::from_num_days_from_ce_opt(date(text, dates)? + 719_163)?;
+        Some((day.and_time(NaiveTime::MIN), Clock::default()))
+    };
+    let (time, clock) = time(text).or_else(midnight)?;
+    let has_zone = clock.zone == of.zone || of.has_offsets && clock.zone.is_some();
+    if !has_zone || clock.digits > if of.has_nanoseconds() { 9 } else { 6 } {
         return None;
     }
-    let utc = time.and_utc().timestamp() - i64::from(of.zone.unwrap_or(0)) * 60;
+    let utc = time.and_utc().timestamp() - i64::from(clock.zone.unwrap_or(0)) * 60;
     let time = DateTime::from_timestamp(utc, time.and_utc().timestamp_subsec_nanos())?;
     if of.has_nanoseconds() { time.timestamp_nanos_opt() } else { Some(time.timestamp_micros()) }
 }

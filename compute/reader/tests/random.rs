@@ -20,7 +20,9 @@ impl Random {
     }
 }
 
-const SEEDS: [(Format, &[u8]); 5] = [
+const SEEDS: [(Format, &[u8]); 7] = [
+    (Format::Csv, b"Title,,\n# x\n\n# a,b,c\n,,\n1.50,NaN,x,\n"),
+    (Format::Json, b"{\"a\":NaN,\"b\":[-Infinity],\"c\":\"\\ud83d\",\"d\":\"2026-01-05T10:00Z\"}\n"),
     (Format::Csv, b"id,name,at\n1,\"a\"\"b\",2026-01-05\n-2.50,\"c\nd\",2026-01-05T10:00:00.5+01:00\n"),
     (Format::Csv, b"sep=;\r\nid;name\r\n007;\"x;y\"\r\n1e5;true\r\n"),
     (Format::Json, b"{\"a\":1,\"b\":[1,{\"c\":null}]}\n{\"a\":\"\\u00e9\",\"b\":{\"d\":2.5}}\n"),

@@ -1,10 +1,11 @@
-//! A bucket of a test's store, and a proxy before it that disturbs renames.
+//! A bucket of a test's store, and a proxy before it that disturbs requests.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use futures::TryStreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
@@ -23,6 +24,7 @@ const SECRET: &str = "quorate-dev-secret";
 pub struct Bucket {
     store: AmazonS3,
     runtime: Runtime,
+    endpoint: String,
 }
 
 impl Bucket {
@@ -30,27 +32,25 @@ impl Bucket {
     pub fn create(cluster: &mut Cluster) -> Self {
         let endpoint = format!("http://127.0.0.1:{}", cluster.s3_port);
         let (runtime, options) = (Runtime::new().unwrap(), ClientOptions::new().with_allow_http(true));
-        let mut request = HttpRequest::new(HttpRequestBody::empty());
-        *request.method_mut() = "PUT".parse().unwrap();
-        *request.uri_mut() = format!("{endpoint}/data").parse().unwrap();
-        let credential = AwsCredential { key_id: KEY.into(), secret_key: SECRET.into(), token: None };
-        AwsAuthorizer::new(&credential, "s3", "us-east-1").authorize(&mut request, None);
-        let client = ReqwestConnector::default().connect(&options).unwrap();
-        assert_eq!(runtime.block_on(client.execute(request)).unwrap().status(), 200);
-
+        put_empty(&runtime, &format!("{endpoint}/data"));
         let builder = AmazonS3Builder::new().with_endpoint(&endpoint).with_bucket_name("data");
         let builder = builder.with_access_key_id(KEY).with_secret_access_key(SECRET);
         cluster.variables.extend([
-            ("AWS_ENDPOINT_URL", endpoint),
+            ("AWS_ENDPOINT_URL", endpoint.clone()),
             ("AWS_ACCESS_KEY_ID", KEY.into()),
             ("AWS_SECRET_ACCESS_KEY", SECRET.into()),
         ]);
-        Bucket { store: builder.with_client_options(options).build().unwrap(), runtime }
+        Bucket { store: builder.with_client_options(options).build().unwrap(), runtime, endpoint }
     }
 
     pub fn put(&self, key: &str, content: impl AsRef<[u8]>) {
         let key = Path::parse(key).unwrap();
         self.runtime.block_on(self.store.put(&key, content.as_ref().to_vec().into())).unwrap();
+    }
+
+    /// An empty object with a key that is no path. The key is escaped as in a URL.
+    pub fn put_odd(&self, key: &str) {
+        put_empty(&self.runtime, &format!("{}/data/{key}", self.endpoint));
     }
 
     pub fn delete(&self, key: &str) {
@@ -75,6 +75,17 @@ impl Bucket {
     }
 }
 
+fn put_empty(runtime: &Runtime, url: &str) {
+    let mut request = HttpRequest::new(HttpRequestBody::empty());
+    *request.method_mut() = "PUT".parse().unwrap();
+    *request.uri_mut() = url.parse().unwrap();
+    request.headers_mut().insert("content-length", 0.into());
+    let credential = AwsCredential { key_id: KEY.into(), secret_key: SECRET.into(), token: None };
+    AwsAuthorizer::new(&credential, "s3", "us-east-1").authorize(&mut request, None);
+    let client = ReqwestConnector::default().connect(&ClientOptions::new().with_allow_http(true)).unwrap();
+    assert_eq!(runtime.block_on(client.execute(request)).unwrap().status(), 200);
+}
+
 /// What a proxy does to requests.
 #[derive(Clone, Copy)]
 pub enum Fault {
@@ -82,6 +93,12 @@ pub enum Fault {
     AnswersRenames(&'static str),
     /// The first request with this text takes effect, but its connection ends in place of an answer.
     LosesAnswerTo(&'static str),
+    /// Refuses renames, and answers each copy with a failure in the body of a 200.
+    FailsCopies,
+    /// Answers each listing with 403.
+    DeniesListings,
+    /// Answers each GET of an object with 503 until then.
+    IsBusyUntil(Instant),
 }
 
 /// Makes the cluster's commands reach S3 through a proxy. Returns whether the fault has occurred.
@@ -107,11 +124,24 @@ fn forward(mut client: TcpStream, port: u16, fault: Fault, has_occurred: &Atomic
     let mut buffer = vec![0; 1 << 16];
     while let length @ 1.. = client.read(&mut buffer)? {
         let text = String::from_utf8_lossy(&buffer[..length]);
+        let mut answer = |status: &str, body: &str| {
+            has_occurred.store(true, Ordering::SeqCst);
+            client.write_all(
+                format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes(),
+            )
+        };
         match fault {
-            Fault::AnswersRenames(status) if text.contains("?renameObject") => {
-                has_occurred.store(true, Ordering::SeqCst);
-                client.write_all(format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n").as_bytes())?;
+            Fault::FailsCopies if text.contains("?renameObject") => answer("501 Not Implemented", "")?,
+            Fault::FailsCopies if text.contains("x-amz-copy-source:") => {
+                answer("200 OK", "<Error><Code>ServiceUnavailable</Code></Error>")?;
             }
+            Fault::DeniesListings if text.contains("list-type=2") => {
+                answer("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>")?;
+            }
+            Fault::IsBusyUntil(end) if text.starts_with("GET /data/") && Instant::now() < end => {
+                answer("503 Slow Down", "")?
+            }
+            Fault::AnswersRenames(status) if text.contains("?renameObject") => answer(status, "")?,
             Fault::LosesAnswerTo(part)
                 if text.contains(part) && !has_occurred.swap(true, Ordering::SeqCst) =>
             {

@@ -109,7 +109,7 @@ impl Cluster {
 
     /// Sets the variables of a command, so that it reaches this store and no other.
     pub fn configure(&self, command: &mut Command) {
-        command.env("ETCDCTL_ENDPOINTS", &self.url);
+        command.env("ETCDCTL_ENDPOINTS", &self.url).env_remove("QUORATE_COMPUTE_SECRET_FILE");
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"AWS_"))
         {
             command.env_remove(name);

@@ -1,6 +1,7 @@
 //! All tests of datasets and of `quorate-compute`.
 
 mod answers;
+mod arithmetic;
 mod bucket;
 mod cluster;
 mod commands;
@@ -9,15 +10,21 @@ mod dialects;
 mod documents;
 mod errors;
 mod examples;
+mod folders;
 mod inputs;
 mod kills;
 mod limits;
 mod mapreduce;
 mod operations;
+mod outputs;
+mod parquet;
 mod pings;
 mod reading;
 mod s3;
+mod secret;
 mod service;
+mod shell;
 mod sorting;
 mod streaming;
 mod tables;
+mod values;

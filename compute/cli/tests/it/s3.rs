@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -316,4 +317,69 @@ fn jobs_that_write_keys_leave_no_files() {
         cluster.printed(&[&job[..], &["--cluster", "--scratch", "s3://data/tmp"]].concat());
     }
     wait_until("nothing temporary is left", || bucket.names("tmp").is_empty());
+}
+
+#[test]
+fn odd_keys_fail_no_job() {
+    let (cluster, bucket) = start();
+    for key in ["m/a.csv", "dbl/a.csv", "deep/a.csv", "deep/y=1/b.csv"] {
+        bucket.put(key, "x\n1\n");
+    }
+    ["m/sub_%24folder%24", "dbl//b.csv", "dbl/tab%09.log"].into_iter().for_each(|key| bucket.put_odd(key));
+    for (pattern, sum, warning) in
+        [("m", 1, ""), ("dbl/a*.csv", 1, ""), ("dbl", 1, "not read: s3://data/dbl//, "), ("deep", 2, "")]
+    {
+        let table = format!("t=s3://data/{pattern}");
+        let output = cluster.run(&["sql", "SELECT sum(x) AS x FROM t", "--table", &table, "--format", "csv"]);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(String::from_utf8_lossy(&output.stdout), format!("x\n{sum}\n"), "{errors}");
+        assert!(errors.contains(warning) && errors.is_empty() == warning.is_empty(), "{errors}");
+    }
+}
+
+#[test]
+fn one_file_is_written_with_and_without_renames() {
+    for fault in [
+        None,
+        Some(Fault::AnswersRenames("501 Not Implemented")),
+        Some(Fault::LosesAnswerTo("a.csv?renameObject")),
+    ] {
+        let (mut cluster, bucket) = start();
+        fault.map(|fault| disturb(&mut cluster, fault));
+        let job = ["sql", "SELECT 1 AS x", "--output", "s3://data/out/a.csv"];
+        cluster.printed(&job);
+        assert!(cluster.error(&job).contains("it exists already"));
+        assert!(
+            cluster.error(&["sql", "COPY (SELECT 2) TO 's3://data/out/a.csv'"]).contains("it exists already")
+        );
+        assert_eq!(bucket.texts("out"), BTreeMap::from([("a.csv".into(), "x\n1\n".into())]));
+    }
+}
+
+#[test]
+fn a_copy_that_fails_after_its_200_fails_the_job() {
+    let (mut cluster, bucket) = start();
+    bucket.put("in", "a\n");
+    disturb(&mut cluster, Fault::FailsCopies);
+    let error = cluster.error(&["run", "word-count", "s3://data/in", "--output", "s3://data/out"]);
+    assert!(error.contains("the server has not made the copy"), "{error}");
+    assert_eq!(bucket.names("out"), [".started"]);
+}
+
+#[test]
+fn one_object_needs_no_right_to_list() {
+    let (mut cluster, bucket) = start();
+    bucket.put("in/a", "a\n");
+    disturb(&mut cluster, Fault::DeniesListings);
+    assert_eq!(cluster.printed(&["run", "word-count", "s3://data/in/a"]), "a\t1\n");
+    assert!(cluster.error(&["run", "word-count", "s3://data/in"]).contains("AccessDenied"));
+}
+
+#[test]
+fn a_busy_server_is_waited_for() {
+    let (mut cluster, bucket) = start();
+    bucket.put("in", "a\n");
+    let has_occurred = disturb(&mut cluster, Fault::IsBusyUntil(Instant::now() + Duration::from_secs(20)));
+    assert_eq!(cluster.printed(&["run", "word-count", "s3://data/in"]), "a\t1\n");
+    assert!(has_occurred.load(Ordering::SeqCst));
 }

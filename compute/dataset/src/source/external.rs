@@ -1,23 +1,33 @@
-//! `CREATE EXTERNAL TABLE`: files as tables, with options, in SQL.
+//! `CREATE EXTERNAL TABLE`: files as tables, with options and declared columns, in SQL.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider, TableProviderFactory};
+use datafusion::common::Constraints;
 use datafusion::error::Result;
-use datafusion::logical_expr::CreateExternalTable;
+use datafusion::logical_expr::dml::InsertOp;
+use datafusion::logical_expr::{CreateExternalTable, Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::prelude::SessionContext;
 use quorate_filesystem::is_in_bucket;
-use quorate_reader::{Format, Options};
+use quorate_reader::{Format, Options, Seen};
 
 use crate::error::unreadable;
-use crate::source::files;
-use crate::source::inputs::Inputs;
+use crate::plan::Plan;
+use crate::source::files::{FileTable, for_queries};
+use crate::source::inputs::{Inputs, blocking};
+
+/// Options of the engine for what the reader finds out by itself.
+const FOUND_OUT: [&str; 4] =
+    ["compression", "newlines_in_values", "newline_delimited", "schema_infer_max_rec"];
 
 #[derive(Debug)]
 struct Factory {
     format: Format,
-    /// The engine's own, for tables whose columns are declared or which are not in files.
+    /// The engine's own, which writes, and reads what the reader has no options for.
     other: Arc<dyn TableProviderFactory>,
 }
 
@@ -26,10 +36,39 @@ pub fn install(session: &SessionContext) {
     let state = session.state_ref();
     let mut state = state.write();
     let factories = state.table_factories_mut();
-    for (name, format) in [("CSV", Format::Csv), ("JSON", Format::Json), ("NDJSON", Format::Json)] {
+    let formats = [
+        ("CSV", Format::Csv),
+        ("JSON", Format::Json),
+        ("NDJSON", Format::Json),
+        ("PARQUET", Format::Parquet),
+    ];
+    for (name, format) in formats {
         if let Some(other) = factories.remove(name) {
             factories.insert(name.to_owned(), Arc::new(Factory { format, other }));
         }
+    }
+}
+
+impl Factory {
+    /// The pattern and the options of a table, or why the reader cannot take it.
+    fn reading(&self, table: &CreateExternalTable) -> Result<(String, Options), String> {
+        let [location] = &table.locations[..] else { return Err("it has several locations".into()) };
+        if table.unbounded || location.contains("://") && !is_in_bucket(location.as_ref()) {
+            return Err("it is a stream, or its location is a URL".into());
+        }
+        let mut options = Options { format: Some(self.format), ..Options::default() };
+        for (name, value) in &table.options {
+            // The engine's names for them.
+            match name.strip_prefix("format.").unwrap_or(name) {
+                "has_header" => options.set("header", value)?,
+                name if FOUND_OUT.contains(&name) => {}
+                name => options.set(name, value)?,
+            }
+        }
+        let declared = table.schema.fields().iter();
+        options.columns =
+            declared.map(|field| (field.name().clone(), Seen::declared(field.data_type()))).collect();
+        Ok((location.clone(), options))
     }
 }
 
@@ -40,18 +79,106 @@ impl TableProviderFactory for Factory {
         state: &dyn Session,
         table: &CreateExternalTable,
     ) -> Result<Arc<dyn TableProvider>> {
-        let is_declared = !table.schema.fields().is_empty() || !table.table_partition_cols.is_empty();
-        let [pattern] = &table.locations[..] else { return self.other.create(state, table).await };
-        if is_declared || pattern.contains("://") && !is_in_bucket(pattern.as_ref()) {
-            return self.other.create(state, table).await;
+        let inputs = Inputs::of(&state.task_ctx());
+        let (pattern, mut options) = match self.reading(table) {
+            Ok((pattern, options)) => (pattern, for_queries(state, options)),
+            Err(cause) => {
+                let made = self.other.create(state, table).await;
+                let made =
+                    made.map_err(|error| if table.options.is_empty() { error } else { unreadable(&cause) })?;
+                inputs.warnings.add(format!(
+                    "DataFusion reads the table {} and may change its values: {cause}",
+                    table.name
+                ));
+                return Ok(made);
+            }
+        };
+        let mut found = None;
+        if options.columns.is_empty() {
+            let files = FileTable::new(&inputs, &pattern, options.clone()).await?;
+            if self.format != Format::Parquet {
+                return Ok(Arc::new(files));
+            }
+            let layout = files.layout();
+            options.columns = layout
+                .columns
+                .iter()
+                .map(|column| (column.name.clone(), Seen::declared(&column.seen.data_type())))
+                .collect();
+            options.types.clear();
+            found = Some(files);
         }
-        let mut options = Options { format: Some(self.format), ..Options::default() };
-        for (name, value) in &table.options {
-            // The engine's names for them.
-            let name = name.strip_prefix("format.").unwrap_or(name);
-            let name = if name == "has_header" { "header" } else { name };
-            options.set(name, value).map_err(unreadable)?;
+        let field = |(name, seen): &(String, Seen)| Field::new(name, seen.data_type(), true);
+        let schema = Arc::new(Schema::new(options.columns.iter().map(field).collect::<Vec<_>>()));
+        let (definition, writer) = (table.clone(), self.other.clone());
+        Ok(Arc::new(Declared { pattern, options, schema, definition, writer, _found: found }))
+    }
+}
+
+/// A table with fixed columns. Its files are looked for by each query, since `INSERT` adds some.
+#[derive(Debug)]
+struct Declared {
+    pattern: String,
+    options: Options,
+    schema: SchemaRef,
+    definition: CreateExternalTable,
+    writer: Arc<dyn TableProviderFactory>,
+    /// The files that gave the columns. While they are kept, queries find those columns in any case of their letters.
+    _found: Option<FileTable>,
+}
+
+#[async_trait]
+impl TableProvider for Declared {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn get_table_definition(&self) -> Option<&str> {
+        self.definition.definition.as_deref()
+    }
+
+    fn get_column_default(&self, column: &str) -> Option<&Expr> {
+        self.definition.column_defaults.get(column)
+    }
+
+    fn constraints(&self) -> Option<&Constraints> {
+        Some(&self.definition.constraints)
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+
+    async fn scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Plan> {
+        let inputs = Inputs::of(&state.task_ctx());
+        let error = match FileTable::new(&inputs, &self.pattern, self.options.clone()).await {
+            Ok(files) => return files.scan(state, projection, filters, limit).await,
+            Err(error) => error,
+        };
+        let pattern = self.pattern.clone();
+        match blocking(move || Ok(quorate_filesystem::find(&pattern))).await? {
+            // Nothing has been inserted yet.
+            Err(none) if none.kind() == ErrorKind::NotFound => {
+                inputs.warnings.add(format!("{none}, so the table is empty"))
+            }
+            _ => return Err(error),
         }
-        files::text_table(&Inputs::of(&state.task_ctx()), pattern, options).await
+        let schema =
+            projection.map_or(Ok(self.schema.as_ref().clone()), |columns| self.schema.project(columns))?;
+        Ok(Arc::new(EmptyExec::new(Arc::new(schema))))
+    }
+
+    async fn insert_into(&self, state: &dyn Session, rows: Plan, operation: InsertOp) -> Result<Plan> {
+        self.writer.create(state, &self.definition).await?.insert_into(state, rows, operation).await
     }
 }

@@ -1,7 +1,5 @@
 //! Files with columns as tables, and as datasets.
 
-use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -11,17 +9,18 @@ use datafusion::common::Column;
 use datafusion::dataframe::DataFrame;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
-use datafusion::logical_expr::{Expr, TableType, cast};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType, cast};
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quorate_reader::{Format, Layout, Options};
+use quorate_reader::{Format, Layout, Options, Seen};
 
-use crate::error::unreadable;
+use crate::error::Error;
 use crate::node::Source;
 use crate::plan::Plan;
-use crate::source::inputs::{FileLayouts, Inputs};
-use crate::source::parquet;
+use crate::source::find::{self, Kind};
+use crate::source::inputs::{FileLayouts, Inputs, blocking};
+use crate::source::prune;
 use crate::source::scan::ReadExec;
 
 /// Some columns of files, converted to given types.
@@ -43,8 +42,17 @@ impl Source for ColumnFiles {
             let config = context.session_config().clone();
             let session = SessionContext::new_with_config_rt(config, context.runtime_env());
             // The types are known, and a guessed one could lose something: "007" would become 7.
-            let options = Options { format: Some(self.format), is_text: true, ..self.options.clone() };
-            let table = session.read_table(table(&session, &self.pattern, options).await?)?;
+            let mut options = Options { format: Some(self.format), is_text: true, ..self.options.clone() };
+            if self.format == Format::Parquet {
+                // The reader refuses a fraction, which the engine would cut off.
+                let whole =
+                    self.columns.iter().zip(&self.types).filter(|(_, (data_type, _))| data_type.is_integer());
+                options
+                    .types
+                    .extend(whole.map(|(name, (data_type, _))| (name.clone(), Seen::declared(data_type))));
+            }
+            let table = session
+                .read_table(Arc::new(FileTable::new(&Inputs::of(&context), &self.pattern, options).await?))?;
             let columns = self.columns.iter().map(|name| Expr::Column(Column::new_unqualified(name)));
             typed(table, columns.collect(), &self.types)?.create_physical_plan().await
         }
@@ -64,65 +72,66 @@ pub fn typed(table: DataFrame, columns: Vec<Expr>, types: &[(DataType, bool)]) -
     )
 }
 
-/// The table that a pattern of files means.
-pub async fn table(
-    session: &SessionContext,
-    pattern: &str,
-    options: Options,
-) -> Result<Arc<dyn TableProvider>> {
-    let inputs = Inputs::of(&session.task_ctx());
-    let (paths, format) = find(&inputs, pattern, &options).await?;
-    if format == Format::Parquet {
-        return parquet::table(session, &paths).await;
-    }
-    Ok(Arc::new(FileTable(inputs.table(paths, format, options).await?)))
-}
-
-/// Like [`table`], for options that have a format, but not Parquet.
-pub async fn text_table(
-    inputs: &Arc<Inputs>,
-    pattern: &str,
-    options: Options,
-) -> Result<Arc<dyn TableProvider>> {
-    let (paths, format) = find(inputs, pattern, &options).await?;
-    Ok(Arc::new(FileTable(inputs.table(paths, format, options).await?)))
-}
-
-/// How the files of a pattern would be read. None for Parquet, which says it itself.
-pub async fn layout(session: &SessionContext, pattern: &str, options: Options) -> Result<Option<Layout>> {
-    let inputs = Inputs::of(&session.task_ctx());
-    let (paths, format) = find(&inputs, pattern, &options).await?;
-    if format == Format::Parquet { Ok(None) } else { inputs.look(paths, format, options).await.map(Some) }
-}
-
-/// The files of a pattern, and the format of all of them.
-async fn find(inputs: &Arc<Inputs>, pattern: &str, options: &Options) -> Result<(Vec<PathBuf>, Format)> {
-    let paths = inputs.files(pattern).await?;
-    let mut formats = paths.iter().map(|path| format_of(path).or_else(|| format_of(Path::new(pattern))));
-    let first = formats.next().flatten();
-    if options.format.is_none() && formats.any(|format| format != first) {
-        let cause =
-            format!("{pattern} has files of several formats: name those of one, such as {pattern}/*.csv");
-        return Err(unreadable(cause));
-    }
-    let format = options.format.or(first).unwrap_or(Format::Text);
-    Ok((paths, format))
-}
-
-/// The format that a file's name tells, whatever it is compressed with.
-fn format_of(path: &Path) -> Option<Format> {
-    let extension = path.extension().and_then(OsStr::to_str)?.to_ascii_lowercase();
-    match extension.as_str() {
-        "csv" => Some(Format::Csv),
-        "json" | "jsonl" | "ndjson" => Some(Format::Json),
-        "parquet" => Some(Format::Parquet),
-        "gz" | "bz2" | "xz" | "zst" | "zstd" => format_of(&path.with_extension("")),
-        _ => None,
-    }
+/// The options of a table that queries read.
+pub fn for_queries(state: &dyn Session, options: Options) -> Options {
+    Options { has_views: state.config_options().execution.parquet.schema_force_view_types, ..options }
 }
 
 /// Files that [`quorate_reader`] reads.
-struct FileTable(Arc<FileLayouts>);
+#[derive(Clone)]
+pub struct FileTable {
+    pub layouts: Arc<FileLayouts>,
+    /// For files named `.tsv`: the same as lines.
+    lines: Option<Arc<FileLayouts>>,
+    /// For such files that can only be read as lines: the reason.
+    pub without_columns: Option<String>,
+    /// Whether columns without any value have the type of `NULL`, which fits any function, not that of text.
+    has_untyped_nulls: bool,
+}
+
+impl FileTable {
+    /// The table that a pattern of files means.
+    pub async fn new(inputs: &Arc<Inputs>, pattern: &str, options: Options) -> Result<Self> {
+        let asked = (inputs.clone(), pattern.to_owned(), options.clone());
+        let (files, kind) = blocking(move || find::table(&asked.0, &asked.1, &asked.2)).await?;
+        let format = if let Kind::Format(format) = kind { format } else { Format::Text };
+        if kind != Kind::Tabs {
+            return Ok(Self::of(inputs.table(files, format, options).await?));
+        }
+        let of_lines = Options { encoding: options.encoding.clone(), ..Options::default() };
+        let lines = inputs.table(files.clone(), Format::Text, of_lines).await?;
+        let options = Options { separator: options.separator.or(Some(b'\t')), ..options };
+        Ok(match inputs.table(files, Format::Csv, options).await {
+            Ok(columns) => FileTable { lines: Some(lines), ..Self::of(columns) },
+            Err(error) => {
+                FileTable { without_columns: Some(Error::from(error).to_string()), ..Self::of(lines) }
+            }
+        })
+    }
+
+    fn of(layouts: Arc<FileLayouts>) -> Self {
+        FileTable { layouts, lines: None, without_columns: None, has_untyped_nulls: false }
+    }
+
+    pub fn layout(&self) -> Arc<Layout> {
+        let mut layout = self.layouts.layout();
+        if self.has_untyped_nulls {
+            let empty =
+                Arc::make_mut(&mut layout).columns.iter_mut().filter(|column| column.seen == Seen::Nothing);
+            empty.for_each(|column| column.seen = Seen::declared(&DataType::Null));
+        }
+        layout
+    }
+
+    /// The same files with the one column `line`, if they are named `.tsv`.
+    pub fn as_lines(&self) -> Option<Self> {
+        self.lines.clone().map(Self::of)
+    }
+
+    pub fn with_untyped_nulls(&self) -> Self {
+        FileTable { has_untyped_nulls: true, ..self.clone() }
+    }
+}
 
 impl std::fmt::Debug for FileTable {
     fn fmt(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
@@ -133,22 +142,32 @@ impl std::fmt::Debug for FileTable {
 #[async_trait]
 impl TableProvider for FileTable {
     fn schema(&self) -> SchemaRef {
-        self.0.layout().schema()
+        self.layout().schema()
     }
 
     fn table_type(&self) -> TableType {
         TableType::Base
     }
 
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        use TableProviderFilterPushDown::{Inexact, Unsupported};
+        Ok(vec![if prune::is_possible(&self.layout()) { Inexact } else { Unsupported }; filters.len()])
+    }
+
     async fn scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,
-        _: &[Expr],
+        filters: &[Expr],
         _: Option<usize>,
     ) -> Result<Plan> {
-        let layout = self.0.layout();
+        let (layout, warnings) = (self.layout(), Inputs::of(&state.task_ctx()).warnings.clone());
+        warnings.add_layout(&layout);
+        if let Some(cause) = &self.without_columns {
+            warnings.add(format!("{cause}. So the table has lines, not columns"));
+        }
         let columns = projection.cloned().unwrap_or_else(|| (0..layout.columns.len()).collect());
-        Ok(Arc::new(ReadExec::new(layout, columns, state.config().target_partitions())?))
+        let splits = prune::splits(state, layout.clone(), filters).await?;
+        Ok(Arc::new(ReadExec::of_splits(layout, columns, splits)?))
     }
 }

@@ -10,15 +10,18 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use parking_lot::RwLock;
-use quorate_filesystem::{is_in_bucket, matching};
-use quorate_reader::{ColumnLayout, Depth, Format, Layout, Options, look};
+use quorate_filesystem::is_in_bucket;
+use quorate_reader::{Depth, Format, Layout, Options, look};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 
 use crate::error::{SchemaMismatch, unreadable};
+use crate::source::find::Files;
+use crate::warnings::Warnings;
 
 /// What is known of a table of files.
 pub struct FileLayouts {
+    files: Files,
     format: Format,
     options: Options,
     layout: RwLock<Arc<Layout>>,
@@ -27,6 +30,15 @@ pub struct FileLayouts {
 impl FileLayouts {
     pub fn layout(&self) -> Arc<Layout> {
         self.layout.read().clone()
+    }
+
+    /// Looks at all values, unless that has been done.
+    pub async fn complete(&self) -> Result<()> {
+        if !self.layout().is_complete {
+            let layout = look_at(&self.files, self.format, &self.options, Depth::All).await?;
+            *self.layout.write() = Arc::new(layout);
+        }
+        Ok(())
     }
 }
 
@@ -38,35 +50,29 @@ pub struct Inputs {
     /// Files in which a sample was not enough to find the types.
     mismatched: Mutex<BTreeSet<PathBuf>>,
     tables: Mutex<Vec<Weak<FileLayouts>>>,
+    pub warnings: Arc<Warnings>,
 }
 
 impl Inputs {
-    pub fn new(scratch: PathBuf) -> Self {
-        Inputs { scratch, pipes: Mutex::default(), mismatched: Mutex::default(), tables: Mutex::default() }
+    pub fn new(scratch: PathBuf, warnings: Arc<Warnings>) -> Self {
+        Inputs {
+            scratch,
+            pipes: Mutex::default(),
+            mismatched: Mutex::default(),
+            tables: Mutex::default(),
+            warnings,
+        }
     }
 
     pub fn of(context: &TaskContext) -> Arc<Self> {
         let inputs = context.session_config().get_extension::<Inputs>();
-        inputs.unwrap_or_else(|| Arc::new(Inputs::new(std::env::temp_dir())))
-    }
-
-    /// The files of a pattern, as they can be read.
-    pub async fn files(self: &Arc<Self>, pattern: &str) -> Result<Vec<PathBuf>> {
-        let (inputs, pattern) = (self.clone(), pattern.to_owned());
-        blocking(move || {
-            let files = matching(&pattern).map_err(unreadable)?.into_iter().map(|path| {
-                let failed = |error| unreadable(format!("cannot read {}: {error}", path.display()));
-                inputs.regular(&path).map_err(failed)
-            });
-            files.collect()
-        })
-        .await
+        inputs.unwrap_or_else(|| Arc::new(Inputs::new(std::env::temp_dir(), Arc::default())))
     }
 
     /// Looks at files, at all of their values if a sample did not do before.
-    pub async fn look(&self, paths: Vec<PathBuf>, format: Format, options: Options) -> Result<Layout> {
-        let depth = if self.has_mismatch(&paths) { Depth::All } else { Depth::Sample };
-        blocking(move || look(&paths, format, &options, depth).map_err(unreadable)).await
+    pub async fn look(&self, files: &Files, format: Format, options: &Options) -> Result<Layout> {
+        let depth = if self.has_mismatch(&files.paths) { Depth::All } else { Depth::Sample };
+        look_at(files, format, options, depth).await
     }
 
     fn has_mismatch(&self, paths: &[PathBuf]) -> bool {
@@ -84,14 +90,9 @@ impl Inputs {
     }
 
     /// Looks at the files of a table, which are looked at again when a value of them does not fit.
-    pub async fn table(
-        &self,
-        paths: Vec<PathBuf>,
-        format: Format,
-        options: Options,
-    ) -> Result<Arc<FileLayouts>> {
-        let layout = self.look(paths, format, options.clone()).await?;
-        let table = Arc::new(FileLayouts { format, options, layout: RwLock::new(Arc::new(layout)) });
+    pub async fn table(&self, files: Files, format: Format, options: Options) -> Result<Arc<FileLayouts>> {
+        let layout = self.look(&files, format, &options).await?;
+        let table = Arc::new(FileLayouts { files, format, options, layout: RwLock::new(Arc::new(layout)) });
         let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
         tables.retain(|table| table.strong_count() > 0);
         tables.push(Arc::downgrade(&table));
@@ -111,27 +112,18 @@ impl Inputs {
         self.tables().iter().flat_map(names).collect()
     }
 
-    /// Columns that are text, although they may be meant to have numbers.
-    pub fn text_columns(&self) -> Vec<ColumnLayout> {
-        let columns = |table: &Arc<FileLayouts>| table.layout().columns.clone();
-        self.tables().iter().flat_map(columns).filter(|column| column.seen.data_type().is_string()).collect()
-    }
-
     /// Looks once more at tables with files whose values did not fit.
     pub async fn refresh(&self) -> Result<()> {
         for table in self.tables() {
-            let layout = table.layout();
-            let paths: Vec<PathBuf> = layout.files.iter().map(|file| file.path.clone()).collect();
-            if !layout.is_complete && self.has_mismatch(&paths) {
-                let layout = self.look(paths, table.format, table.options.clone()).await?;
-                *table.layout.write() = Arc::new(layout);
+            if self.has_mismatch(&table.files.paths) {
+                table.complete().await?;
             }
         }
         Ok(())
     }
 
     /// A file with the content of a pipe, and otherwise the file itself.
-    fn regular(&self, path: &Path) -> io::Result<PathBuf> {
+    pub fn regular(&self, path: &Path) -> io::Result<PathBuf> {
         if is_in_bucket(path) {
             return Ok(path.to_owned());
         }
@@ -151,7 +143,14 @@ impl Inputs {
     }
 }
 
+async fn look_at(files: &Files, format: Format, options: &Options, depth: Depth) -> Result<Layout> {
+    let Files { paths, left_out, root } = files.clone();
+    let options = Options { root: Some(root), ..options.clone() };
+    blocking(move || Ok(Layout { left_out, ..look(&paths, format, &options, depth).map_err(unreadable)? }))
+        .await
+}
+
 /// Runs what waits for a disk or a pipe beside asynchronous work.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     spawn_blocking(work).await.map_err(|error| DataFusionError::External(error.into()))?
 }

@@ -1,39 +1,143 @@
-//! Queries as people write them: names in another case, and sums over text.
+//! Queries as people write them: names in another case, `.tsv` files as lines, and sums of columns without values.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::catalog::{
+    CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList,
+    MemorySchemaProvider, TableProvider,
+};
+use datafusion::common::TableReference;
 use datafusion::dataframe::DataFrame;
-use datafusion::error::Result;
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::parser::Statement;
+use datafusion::sql::parser::{CopyToSource, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, visit_expressions_mut};
+use quorate_reader::Seen;
 
-use quorate_reader::ColumnLayout;
-
-use crate::error::unreadable;
+use crate::source::copy;
+use crate::source::explain::{explain, is_unknown_name, mentions};
+use crate::source::files::FileTable;
 use crate::source::inputs::Inputs;
 
 /// Plans a query.
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
-    let error = match session.sql(query).await {
-        Err(error) if is_unknown_name(&error) => error,
-        planned => return planned,
-    };
-    // SQL takes `Name` for `name`, which is not what the file says.
     let state = session.state();
-    let dialect = state.config().options().sql_parser.dialect;
-    let mut statement = state.sql_to_statement(query, &dialect)?;
-    if !as_in_files(&mut statement, &Inputs::of(&session.task_ctx()).names()) {
-        return Err(error);
-    }
-    let plan = state.statement_to_plan(statement).await?;
-    session.execute_logical_plan(plan).await
+    let mut statement = state.sql_to_statement(query, &state.config().options().sql_parser.dialect)?;
+    let allowed = copy::take_options(&mut statement)?;
+    let plan = match state.statement_to_plan(statement.clone()).await {
+        Ok(plan) => plan,
+        Err(error) => Failed::new(session, statement).await?.plan_again(error).await?,
+    };
+    session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
 }
 
-fn is_unknown_name(error: &DataFusionError) -> bool {
-    matches!(error.find_root(), DataFusionError::SchemaError(cause, _) if matches!(**cause, SchemaError::FieldNotFound { .. }))
+/// A statement that the engine cannot plan as it stands.
+struct Failed {
+    state: SessionState,
+    statement: Statement,
+    tables: Vec<(TableReference, Arc<dyn TableProvider>)>,
+}
+
+impl Failed {
+    async fn new(session: &SessionContext, statement: Statement) -> Result<Self> {
+        let (state, mut tables) = (session.state(), vec![]);
+        for name in state.resolve_table_references(&statement)? {
+            if let Ok(table) = session.table_provider(name.clone()).await {
+                tables.push((name, table));
+            }
+        }
+        Ok(Failed { state, statement, tables })
+    }
+
+    async fn plan_again(mut self, mut error: DataFusionError) -> Result<LogicalPlan> {
+        let files: Vec<FileTable> =
+            self.tables.iter().filter_map(|(_, table)| table.downcast_ref().cloned()).collect();
+        let names = Inputs::of(&self.state.task_ctx()).names();
+        // SQL takes `Name` for `name`, which is not what the file says.
+        if is_unknown_name(&error) && as_in_files(&mut self.statement, &names) {
+            match self.plan_with(|_| None).await {
+                Ok(plan) => return Ok(plan),
+                Err(next) => error = next,
+            }
+        }
+        if is_unknown_name(&error)
+            && mentions(&self.statement, "line")
+            && let Ok(plan) = self.plan_with(FileTable::as_lines).await
+        {
+            return Ok(plan);
+        }
+        let has_empty_column = |table: &&FileTable| {
+            table
+                .layout()
+                .columns
+                .iter()
+                .any(|column| column.seen == Seen::Nothing && mentions(&self.statement, &column.name))
+        };
+        let sparse: Vec<&FileTable> = files.iter().filter(has_empty_column).collect();
+        if !is_unknown_name(&error) && !sparse.is_empty() {
+            // Its values may come behind the sample.
+            for table in sparse {
+                table.layouts.complete().await?;
+            }
+            if let Ok(plan) = self.plan_with(|_| None).await {
+                return Ok(plan);
+            }
+            if let Ok(plan) = self.plan_with(|table| Some(table.with_untyped_nulls())).await {
+                return Ok(plan);
+            }
+        }
+        Err(explain(&self.statement, &files, error))
+    }
+
+    /// Plans the statement with other tables in the place of some.
+    async fn plan_with(&self, other: impl Fn(&FileTable) -> Option<FileTable>) -> Result<LogicalPlan> {
+        let (catalogs, defaults) = (MemoryCatalogProviderList::new(), &self.state.config().options().catalog);
+        for (name, table) in &self.tables {
+            let name = name.clone().resolve(&defaults.default_catalog, &defaults.default_schema);
+            let catalog: Arc<dyn CatalogProvider> =
+                catalogs.catalog(&name.catalog).unwrap_or_else(|| Arc::new(MemoryCatalogProvider::new()));
+            let schema =
+                catalog.schema(&name.schema).unwrap_or_else(|| Arc::new(MemorySchemaProvider::new()));
+            let other = table.downcast_ref().and_then(&other).map(|other| Arc::new(other) as _);
+            schema.deregister_table(&name.table)?;
+            schema.register_table(name.table.to_string(), other.unwrap_or_else(|| table.clone()))?;
+            catalog.register_schema(&name.schema, schema)?;
+            catalogs.register_catalog(name.catalog.to_string(), catalog);
+        }
+        let state =
+            SessionStateBuilder::new_from_existing(self.state.clone()).with_catalog_list(Arc::new(catalogs));
+        state.build().statement_to_plan(self.statement.clone()).await
+    }
+}
+
+/// Calls a function with each expression of a statement.
+pub fn for_each_expression(statement: &mut Statement, each: &mut dyn FnMut(&mut Expr)) {
+    let visit = |expression: &mut Expr| {
+        each(expression);
+        ControlFlow::<()>::Continue(())
+    };
+    let _ = match statement {
+        Statement::Statement(statement) => visit_expressions_mut(statement, visit),
+        Statement::CopyTo(copy) => match &mut copy.source {
+            CopyToSource::Query(query) => visit_expressions_mut(query, visit),
+            CopyToSource::Relation(_) => return,
+        },
+        Statement::Explain(explain) => return for_each_expression(&mut explain.statement, each),
+        _ => return,
+    };
+}
+
+/// The name of the column that an expression is.
+pub fn column_name(expression: &mut Expr) -> Option<&mut Ident> {
+    match expression {
+        Expr::Identifier(name) => Some(name),
+        Expr::CompoundIdentifier(parts) => parts.last_mut(),
+        _ => None,
+    }
 }
 
 /// Writes names of columns without quotes in the case that they have in files. Returns false if there are none.
@@ -56,47 +160,8 @@ fn as_in_files(statement: &mut Statement, names: &[String]) -> bool {
             has_changed = true;
         }
     };
-    let Statement::Statement(statement) = statement else { return false };
-    let _ = visit_expressions_mut(&mut **statement, |expression| {
-        match expression {
-            Expr::Identifier(ident) => change(ident),
-            Expr::CompoundIdentifier(parts) => parts.last_mut().into_iter().for_each(&mut change),
-            _ => {}
-        }
-        ControlFlow::<()>::Continue(())
+    for_each_expression(statement, &mut |expression| {
+        column_name(expression).into_iter().for_each(&mut change)
     });
     has_changed
-}
-
-/// Names the value because of which a column is text, if a function wants numbers.
-pub fn explain(inputs: &Inputs, query: &str, error: DataFusionError) -> DataFusionError {
-    let text = error.strip_backtrace();
-    let function = text
-        .split_once("Function '")
-        .and_then(|(_, rest)| rest.split_once("' failed to match any signature"));
-    let Some((function, _)) = function else { return error };
-    let words: Vec<&str> =
-        query.split(|character: char| !character.is_alphanumeric() && character != '_').collect();
-    let is_mentioned =
-        |column: &ColumnLayout| words.iter().any(|word| word.eq_ignore_ascii_case(&column.name));
-    let columns: Vec<ColumnLayout> = inputs.text_columns().into_iter().filter(is_mentioned).collect();
-    let because = |column: &ColumnLayout| {
-        Some(format!("{} is text because of {}", column.name, column.witness.as_ref()?))
-    };
-    let causes: Vec<String> = columns.iter().filter_map(because).collect();
-    if causes.is_empty() {
-        return unreadable(format!("{function} does not take values of this type"));
-    }
-    let causes = causes.join("; ");
-    let has_comma = |column: &ColumnLayout| {
-        let value = column.witness.as_ref().map(|witness| witness.value.replace(['.', ','], ""));
-        let is_number = value.is_some_and(|value| value.parse::<i64>().is_ok());
-        is_number && column.witness.as_ref().is_some_and(|witness| witness.value.contains(','))
-    };
-    let remedy = if columns.iter().any(has_comma) {
-        "The option decimal=, reads numbers with a decimal comma"
-    } else {
-        "TRY_CAST(... AS DOUBLE) leaves out what is no number"
-    };
-    unreadable(format!("{function} does not take text: {causes}. {remedy}"))
 }

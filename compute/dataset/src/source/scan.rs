@@ -43,9 +43,19 @@ pub struct ReadExec {
 
 impl ReadExec {
     pub fn new(layout: Arc<Layout>, projection: Vec<usize>, partitions: usize) -> Result<Self> {
+        let partitions = splits(&layout, partitions)?;
+        Self::of_splits(layout, projection, partitions)
+    }
+
+    /// With the splits of each partition.
+    pub fn of_splits(
+        layout: Arc<Layout>,
+        projection: Vec<usize>,
+        partitions: Vec<Vec<Split>>,
+    ) -> Result<Self> {
         let row = |split: Split| (split.file as u64, split.from, split.to);
-        let partitions = splits(&layout, partitions)?.into_iter();
-        let partitions = partitions.map(|splits| Batches::new(splits.into_iter().map(row)).collect());
+        let partitions =
+            partitions.into_iter().map(|splits| Batches::new(splits.into_iter().map(row)).collect());
         let partitions = partitions.collect::<Result<Vec<Vec<RecordBatch>>>>()?;
         let source = MemorySourceConfig::try_new(&partitions, SplitRow::schema(), None)?;
         Self::over(layout, projection, DataSourceExec::from_data_source(source))

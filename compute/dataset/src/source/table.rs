@@ -24,7 +24,6 @@ use crate::node::{Node, Planner, Source};
 use crate::plan::{Plan, columns};
 use crate::row::Text;
 use crate::source::files::typed;
-use crate::source::inputs::Inputs;
 use crate::source::query;
 use crate::stage::Input;
 use crate::step::Flow;
@@ -50,9 +49,7 @@ impl Table {
                 let closed = || DataFusionError::Plan("the context of the query is gone".into());
                 let state = session.upgrade().ok_or_else(closed)?.read().clone();
                 let session = SessionContext::from(state);
-                let planned =
-                    async { select(query::plan(&session, query).await?)?.create_physical_plan().await };
-                planned.await.map_err(|error| query::explain(&Inputs::of(&session.task_ctx()), query, error))
+                select(query::plan(&session, query).await?)?.create_physical_plan().await
             }
         }
     }

@@ -24,7 +24,8 @@ use crate::error::{Error, unreadable};
 use crate::node::Source;
 use crate::plan::Plan;
 use crate::row::Row;
-use crate::source::inputs::Inputs;
+use crate::source::find;
+use crate::source::inputs::{Inputs, blocking};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Halt, Step, beginning, with_record};
 
@@ -43,8 +44,10 @@ impl Source for TextFiles {
 
     fn plan(&self, context: Arc<TaskContext>) -> BoxFuture<'_, Result<Plan>> {
         async move {
-            let files = Inputs::of(&context).files(&self.0).await?;
-            let partitions = splits(&files, context.session_config().target_partitions())?;
+            let (inputs, pattern) = (Inputs::of(&context), self.0.clone());
+            let files = blocking(move || find::text(&inputs, &pattern)).await?;
+            Inputs::of(&context).warnings.add_left_out(&files.left_out);
+            let partitions = splits(&files.paths, context.session_config().target_partitions())?;
             let partitions = partitions.into_iter().map(|splits| Batches::new(splits.into_iter()).collect());
             let partitions = partitions.collect::<Result<Vec<Vec<RecordBatch>>>>()?;
             let source = MemorySourceConfig::try_new(&partitions, Split::schema(), None)?;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use ahash::RandomState;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, PrimitiveArray};
-use datafusion::arrow::compute::{cast, not, nullif, prep_null_mask_filter};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Decimal128Array, PrimitiveArray};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{ArrowNativeTypeOp, ArrowPrimitiveType, Decimal128Type};
 use datafusion::error::Result;
 use datafusion::logical_expr::{EmitTo, GroupsAccumulator};
 use datafusion::physical_expr::NullState;
 use hashbrown::HashMap;
 
-use super::{WIDE, Whole};
+use super::{WIDE, Whole, passing};
 
 pub struct Groups<T: ArrowPrimitiveType> {
     sums: Sums<T::Native>,
@@ -111,10 +111,7 @@ impl<T: ArrowPrimitiveType<Native: Into<i128> + TryFrom<i128>> + Send> GroupsAcc
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
         let [wide] = self.result.widen(values)?;
-        let Some(filter) = filter else { return Ok(vec![wide]) };
-        // Null is no reason to count a value.
-        let filter = if filter.null_count() > 0 { &prep_null_mask_filter(filter) } else { filter };
-        Ok(vec![nullif(&wide, &not(filter)?)?])
+        Ok(vec![passing(wide, filter)?])
     }
 
     fn size(&self) -> usize {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
 use object_store::aws::AmazonS3;
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path as Key;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -32,14 +31,8 @@ pub fn store(bucket: &str) -> io::Result<Arc<dyn ObjectStore>> {
 pub struct Location {
     pub server: &'static Server,
     pub store: Arc<AmazonS3>,
-    bucket: String,
+    pub bucket: String,
     pub key: Key,
-}
-
-/// What is directly in a folder.
-pub struct Listing {
-    pub files: Vec<Location>,
-    pub folders: Vec<Location>,
 }
 
 impl Location {
@@ -122,21 +115,7 @@ impl Location {
 
     /// Whether this is an object or a folder. The listing comes first: the answer to a HEAD has no text that tells a cause.
     pub fn exists(&self) -> io::Result<bool> {
-        let page = self.request(|store, key| async move {
-            let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
-            store.list_paginated(Some(&format!("{key}/")), options).await
-        })?;
-        Ok(!page.result.objects.is_empty() || self.is_object()?)
-    }
-
-    pub fn list(&self) -> io::Result<Listing> {
-        let listed = self.request(|store, key| async move { store.list_with_delimiter(Some(&key)).await })?;
-        // Some tools mark a folder with an empty object `KEY/`, which the library lists as `KEY`.
-        let files = listed.objects.into_iter().map(|object| object.location).filter(|key| *key != self.key);
-        Ok(Listing {
-            files: files.map(|key| self.with_key(key)).collect(),
-            folders: listed.common_prefixes.into_iter().map(|key| self.with_key(key)).collect(),
-        })
+        Ok(self.is_folder()? || self.is_object()?)
     }
 
     /// Removes all objects of a folder.

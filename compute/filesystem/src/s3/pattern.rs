@@ -2,13 +2,17 @@
 //!
 //! Only the folders that a pattern can lead through are listed, each with a request of its own.
 
-use std::io;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 
 use glob::Pattern;
 use object_store::path::Path as Key;
 
-use crate::names::{Found, is_hidden, match_options};
-use crate::s3::location::{Listing, Location};
+use crate::blocking::concurrently;
+use crate::matches::{Match, Matches};
+use crate::names::{has_wildcard, is_hidden, match_options};
+use crate::s3::list::Listing;
+use crate::s3::location::Location;
 use crate::s3::publish::{STARTED, SUCCESS};
 
 /// Any number of folders.
@@ -16,14 +20,22 @@ const RECURSIVE: &str = "**";
 
 /// What exists under the very name of a pattern is meant, whatever characters it has. `is_folder` says that the pattern ends with a
 /// slash, and so matches no file itself.
-pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Found> {
-    let listing = pattern.list()?;
+pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
+    let mut found = Matches::default();
+    // The listing comes first, since the answer to a HEAD tells no cause. But one object needs no right to list.
+    let listing = match pattern.list() {
+        Err(error) if error.kind() != ErrorKind::PermissionDenied || pattern.head().is_err() => {
+            return Err(error);
+        }
+        listing => listing,
+    };
     if !is_folder && !pattern.is_root() && pattern.is_object()? {
-        return Ok(Found { files: vec![pattern.path()], has_folders: false });
+        found.files.push(Match { path: pattern.path(), depth: 0 });
+        return Ok(found);
     }
-    let mut found = Found { files: vec![], has_folders: !listing.folders.is_empty() };
-    if found.has_folders || !listing.files.is_empty() || !has_wildcard(pattern.key.as_ref()) {
-        add(&mut found, pattern, &listing, is_visible)?;
+    let listing = listing?;
+    if !listing.folders.is_empty() || !listing.files.is_empty() || !has_wildcard(pattern.key.as_ref()) {
+        add_folder(&mut found, pattern, listing, 0)?;
         return Ok(found);
     }
     Pattern::new(pattern.key.as_ref()).map_err(io::Error::other)?;
@@ -36,7 +48,7 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Found> {
     let mut open = vec![(pattern.with_key(Key::ROOT), &parts[..])];
     while let Some((folder, parts)) = open.pop() {
         match parts {
-            [] => add(&mut found, &folder, &folder.list()?, is_visible)?,
+            [] => add_folder(&mut found, &folder, folder.list()?, 0)?,
             [name, rest @ ..] if !has_wildcard(name) && !rest.is_empty() => {
                 open.push((folder.join(name)?, rest))
             }
@@ -47,10 +59,12 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Found> {
             }
             [name, rest @ ..] => {
                 let (name, listing) = (Pattern::new(name).map_err(io::Error::other)?, folder.list()?);
-                let is_match = |other: &str| other != SUCCESS && name.matches_with(other, match_options());
+                let is_match = |other: &str| name.matches_with(other, match_options());
                 if rest.is_empty() && !is_folder {
-                    add(&mut found, &folder, &listing, is_match)?;
+                    add_files(&mut found, &folder, &listing, 0, is_match)?;
                 }
+                let unusable = listing.unusable.iter().filter(|other| is_match(other.trim_end_matches('/')));
+                found.skipped.extend(unusable.map(|other| shown(&folder, other)));
                 let below = listing.folders.into_iter().filter(|below| is_match(below.name()));
                 open.extend(below.map(|below| (below, rest)));
             }
@@ -59,24 +73,38 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Found> {
     Ok(found)
 }
 
-fn has_wildcard(text: &str) -> bool {
-    text.contains(['*', '?', '['])
+/// The path of a name that no path can have, for a message.
+fn shown(folder: &Location, name: &str) -> PathBuf {
+    format!("{}/{}", folder.path().display(), name.escape_debug()).into()
 }
 
-fn is_visible(name: &str) -> bool {
-    !is_hidden(name.as_bytes())
+/// Adds what is visible in a folder, to any depth.
+fn add_folder(found: &mut Matches, folder: &Location, listing: Listing, depth: usize) -> io::Result<()> {
+    let is_visible = |name: &str| !is_hidden(name.as_bytes());
+    add_files(found, folder, &listing, depth, is_visible)?;
+    let Listing { files, mut folders, unusable } = listing;
+    let hidden = files.iter().chain(&folders).filter(|one| !is_visible(one.name()));
+    found.skipped.extend(hidden.map(Location::path).chain(unusable.iter().map(|name| shown(folder, name))));
+    folders.retain(|below| is_visible(below.name()));
+    let listings = concurrently(&folders, Location::list)?;
+    folders.iter().zip(listings).try_for_each(|(below, listing)| add_folder(found, below, listing, depth + 1))
 }
 
 /// Adds some files of a folder, unless it is an output that is still being copied.
-fn add(
-    found: &mut Found,
+fn add_files(
+    found: &mut Matches,
     folder: &Location,
     listing: &Listing,
+    depth: usize,
     is_wanted: impl Fn(&str) -> bool,
 ) -> io::Result<()> {
     let has = |name: &str| listing.files.iter().any(|file| file.name() == name);
-    let wanted: Vec<_> =
-        listing.files.iter().filter(|file| is_wanted(file.name())).map(Location::path).collect();
+    let wanted: Vec<_> = listing
+        .files
+        .iter()
+        .filter(|file| is_wanted(file.name()))
+        .map(|file| Match { path: file.path(), depth })
+        .collect();
     if !wanted.is_empty() && has(STARTED) && !has(SUCCESS) {
         let folder = folder.path();
         return Err(io::Error::other(format!(

@@ -46,6 +46,30 @@ pub fn publish(partial: &Location, names: &[Names], output: &Location) -> io::Re
     }
 }
 
+/// Makes one file the output. A server that cannot rename is asked whether the name is free, just before the copy.
+pub fn publish_file(partial: &Location, name: &str, output: &Location) -> io::Result<()> {
+    let file = partial.join(name)?;
+    let done_before = || match file.head() {
+        Err(gone) if gone.kind() == ErrorKind::NotFound => output.head().map(drop),
+        Ok(file) if output.head().is_ok_and(|copy| copy.e_tag.is_some() && copy.e_tag == file.e_tag) => {
+            Ok(())
+        }
+        Ok(_) => Err(exists_already()),
+        Err(error) => Err(error),
+    };
+    if output.exists()? {
+        return done_before();
+    }
+    if !can_rename_folders(partial)? {
+        return copy(&file, output);
+    }
+    match rename(&file, output, "")? {
+        (status, _) if status.is_success() => Ok(()),
+        (StatusCode::PRECONDITION_FAILED | StatusCode::NOT_FOUND, _) => done_before(),
+        (status, text) => Err(output.server.refusal(status, &text)),
+    }
+}
+
 fn can_rename_folders(partial: &Location) -> io::Result<bool> {
     let probe = partial.join(&format!("probe-{}", unique_name()))?;
     let (from, to) = (probe.join("from")?, probe.join("to")?);
@@ -129,9 +153,16 @@ fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
 }
 
 fn copy(from: &Location, to: &Location) -> io::Result<()> {
-    if from.head()?.size <= SERVER_COPY_BYTES {
-        let to = to.key.clone();
-        return from.request(|store, key| async move { store.copy(&key, &to).await });
+    let bytes = from.head()?.size;
+    if bytes <= SERVER_COPY_BYTES {
+        let target = to.key.clone();
+        from.request(|store, key| async move { store.copy(&key, &target).await })?;
+        // A server can report a failure in the body of a 200, and the library knows only some of those.
+        return match to.head() {
+            Ok(copy) if copy.size == bytes => Ok(()),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Err(io::Error::other(format!("the server has not made the copy {}", to.path().display()))),
+        };
     }
     let mut upload = Upload::new(to.clone());
     io::copy(&mut Download::open(from.clone(), 0..u64::MAX)?, &mut upload)?;

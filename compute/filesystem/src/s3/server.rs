@@ -5,6 +5,7 @@
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -19,11 +20,12 @@ use crate::s3::request::runtime;
 /// For one request with its body. No request carries more than a piece of an object.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A request that fails for a reason that may pass is repeated so often, and for so long at most. The pauses add up to more than
-/// an election in the store takes.
-const RETRIES: usize = 15;
+/// A request that fails for a reason that may pass is repeated for so long.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// A server that has never answered is given up sooner, since its address is most likely wrong.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 static SERVER: LazyLock<io::Result<Server>> =
     LazyLock::new(|| Server::new(Settings::read(|name| std::env::var(name).ok())?));
@@ -76,6 +78,7 @@ impl Settings {
 pub struct Server {
     settings: Settings,
     client: HttpClient,
+    has_answered: AtomicBool,
 }
 
 /// Lets all buckets use the same connections.
@@ -98,7 +101,7 @@ impl Server {
         let is_plain = settings.endpoint.starts_with("http://");
         let options = ClientOptions::new().with_allow_http(is_plain).with_timeout(REQUEST_TIMEOUT);
         let client = SpawnedReqwestConnector::new(runtime()?.clone()).connect(&options)?;
-        Ok(Server { settings, client })
+        Ok(Server { settings, client, has_answered: AtomicBool::new(false) })
     }
 
     /// Sends no request.
@@ -114,7 +117,7 @@ impl Server {
             .with_region(region)
             .with_bucket_name(name)
             .with_credentials(Arc::new(StaticCredentialProvider::new(credential)))
-            .with_retry(RetryConfig { backoff, max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT })
+            .with_retry(RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: RETRY_TIMEOUT })
             .with_http_connector(Shared(self.client.clone()));
         Ok(builder.build()?)
     }
@@ -128,7 +131,7 @@ impl Server {
         headers: &[(&str, &str)],
     ) -> io::Result<(StatusCode, String)> {
         let Settings { endpoint, region, credential } = &self.settings;
-        let (begun, mut retries) = (Instant::now(), 0);
+        let begun = Instant::now();
         loop {
             let request = Request::builder().method(method.clone()).uri(format!("{endpoint}{target}"));
             let request =
@@ -138,20 +141,22 @@ impl Server {
             AwsAuthorizer::new(credential, "s3", region).authorize(&mut request, None);
             let error = match self.client.execute(request).await {
                 Ok(answer) => {
+                    self.has_answered.store(true, Ordering::Relaxed);
                     let status = answer.status();
-                    let text = answer.into_body().bytes().await.unwrap_or_default();
-                    let text = String::from_utf8_lossy(&text).into_owned();
-                    if !is_transient(status) {
-                        return Ok((status, text));
+                    match answer.into_body().bytes().await {
+                        Ok(text) if is_transient(status) => {
+                            self.refusal(status, &String::from_utf8_lossy(&text))
+                        }
+                        Ok(text) => return Ok((status, String::from_utf8_lossy(&text).into_owned())),
+                        Err(error) => self.unreachable(&error),
                     }
-                    self.refusal(status, &text)
                 }
                 Err(error) => self.unreachable(&error),
             };
-            if retries == RETRIES || begun.elapsed() > RETRY_TIMEOUT {
+            let has_answered = self.has_answered.load(Ordering::Relaxed);
+            if begun.elapsed() > if has_answered { RETRY_TIMEOUT } else { FIRST_ANSWER_TIMEOUT } {
                 return Err(error);
             }
-            retries += 1;
             tokio::time::sleep(LONGEST_PAUSE).await;
         }
     }
@@ -178,7 +183,8 @@ impl Server {
 
     /// The error for an answer to [`Server::send`].
     pub fn refusal(&self, status: StatusCode, text: &str) -> io::Error {
-        io::Error::other(
+        io::Error::new(
+            if status == StatusCode::FORBIDDEN { ErrorKind::PermissionDenied } else { ErrorKind::Other },
             self.cause(text).unwrap_or_else(|| format!("{} answers {status}", self.settings.endpoint)),
         )
     }

@@ -1,0 +1,94 @@
+//! A folder is read whole, or what is left out is said.
+
+use crate::shell::Shell;
+
+const SUM: &str = "SELECT sum(x) AS x FROM t";
+
+#[test]
+fn folders_are_read_to_any_depth() {
+    let shell = Shell::new(&[
+        ("d/a.csv", "x\n1\n"),
+        ("d/late/b.csv", "x\n2\n"),
+        ("d/late/later/c.csv", "x\n4\n"),
+        ("d/_SUCCESS", ""),
+    ]);
+    assert_eq!(shell.answer("d", SUM), "x\n7\n");
+    shell.write("d/notes/read-me.txt", "no table");
+    shell.write("d/_old/e.csv", "x\n8\n");
+    std::os::unix::fs::symlink("late", shell.path("d/latest")).unwrap();
+    assert_eq!(shell.warned("d", SUM, "not read: d/_old, d/latest, d/notes/read-me.txt"), "x\n7\n");
+    assert!(
+        shell
+            .run(&["schema", "d"])
+            .output
+            .contains("d/_old: not read\nd/latest: not read\nd/notes/read-me.txt: not read\n")
+    );
+    assert_eq!(shell.answer("d/_old", SUM), "x\n8\n");
+}
+
+#[test]
+fn pictures_below_a_folder_of_text_are_left_out() {
+    let shell = Shell::new(&[("d/a.md", "one\n"), ("d/more/b.txt", "one\n")]);
+    shell.write("d/more/c.png", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR");
+    let said = shell.run(&["run", "word-count", "d"]);
+    assert!(said.output == "one\t2\n" && said.errors.contains("not read: d/more/c.png"), "{said:?}");
+}
+
+#[test]
+fn the_names_of_folders_give_columns() {
+    let shell = Shell::new(&[]);
+    let folders = ["year=2025/town=St%20Ives", "year=2026/town=__HIVE_DEFAULT_PARTITION__"];
+    for (x, folder) in folders.iter().enumerate() {
+        shell.write(&format!("csv/{folder}/a.csv"), format!("x\n{x}\n"));
+        shell.write(&format!("json/{folder}/a.json"), format!("{{\"x\":{x}}}"));
+        shell.write(
+            &format!("parquet/{folder}/a.parquet"),
+            crate::parquet::of_query(&format!("SELECT {x} AS x")),
+        );
+    }
+    for pattern in ["csv", "json", "parquet", "./csv/*/*/*.csv", "parquet/**/*.parquet"] {
+        assert_eq!(
+            shell.answer(pattern, "SELECT * FROM t ORDER BY year + 1"),
+            "x,year,town\n0,2025,St Ives\n1,2026,\n"
+        );
+        assert_eq!(shell.answer(pattern, "SELECT x FROM t WHERE year > 2025 AND town IS NULL"), "x\n1\n");
+        assert_eq!(shell.answer(pattern, "SELECT x FROM t WHERE town LIKE 'St%'"), "x\n0\n");
+    }
+    assert!(
+        shell.answer("csv", "EXPLAIN ANALYZE SELECT x FROM t WHERE year = 1999").contains("output_rows=0")
+    );
+}
+
+#[test]
+fn tables_with_a_log_are_refused_by_name() {
+    let (shell, file) = (Shell::new(&[]), crate::parquet::of_query("SELECT 1 AS x"));
+    for name in
+        ["delta/old.parquet", "delta/new.parquet", "parted/y=1/a.parquet", "iceberg/data/y=1/a.parquet"]
+    {
+        shell.write(name, &file);
+    }
+    for name in ["delta/_delta_log/0.json", "parted/_delta_log/0.json", "iceberg/metadata/v1.metadata.json"] {
+        shell.write(name, "{}");
+    }
+    for pattern in ["delta", "delta/*.parquet", "delta/*", "parted/y=1", "*ed/*/*.parquet"] {
+        shell.refused(pattern, SUM, "is a table of Delta Lake");
+    }
+    for pattern in ["iceberg", "iceberg/data"] {
+        shell.refused(pattern, SUM, "iceberg is a table of Apache Iceberg");
+    }
+    assert_eq!(shell.answer("delta/new.parquet", SUM), "x\n1\n");
+    assert_eq!(shell.answer("delta/*.parquet table-log=ignore", SUM), "x\n2\n");
+}
+
+#[test]
+fn a_star_passes_over_the_marks_of_spark() {
+    let shell = Shell::new(&[
+        ("d/_SUCCESS", ""),
+        ("d/_committed_1", "{}"),
+        ("mixed/a.csv", "x\n1\n"),
+        ("mixed/b.json", "{}"),
+    ]);
+    shell.write("d/a.parquet", crate::parquet::of_query("SELECT 1 AS x"));
+    assert_eq!(shell.warned("d/*", SUM, "not read: d/_committed_1."), "x\n1\n");
+    shell.refused("mixed/*", SUM, "name those of one, such as mixed/*.csv");
+}

@@ -1,0 +1,63 @@
+//! An output is what its name says, reads back equal, and replaces nothing.
+
+use crate::shell::Shell;
+
+const TABLE: &str = "id,price,x,day,at,text\n1,9.50,NaN,9999-12-31,2026-10-25T02:30:00+02:00,\"a,\"\"b\"\"\n\"\n\
+                     2,100.25,-inf,2026-01-05,2026-10-25T03:30:00+02:00,007\n\"\",,,,,\n";
+
+const ALL: &str = "SELECT * FROM t ORDER BY id";
+
+#[test]
+fn outputs_read_back_equal() {
+    let shell = Shell::new(&[("a.csv", TABLE)]);
+    let save = |flags: &[&str]| {
+        shell.run(&[&["sql", "SELECT * FROM t", "--table", "t=a.csv", "--output"], flags].concat())
+    };
+    for format in ["csv", "json", "parquet"] {
+        let file = format!("out.{format}");
+        assert!(save(&[&file]).is_success && save(&[format, "--format", format]).is_success);
+        assert!(
+            shell.path(&file).is_file() && shell.path(&format!("{format}/part-00000.{format}")).is_file()
+        );
+        assert_eq!(shell.answer(&file, ALL), TABLE);
+        assert_eq!(shell.answer(format, ALL), TABLE);
+        assert!(save(&[&file]).errors.contains("it exists already"));
+    }
+    assert!(save(&["b.csv", "--format", "json"]).errors.contains("ask for different formats"));
+    assert!(save(&["b.csv.gz"]).errors.contains("would not be compressed"));
+    assert!(
+        shell
+            .run(&["run", "word-count", "a.csv", "--output", "b.parquet"])
+            .errors
+            .contains("only `sql` writes Parquet")
+    );
+}
+
+#[test]
+fn columns_of_one_name_are_both_written() {
+    let shell = Shell::new(&[("a.csv", "id\n1\n")]);
+    for file in ["out.csv", "out.json", "out.parquet"] {
+        shell.run(&["sql", "SELECT * FROM t a, t b", "--table", "t=a.csv", "--output", file]);
+        assert_eq!(shell.answer(file, ALL), "id,id_2\n1,1\n");
+    }
+}
+
+#[test]
+fn copy_replaces_and_adds_only_if_it_is_told_to() {
+    let shell = Shell::new(&[("a.csv", "id\n1\n"), ("keep.csv", "kept\nyes\n")]);
+    for copy in [
+        "COPY t TO 'keep.csv'",
+        "EXPLAIN ANALYZE COPY t TO 'keep.csv'",
+        "COPY t TO 'keep.csv' OPTIONS ('append' 'true')",
+    ] {
+        shell.refused("a.csv", copy, "cannot write keep.csv: it exists already");
+    }
+    assert_eq!(shell.read("keep.csv"), "kept\nyes\n");
+    shell.answer("a.csv", "COPY t TO 'keep.csv' OPTIONS ('overwrite' 'true')");
+    assert_eq!(shell.read("keep.csv"), "id\n1\n");
+    shell.answer("a.csv", "COPY t TO 'out/' STORED AS CSV");
+    shell.refused("a.csv", "COPY t TO 'out/' STORED AS CSV", "the folder has files already");
+    shell.answer("a.csv", "COPY t TO 'out/' STORED AS CSV OPTIONS ('append' 'true')");
+    assert_eq!(shell.answer("out", ALL), "id\n1\n1\n");
+    shell.refused("", "COPY (SELECT 'NaN'::DOUBLE AS x) TO 'nan.json'", "COPY cannot write NaN as JSON");
+}

@@ -1,0 +1,135 @@
+//! A cluster with a secret lets no stranger in.
+
+use ballista_core::client::BallistaClient;
+use ballista_core::serde::protobuf::PollWorkParams;
+use ballista_core::serde::protobuf::scheduler_grpc_client::SchedulerGrpcClient;
+use ballista_core::serde::scheduler::PartitionId;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use crate::cluster::{Cluster, wait_until};
+use crate::shell::Shell;
+
+const VARIABLE: &str = "QUORATE_COMPUTE_SECRET_FILE";
+
+fn files() -> Shell {
+    Shell::new(&[
+        ("ours", "the secret of this cluster\n"),
+        ("other", "the secret of another one"),
+        ("short", "1234"),
+        ("in", "a b a\n"),
+    ])
+}
+
+fn path(files: &Shell, name: &str) -> String {
+    files.path(name).to_str().unwrap().to_owned()
+}
+
+/// Its processes have the secret, if there is one. Commands that start later do not.
+fn start(secret: Option<String>, executors: usize) -> Cluster {
+    let mut cluster = Cluster::without_processes(env!("CARGO_BIN_EXE_quorate-compute").into());
+    cluster.variables.extend(secret.map(|path| (VARIABLE, path)));
+    cluster.add_scheduler();
+    (0..executors).for_each(|_| cluster.add_executor(&["--allow-commands"]));
+    cluster.variables.clear();
+    cluster
+}
+
+#[test]
+fn only_who_has_the_secret_submits_a_job() {
+    let files = files();
+    let (ours, other, input) = (path(&files, "ours"), path(&files, "other"), path(&files, "in"));
+    let cluster = start(Some(ours.clone()), 2);
+    let map = format!("echo >>{}; tr ' ' '\\n'", path(&files, "runs"));
+    let job = [
+        "mapreduce",
+        "--cluster",
+        "--input",
+        &input,
+        "--map",
+        &map,
+        "--reduce",
+        "wc -l",
+        "--partitions",
+        "1",
+    ];
+    for flags in [&[][..], &["--secret-file", &other]] {
+        let error = cluster.error(&[&job[..], flags].concat());
+        assert!(error.contains("only jobs of clients that have its secret"), "{error}");
+    }
+    assert!(!files.path("runs").exists());
+    assert_eq!(cluster.printed(&[&job[..], &["--secret-file", &ours]].concat()).trim(), "3");
+    // Executors fetch from each other.
+    let count = ["run", "word-count", &input, "--cluster", "--partitions", "6", "--secret-file", &ours];
+    assert_eq!(cluster.printed(&count), "a\t2\nb\t1\n");
+    assert!(
+        cluster
+            .error(&[&job[..], &["--secret-file", &path(&files, "short")]].concat())
+            .contains("at least 16 bytes")
+    );
+
+    // What the client once wrote is written again.
+    let key = "/compute/jobs/mapreduce-3";
+    let stored: Value = serde_json::from_str(&cluster.store(&["get", key, "--write-out", "json"])).unwrap();
+    let submitted = (stored["kvs"][0]["create_revision"].as_i64().unwrap() + 1).to_string();
+    let queued = cluster.store(&["get", key, "--rev", &submitted, "--print-value-only"]);
+    assert!(queued.contains("queued") && queued.contains("signature"), "{queued}");
+    cluster.store(&["del", key]);
+    for _ in 0..2 {
+        cluster.store(&["put", key, queued.trim_end()]);
+        wait_until("the copy is refused", || cluster.store(&["get", key]).contains("only jobs of clients"));
+    }
+    assert_eq!(files.read("runs"), "\n");
+}
+
+/// What a scheduler answers to an executor that asks for work, and an executor to a request for a shuffle file.
+fn ask_as_stranger(cluster: &Cluster) -> [String; 2] {
+    let address = cluster.store(&["get", "--prefix", "/compute/scheduler", "--print-value-only"]);
+    let scheduler = format!("http://127.0.0.1:{}", serde_json::from_str::<Value>(&address).unwrap()["port"]);
+    let executor = cluster.port(0).parse().unwrap();
+    let work = async {
+        let mut client = SchedulerGrpcClient::connect(scheduler).await.map_err(|error| error.to_string())?;
+        client.poll_work(PollWorkParams::default()).await.map(drop).map_err(|status| status.to_string())
+    };
+    let data = async {
+        let mut client =
+            BallistaClient::try_new("127.0.0.1", executor, 1 << 20, false, None, 1, 0, 0, 0).await?;
+        let partition = PartitionId { job_id: "job".to_owned().into(), stage_id: 1, partition_id: 0 };
+        client.fetch_partition("executor", &partition, None, Default::default(), true).await.map(drop)
+    };
+    Runtime::new().unwrap().block_on(async { [work.await.unwrap_err(), data.await.unwrap_err().to_string()] })
+}
+
+#[test]
+fn the_ports_answer_no_stranger() {
+    // Without a secret, both requests reach their services, which say what is wrong with them.
+    let [work, data] = ask_as_stranger(&start(None, 1));
+    assert!(work.contains("metadata") && data.contains("No such file"), "{work}\n{data}");
+    let files = files();
+    let mut cluster = start(Some(path(&files, "ours")), 1);
+    let [work, data] = ask_as_stranger(&cluster);
+    assert!(!work.contains("metadata") && !data.contains("No such file"), "{work}\n{data}");
+    for flags in [&[][..], &["--secret-file", &path(&files, "other")]] {
+        let log = cluster.start_executor(flags);
+        wait_until("the executor says why it does not serve", || {
+            cluster.says(&log, "do not have the same --secret-file")
+        });
+    }
+    assert_eq!(
+        cluster.store(&["get", "--prefix", "/compute/executors/", "--keys-only"]).split_whitespace().count(),
+        1
+    );
+}
+
+#[test]
+fn an_open_port_is_said_at_the_start() {
+    let files = files();
+    for role in ["scheduler", "executor"] {
+        // It ends at the missing certificate, before it listens or connects.
+        let warns = |flags: &[&str]| {
+            files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("whoever reaches")
+        };
+        assert!(warns(&["--host", "0.0.0.0"]));
+        assert!(!warns(&[]) && !warns(&["--host", "0.0.0.0", "--secret-file", "ours"]));
+    }
+}

@@ -1,0 +1,199 @@
+//! Files of text give the answer that a careful person gets, or a message that names the cause.
+
+use crate::shell::Shell;
+
+const ALL: &str = "SELECT * FROM t";
+
+#[test]
+fn a_number_is_a_number() {
+    let shell = Shell::new(&[
+        ("prices.csv", "id,price\n1,9.5\n2,10.25\n3,100.10\n"),
+        ("nan.csv", "id,x\n1,9.5\n2,NaN\n3,100.5\n4,inf\n"),
+        ("mixed.csv", "id,x\n1,9.50\n2,1.000000000000000056e-01\n3,-nan\n"),
+        ("tiny.csv", "gene,p\na,1e-400\nb,3e-350\nc,0.5\n"),
+        ("nan.json", "{\"id\":1,\"x\":1.5}\n{\"id\":2,\"x\":NaN}\n{\"x\":-Infinity,\"NaN\":[NaN,\"NaN\"]}\n"),
+    ]);
+    let query = "SELECT max(price) AS a, sum(price) AS b, count(*) FILTER (WHERE price > 20) AS c FROM t";
+    assert_eq!(shell.answer("prices.csv", query), "a,b,c\n100.10,119.85,1\n");
+    assert_eq!(shell.answer("nan.csv", "SELECT min(x) AS x FROM t"), "x\n9.5\n");
+    assert_eq!(shell.answer("mixed.csv", "SELECT x FROM t ORDER BY x"), "x\n0.1\n9.5\nNaN\n");
+    assert_eq!(shell.answer("tiny.csv", ALL), shell.read("tiny.csv"));
+    assert_eq!(shell.answer("nan.json", ALL), "id,x,NaN\n1,1.5,\n2,NaN,\n,-inf,\"[NaN, NaN]\"\n");
+}
+
+#[test]
+fn times_with_different_offsets_are_instants() {
+    let late = "{\"id\":1,\"at\":\"2026-10-25T02:30:00+02:00\"}\n".repeat(30_000);
+    let shell = Shell::new(&[
+        ("a.csv", "id,at\n1,2026-10-25 02:30:00+02\n2,2026-10-25 02:10:00+01\n"),
+        ("a.json", &(late + "{\"id\":2,\"at\":\"2026-10-25T02:10:00+01:00\"}\n")),
+    ]);
+    for file in ["a.csv", "a.json"] {
+        assert_eq!(
+            shell.answer(file, "SELECT * FROM t ORDER BY \"at\" DESC LIMIT 1"),
+            "id,at\n2,2026-10-25T01:10:00Z\n"
+        );
+    }
+}
+
+#[test]
+fn ordering_numbers_as_text_warns() {
+    let shell = Shell::new(&[
+        (
+            "a.csv",
+            "town,price,zip,month\nYork,9.5,01234,2026-01\nBath,NA,00501,2026-02\nEly,100,02134,2026-03\n",
+        ),
+        ("comma.csv", "id;price\n1;9,5\n2;100,25\n"),
+        ("a.json", "{\"price\":\"9.5\"}\n{\"price\":\"100\"}\n"),
+    ]);
+    for query in [
+        "SELECT max(price) FROM t",
+        "SELECT town FROM t ORDER BY price",
+        "SELECT town FROM t WHERE price > '20'",
+        "SELECT town FROM t WHERE price BETWEEN '1' AND '20'",
+        "SELECT rank() OVER (ORDER BY price) FROM t",
+        "SELECT p FROM (SELECT price AS p FROM t GROUP BY 1) AS renamed ORDER BY 1",
+        "SELECT a.town FROM t a JOIN t b USING (price)",
+    ] {
+        shell.warned(
+            "a.csv",
+            query,
+            "price is text because of \"NA\" in a.csv, line 3, so it is ordered and compared as text",
+        );
+    }
+    shell.answer(
+        "a.csv",
+        "SELECT price FROM t WHERE price <> 'NA' ORDER BY town, zip, month, TRY_CAST(price AS DOUBLE)",
+    );
+    shell.answer("a.csv type.price=text", "SELECT max(price) FROM t");
+    shell.warned("comma.csv", "SELECT max(price) FROM t", "The option decimal=,");
+    shell.warned("a.json", "SELECT max(price) FROM t", "price is text");
+}
+
+#[test]
+fn no_line_is_dropped_without_a_word() {
+    let shell = Shell::new(&[
+        ("ends.csv", "name,town,phone\nAda,York,01904 1,\nBob,Bath,01225 2,\nCy,Ely,01353 3,\n"),
+        ("gain.csv", "name,town\nAda,York\nBob,Bath\nCy,York,UK\nDi,Bath,UK\nEd,Hull,UK\nFlo,Ely,UK\n"),
+        ("hash.csv", "# name,town\nAda,York\nBob,Bath\n"),
+        ("title.csv", "Sales\nof 2026\n\nid,x\n1,2\n"),
+        ("doubt.csv", "name,\nAda,York\nBob,Bath\n"),
+        ("gap.csv", &format!("a,b\n{},\n", "1,some text to fill the sample\n".repeat(50_000))),
+    ]);
+    assert_eq!(
+        shell.answer("ends.csv", ALL),
+        "name,town,phone\nAda,York,01904 1\nBob,Bath,01225 2\nCy,Ely,01353 3\n"
+    );
+    shell.refused("gain.csv", ALL, "gain.csv, line 4: there are 3 fields instead of 2. If the table begins in line 4, use the option skip=3");
+    assert_eq!(
+        shell.warned("hash.csv", ALL, "line 1 is taken for the header"),
+        "name,town\nAda,York\nBob,Bath\n"
+    );
+    let warning = "title.csv: lines 1 to 2 are left out as a title or a comment (\"Sales\")";
+    assert_eq!(shell.warned("title.csv", ALL, warning), "id,x\n1,2\n");
+    assert!(shell.run(&["schema", "title.csv"]).output.contains(warning));
+    assert_eq!(shell.answer("title.csv skip=3", ALL), "id,x\n1,2\n");
+    shell.refused(
+        "doubt.csv",
+        ALL,
+        "line 1: this may be a title or the header: the option skip=1 leaves it out, and skip=0",
+    );
+    assert_eq!(shell.answer("doubt.csv skip=0", ALL), "name,column_2\nAda,York\nBob,Bath\n");
+    let count = "SELECT count(*) AS n FROM t";
+    assert_eq!(
+        shell.warned("gap.csv", count, "rows without any value are left out, the first in line 50002"),
+        "n\n50000\n"
+    );
+    assert_eq!(shell.answer("gap.csv empty-rows=keep", count), "n\n50001\n");
+}
+
+#[test]
+fn json_that_is_cut() {
+    let long = format!("[{}", "{\"id\":1,\"text\":\"some text to fill the sample\"},\n".repeat(30_000));
+    let shell = Shell::new(&[
+        ("emoji.json", "{\"id\":1,\"s\":\"ok \\ud83d\\ude00\"}\n{\"id\":2,\"s\":\"cut \\ud83d\"}\n"),
+        ("short.json", "[{\"id\":1},{\"id\":2}"),
+        ("long.json", &long),
+    ]);
+    assert_eq!(shell.answer("emoji.json", ALL), "id,s\n1,ok 😀\n2,cut \u{fffd}\n");
+    for file in ["short.json", "long.json"] {
+        shell.refused(file, "SELECT count(*) FROM t", "the file ends within an array");
+    }
+}
+
+#[test]
+fn declared_columns_change_no_value() {
+    let shell = Shell::new(&[
+        ("a.json", "{\"p\":2.0,\"other\":1}\n{\"p\":1.75}\n"),
+        ("a.csv", "price,id\n1.255,7\n"),
+        ("bare.csv", "1,2026-01-05 10:00\n2,2026-01-06\n"),
+    ]);
+    let ask = |columns: &str, file: &str| {
+        let format = file.rsplit('.').next().unwrap();
+        format!("CREATE EXTERNAL TABLE u ({columns}) STORED AS {format} LOCATION '{file}'; SELECT * FROM u")
+    };
+    shell.refused("", &ask("p BIGINT", "a.json"), "a.json, line 2: \"1.75\" is no bigint");
+    assert_eq!(shell.answer("", &ask("p DECIMAL(4, 2)", "a.json")), "p\n2.00\n1.75\n");
+    shell.refused("", &ask("q INT", "a.json"), "it has none of the declared columns, but p, other");
+    shell.refused(
+        "",
+        &ask("id INT, price DECIMAL(4, 2)", "a.csv"),
+        "a.csv, line 2: \"1.255\" is no decimal(4, 2)",
+    );
+    assert_eq!(shell.answer("", &ask("id INT, price REAL", "a.csv")), "id,price\n7,1.255\n");
+    shell.refused(
+        "",
+        &ask("id INT, day DATE", "bare.csv"),
+        "bare.csv, line 1: \"2026-01-05 10:00\" is no date",
+    );
+    assert_eq!(
+        shell.answer("", &ask("id INT, day VARCHAR", "bare.csv")),
+        "id,day\n1,2026-01-05 10:00\n2,2026-01-06\n"
+    );
+}
+
+#[test]
+fn rows_are_inserted_into_declared_tables() {
+    let shell = Shell::new(&[]);
+    for format in ["CSV", "JSON", "PARQUET"] {
+        let script = format!(
+            "CREATE EXTERNAL TABLE u (id INT, name VARCHAR, year INT) STORED AS {format} PARTITIONED BY (year) LOCATION '{format}/'; \
+             INSERT INTO u VALUES (1, 'Ada', 2025); INSERT INTO u VALUES (2, 'Bob', 2026); SELECT * FROM u ORDER BY id"
+        );
+        assert!(shell.answer("", &script).ends_with("id,name,year\n1,Ada,2025\n2,Bob,2026\n"), "{format}");
+    }
+}
+
+#[test]
+fn tsv_has_columns_and_lines() {
+    let shell =
+        Shell::new(&[("a.tsv", "Name\tsize\nAda, B\t5\nBob\t7\n"), ("ragged.tsv", "a\tb\n1\n2\t3\t4\n")]);
+    assert_eq!(shell.answer("a.tsv", "SELECT min(name) AS a, sum(size) AS b FROM t"), "a,b\n\"Ada, B\",12\n");
+    assert_eq!(shell.answer("a.tsv", "SELECT count(line) AS n FROM t"), "n\n3\n");
+    assert_eq!(shell.warned("ragged.tsv", "SELECT count(line) AS n FROM t", "lines, not columns"), "n\n3\n");
+    shell.refused("ragged.tsv", "SELECT a FROM t", "ragged.tsv, line 2: there are 1 fields instead of 2");
+}
+
+#[test]
+fn messages_name_the_cause() {
+    let sparse = format!("text,x\n{}last,1.5\n", "some text to fill the sample,\n".repeat(50_000));
+    let shell = Shell::new(&[
+        ("a.csv", "town,price\nYork,5\nBath,NA\n"),
+        ("header.csv", "town,price\n"),
+        ("empty.csv", ""),
+        ("sparse.csv", &sparse),
+    ]);
+    shell.refused(
+        "a.csv",
+        "SELECT town, sum(price) FROM t GROUP BY town",
+        "sum does not take text: price is text because of \"NA\" in a.csv, line 3. TRY",
+    );
+    assert_eq!(
+        shell.answer("header.csv", "SELECT count(town) AS n, sum(price) AS s, max(upper(town)) AS t FROM t"),
+        "n,s,t\n0,,\n"
+    );
+    assert_eq!(shell.answer("sparse.csv", "SELECT sum(x) AS x FROM t"), "x\n1.5\n");
+    for query in ["SELECT town FROM t", "SELECT * FROM t ORDER BY 1"] {
+        shell.refused("empty.csv", query, "empty.csv is empty");
+    }
+}

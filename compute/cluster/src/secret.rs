@@ -1,0 +1,207 @@
+//! The secret that the processes and clients of a cluster share.
+//!
+//! | what | is protected by |
+//! |---|---|
+//! | connections to schedulers and executors | TLS with certificates on both sides. Each process makes them from the secret |
+//! | jobs and executors in the store | a signature (HMAC) as the first member of their JSON |
+//!
+//! Without a secret, nothing is signed or checked.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ballista_core::extension::{EndpointOverrideFn, SessionConfigExt};
+use ballista_core::utils::{
+    GrpcClientConfig, GrpcServerConfig, create_grpc_client_endpoint, create_grpc_server,
+};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_dataset::datafusion::prelude::SessionConfig;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use ring::hmac;
+use serde::Serialize;
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig};
+
+use crate::error::Error;
+
+/// Whoever sees a signature can try secrets at leisure, so a short one is none.
+const LEAST_BYTES: usize = 16;
+
+/// The name in all certificates. Who has one may have any address.
+const NAME: &str = "compute.quorate.invalid";
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const SIGNATURE: &[u8] = br#"{"signature":""#;
+
+/// What messages tell the user to give.
+pub const FLAG: &str = "--secret-file";
+
+#[derive(Clone, Default)]
+pub struct Secret(Option<Arc<Keys>>);
+
+struct Keys {
+    signing: hmac::Key,
+    fingerprint: String,
+    authority: Certificate,
+    identity: Identity,
+}
+
+impl Secret {
+    /// Spaces and line breaks around it do not count.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        let failed =
+            |cause: &dyn std::fmt::Display| Error::new(format!("{FLAG} {}: {cause}", path.display()));
+        let bytes = std::fs::read(path).map_err(|error| failed(&error))?;
+        if bytes.trim_ascii().len() < LEAST_BYTES {
+            return Err(failed(&format!(
+                "a secret has at least {LEAST_BYTES} bytes; `openssl rand -hex 32` makes one"
+            )));
+        }
+        Self::new(bytes.trim_ascii()).map_err(|error| failed(&error))
+    }
+
+    fn new(secret: &[u8]) -> Result<Self, rcgen::Error> {
+        /// An Ed25519 key in PKCS #8 is these bytes and its seed (RFC 8410).
+        const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+        let derive =
+            |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), purpose.as_bytes());
+        let mut authority = CertificateParams::default();
+        authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        authority.distinguished_name.push(DnType::CommonName, "Quorate's computing cluster");
+        let key = KeyPair::try_from([PKCS8, derive("quorate compute authority").as_ref()].concat())?;
+        let (authority, key) = (CertifiedIssuer::self_signed(authority, key)?, KeyPair::generate()?);
+        let certificate = CertificateParams::new([NAME.to_owned()])?.signed_by(&key, &authority)?;
+        Ok(Secret(Some(Arc::new(Keys {
+            signing: hmac::Key::new(hmac::HMAC_SHA256, derive("quorate compute signatures").as_ref()),
+            fingerprint: BASE64_STANDARD.encode(&derive("quorate compute fingerprint").as_ref()[..9]),
+            authority: Certificate::from_pem(authority.pem()),
+            identity: Identity::from_pem(certificate.pem(), key.serialize_pem()),
+        }))))
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Tells processes with different secrets that they have, for their messages. It proves nothing.
+    pub fn fingerprint(&self) -> Option<String> {
+        self.0.as_ref().map(|keys| keys.fingerprint.clone())
+    }
+
+    /// An object as JSON, signed for the place in the store at which it is to stand.
+    pub fn sign(&self, place: &str, object: &impl Serialize) -> Result<Vec<u8>, Error> {
+        let json = serde_json::to_vec(object)?;
+        let Some(keys) = &self.0 else { return Ok(json) };
+        let members = &json[1..];
+        let signature = BASE64_STANDARD.encode(hmac::sign(&keys.signing, &message(place, members)));
+        Ok([SIGNATURE, signature.as_bytes(), b"\",", members].concat())
+    }
+
+    /// Whether a value has a signature at all.
+    pub fn is_in(value: &[u8]) -> bool {
+        value.starts_with(SIGNATURE)
+    }
+
+    /// Whether somebody with the secret has written a value for this place.
+    pub fn has_signed(&self, place: &str, value: &[u8]) -> bool {
+        let Some(keys) = &self.0 else { return true };
+        let parts = || {
+            let rest = value.strip_prefix(SIGNATURE)?;
+            let (signature, rest) = rest.split_at(rest.iter().position(|byte| *byte == b'"')?);
+            Some((BASE64_STANDARD.decode(signature).ok()?, rest.strip_prefix(b"\",")?))
+        };
+        parts().is_some_and(|(signature, members)| {
+            hmac::verify(&keys.signing, &message(place, members), &signature).is_ok()
+        })
+    }
+
+    /// A server that takes only connections of those who have the secret.
+    pub fn server(&self) -> Result<Server, Error> {
+        let server = create_grpc_server(&GrpcServerConfig::default());
+        let Some(keys) = &self.0 else { return Ok(server) };
+        let tls =
+            ServerTlsConfig::new().identity(keys.identity.clone()).client_ca_root(keys.authority.clone());
+        server
+            .tls_config(tls.timeout(HANDSHAKE_TIMEOUT))
+            .map_err(|error| Error::new(format!("cannot use TLS: {error}")))
+    }
+
+    /// What makes a connection one to such a server.
+    pub fn client(&self) -> EndpointOverrideFn {
+        let keys = self.0.clone();
+        Arc::new(move |mut endpoint: Endpoint| {
+            let Some(keys) = &keys else { return Ok(endpoint) };
+            // Ballista's scheduler always writes `http`, for which TLS would be left out.
+            if let Some(address) = endpoint.uri().to_string().strip_prefix("http://") {
+                endpoint = create_grpc_client_endpoint(
+                    format!("https://{address}"),
+                    Some(&GrpcClientConfig::default()),
+                )?;
+            }
+            let tls = ClientTlsConfig::new().domain_name(NAME).ca_certificate(keys.authority.clone());
+            Ok(endpoint.tls_config(tls.identity(keys.identity.clone()).timeout(HANDSHAKE_TIMEOUT))?)
+        })
+    }
+
+    /// The same for the connections that tasks make.
+    pub fn configure(&self, config: SessionConfig) -> SessionConfig {
+        config
+            .with_ballista_use_tls(self.is_set())
+            .with_ballista_override_create_grpc_client_endpoint(self.client())
+    }
+}
+
+fn message(place: &str, members: &[u8]) -> Vec<u8> {
+    [&place.len().to_be_bytes(), place.as_bytes(), members].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use ballista_core::serde::protobuf::StopExecutorParams;
+    use ballista_core::serde::protobuf::executor_grpc_client::ExecutorGrpcClient;
+    use tonic::Code;
+    use tonic::service::Routes;
+    use tonic::transport::server::TcpIncoming;
+
+    use super::*;
+
+    /// The stranger trusts the server, so that it is the server that refuses.
+    #[tokio::test]
+    async fn a_server_wants_a_certificate_of_its_own_secret() {
+        let [ours, same, other] = [b"ours", b"ours", b"else"].map(|secret| Secret::new(secret).unwrap());
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let endpoint = Endpoint::new(format!("https://{}", incoming.local_addr().unwrap())).unwrap();
+        tokio::spawn(ours.server().unwrap().add_routes(Routes::default()).serve_with_incoming(incoming));
+        let is_answered = async |endpoint: Endpoint| {
+            let answer = ExecutorGrpcClient::new(endpoint.connect_lazy())
+                .stop_executor(StopExecutorParams::default())
+                .await;
+            answer.unwrap_err().code() == Code::Unimplemented
+        };
+        assert!(is_answered(same.client()(endpoint.clone()).unwrap()).await);
+        assert!(!is_answered(other.client()(endpoint.clone()).unwrap()).await);
+        let trusting =
+            ClientTlsConfig::new().domain_name(NAME).ca_certificate(ours.0.unwrap().authority.clone());
+        for tls in [trusting.clone(), trusting.identity(other.0.unwrap().identity.clone())] {
+            assert!(!is_answered(endpoint.clone().tls_config(tls).unwrap()).await);
+        }
+    }
+
+    #[test]
+    fn a_signature_holds_for_one_secret_one_place_and_one_value() {
+        let [ours, same, other] = [b"ours", b"ours", b"else"].map(|secret| Secret::new(secret).unwrap());
+        let object = serde_json::json!({ "state": "queued" });
+        let signed = ours.sign("a", &object).unwrap();
+        assert!(same.has_signed("a", &signed));
+        assert_eq!(serde_json::from_slice::<serde_json::Value>(&signed).unwrap()["state"], "queued");
+        assert!(!other.has_signed("a", &signed) && !ours.has_signed("b", &signed));
+        assert!(!ours.has_signed("a", &Secret::default().sign("a", &object).unwrap()));
+        for at in 0..signed.len() {
+            let mut changed = signed.clone();
+            changed[at] ^= 1;
+            assert!(!ours.has_signed("a", &changed) && !ours.has_signed("a", &signed[..at]), "{at}");
+        }
+    }
+}

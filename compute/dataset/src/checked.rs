@@ -1,0 +1,217 @@
+//! Operators on integers that fail where DataFusion's wrap around.
+//!
+//! They take the place of its own before a plan is optimized, since the optimizer computes constants. As functions they also
+//! survive the way to an executor.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array};
+use datafusion::arrow::compute::kernels::numeric;
+use datafusion::arrow::compute::{CastOptions, cast, cast_with_options, try_binary};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Float64Type};
+use datafusion::arrow::error::ArrowError;
+use datafusion::common::DFSchema;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{
+    BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ReturnFieldArgs,
+    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::physical_expr_common::datum::apply;
+
+use crate::error::Error;
+use crate::extreme::extreme;
+
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+pub enum Checked {
+    Add,
+    Subtract,
+    Multiply,
+    ShiftLeft,
+    Negate,
+    /// A floating-point number as it is, unless it is NaN or infinite.
+    Finite,
+}
+
+const NAMES: [(Checked, &str); 6] = [
+    (Checked::Add, "checked_add"),
+    (Checked::Subtract, "checked_subtract"),
+    (Checked::Multiply, "checked_multiply"),
+    (Checked::ShiftLeft, "checked_shift_left"),
+    (Checked::Negate, "checked_negate"),
+    (Checked::Finite, "checked_finite"),
+];
+
+const OPERATORS: [(Checked, Operator); 4] = [
+    (Checked::Add, Operator::Plus),
+    (Checked::Subtract, Operator::Minus),
+    (Checked::Multiply, Operator::Multiply),
+    (Checked::ShiftLeft, Operator::BitwiseShiftLeft),
+];
+
+impl Checked {
+    pub fn function(self) -> ScalarUDF {
+        ScalarUDF::from(Function(self, Signature::variadic_any(Volatility::Immutable)))
+    }
+}
+
+/// The function with this name, for a process that gets a plan.
+pub fn checked_function(name: &str) -> Option<ScalarUDF> {
+    NAMES.iter().find(|(_, known)| *known == name).map(|(checked, _)| checked.function())
+}
+
+/// Puts these operators into a plan, and the functions of [`extreme`].
+#[derive(Debug)]
+pub struct Arithmetic;
+
+impl AnalyzerRule for Arithmetic {
+    fn name(&self) -> &str {
+        "arithmetic"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        let rewritten = plan.transform_up_with_subqueries(|node| {
+            let mut schema = merge_schema(&node.inputs());
+            if let LogicalPlan::TableScan(scan) = &node {
+                schema.merge(&DFSchema::try_from_qualified_schema(
+                    scan.table_name.clone(),
+                    &scan.source.schema(),
+                )?);
+            }
+            let names = NamePreserver::new(&node);
+            node.map_expressions(|expression| {
+                let name = names.save(&expression);
+                let rewritten = expression.transform_up(|part| Ok(checked(part, &schema)))?;
+                Ok(rewritten.update_data(|expression| name.restore(expression)))
+            })
+        });
+        Ok(rewritten?.data)
+    }
+}
+
+/// The operands have the same type by now.
+fn checked(expression: Expr, schema: &DFSchema) -> Transformed<Expr> {
+    let is_integer = |operand: &Expr| operand.get_type(schema).is_ok_and(|data_type| data_type.is_integer());
+    match expression {
+        Expr::BinaryExpr(BinaryExpr { left, op, right })
+            if let Some((checked, _)) = OPERATORS.iter().find(|(_, operator)| *operator == op)
+                && is_integer(&left)
+                && is_integer(&right) =>
+        {
+            Transformed::yes(checked.function().call(vec![*left, *right]))
+        }
+        Expr::Negative(operand) if is_integer(&operand) => {
+            Transformed::yes(Checked::Negate.function().call(vec![*operand]))
+        }
+        Expr::AggregateFunction(mut call)
+            if let Some(function) = extreme(call.func.name())
+                && call.params.args.iter().all(|operand| {
+                    operand.get_type(schema).is_ok_and(|data_type| data_type.is_floating())
+                }) =>
+        {
+            call.func = Arc::new(function);
+            Transformed::yes(Expr::AggregateFunction(call))
+        }
+        other => Transformed::no(other),
+    }
+}
+
+#[derive(Debug, Eq, Hash, PartialEq)]
+struct Function(Checked, Signature);
+
+impl ScalarUDFImpl for Function {
+    fn name(&self) -> &str {
+        NAMES.iter().find(|(checked, _)| *checked == self.0).map_or("", |(_, name)| name)
+    }
+
+    /// Columns keep the names that the operators gave them.
+    fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
+        Ok(match (OPERATORS.iter().find(|(checked, _)| *checked == self.0), arguments) {
+            (Some((_, operator)), [left, right]) => {
+                format!("{} {operator} {}", left.schema_name(), right.schema_name())
+            }
+            (None, [operand]) if self.0 == Checked::Negate => format!("(- {})", operand.schema_name()),
+            _ => self.name().to_owned(),
+        })
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.1
+    }
+
+    fn return_type(&self, types: &[DataType]) -> Result<DataType> {
+        Ok(types[0].clone())
+    }
+
+    fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
+        let is_nullable = arguments.arg_fields.iter().any(|field| field.is_nullable());
+        Ok(Arc::new(Field::new(self.name(), arguments.arg_fields[0].data_type().clone(), is_nullable)))
+    }
+
+    fn is_strict(&self) -> bool {
+        true
+    }
+
+    fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let (values, arrays) = (&arguments.args, || ColumnarValue::values_to_arrays(&arguments.args));
+        let result = match self.0 {
+            Checked::Add => apply(&values[0], &values[1], numeric::add),
+            Checked::Subtract => apply(&values[0], &values[1], numeric::sub),
+            Checked::Multiply => apply(&values[0], &values[1], numeric::mul),
+            Checked::ShiftLeft => shift_left(&arrays()?).map(ColumnarValue::Array).map_err(Into::into),
+            Checked::Negate => numeric::neg(&arrays()?[0]).map(ColumnarValue::Array).map_err(Into::into),
+            Checked::Finite => check_finite(&arrays()?[0]).map(|()| values[0].clone()),
+        };
+        result.map_err(|error| match error.find_root() {
+            DataFusionError::ArrowError(cause, _)
+                if let ArrowError::ArithmeticOverflow(operation) = &**cause =>
+            {
+                let operation = operation.trim_start_matches("Overflow happened on: ");
+                let range = match arguments.return_type() {
+                    DataType::Int64 => "BIGINT".to_owned(),
+                    DataType::Int32 => "INTEGER".to_owned(),
+                    other => other.to_string(),
+                };
+                let remedy = "CAST(… AS DECIMAL(38, 0)) holds more";
+                Error::Engine(format!(
+                    "integer overflow: {operation} is beyond the range of {range}; {remedy}"
+                ))
+                .into()
+            }
+            _ => error,
+        })
+    }
+}
+
+fn shift_left(operands: &[ArrayRef]) -> Result<ArrayRef, ArrowError> {
+    const WIDE: DataType = DataType::Decimal128(38, 0);
+    let (values, bits) = (cast(&operands[0], &WIDE)?, cast(&operands[1], &WIDE)?);
+    let (values, bits) = (values.as_primitive::<Decimal128Type>(), bits.as_primitive::<Decimal128Type>());
+    let overflow = |operation: String| ArrowError::ArithmeticOverflow(operation);
+    let shifted: Decimal128Array = try_binary(values, bits, |value, bits| match bits {
+        0..64 => Ok(value << bits),
+        _ if value == 0 => Ok(0),
+        _ => Err(overflow(format!("{value} << {bits}"))),
+    })?;
+    let strict = CastOptions { safe: false, ..CastOptions::default() };
+    cast_with_options(&shifted.with_data_type(WIDE), operands[0].data_type(), &strict)
+        .map_err(|_| overflow("a result of <<".into()))
+}
+
+fn check_finite(values: &ArrayRef) -> Result<()> {
+    match cast(values, &DataType::Float64)?
+        .as_primitive::<Float64Type>()
+        .iter()
+        .flatten()
+        .find(|value| !value.is_finite())
+    {
+        Some(value) => {
+            Err(Error::Engine(format!("COPY cannot write {value} as JSON; --format json can")).into())
+        }
+        None => Ok(()),
+    }
+}

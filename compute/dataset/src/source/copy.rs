@@ -1,0 +1,101 @@
+//! `COPY … TO`: the engine would replace a file, add to a folder, and write NaN into JSON as null, all without a word.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result;
+use datafusion::logical_expr::dml::CopyTo;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::sql::parser::Statement;
+use quorate_filesystem::{is_in_bucket, names_in, size};
+
+use crate::checked::Checked;
+use crate::error::{Error, unreadable};
+use crate::source::inputs::blocking;
+
+/// What the options of a statement allow.
+#[derive(Clone, Copy, Default)]
+pub struct Allowed {
+    overwrite: bool,
+    append: bool,
+}
+
+/// Removes the options `overwrite` and `append`, which the engine does not know.
+pub fn take_options(statement: &mut Statement) -> Result<Allowed> {
+    let copy = match statement {
+        Statement::CopyTo(copy) => copy,
+        Statement::Explain(explain) => return take_options(&mut explain.statement),
+        _ => return Ok(Allowed::default()),
+    };
+    let mut take = |wanted: &str| {
+        let given = copy.options.extract_if(.., |(name, _)| name.eq_ignore_ascii_case(wanted)).last();
+        match given
+            .map(|(_, value)| value.to_string().trim_matches(['\'', '"']).to_ascii_lowercase())
+            .as_deref()
+        {
+            Some("true" | "yes") => Ok(true),
+            Some("false" | "no") | None => Ok(false),
+            Some(value) => Err(unreadable(format!("{wanted}={value}: write true or false"))),
+        }
+    };
+    Ok(Allowed { overwrite: take("overwrite")?, append: take("append")? })
+}
+
+/// The plan, unless it copies to something that exists.
+pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan> {
+    if !matches!(plan, LogicalPlan::Copy(_) | LogicalPlan::Analyze(_)) {
+        return Ok(plan);
+    }
+    let guard = move |node| {
+        let LogicalPlan::Copy(copy) = node else { return Ok(Transformed::no(node)) };
+        let path = Path::new(copy.output_url.strip_prefix("file://").unwrap_or(&copy.output_url));
+        check(path, allowed)
+            .map_err(|cause| Error::Output { path: path.to_owned(), cause: cause.to_string() })?;
+        Ok(Transformed::yes(LogicalPlan::Copy(with_finite_numbers(copy)?)))
+    };
+    blocking(move || Ok(plan.transform_down(guard)?.data)).await
+}
+
+fn check(path: &Path, allowed: Allowed) -> io::Result<()> {
+    let is_absent =
+        |error: &io::Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
+    match names_in(path) {
+        Ok(names) if !names.is_empty() && !allowed.append => {
+            return Err(io::Error::other(
+                "the folder has files already; OPTIONS ('append' 'true') adds to them",
+            ));
+        }
+        Err(error) if !is_absent(&error) => return Err(error),
+        _ => {}
+    }
+    let is_file = match is_in_bucket(path) {
+        true => size(path).map(|_| true),
+        false => path.metadata().map(|file| file.is_file()),
+    };
+    match is_file {
+        Ok(true) if !allowed.overwrite => {
+            Err(io::Error::other("it exists already; OPTIONS ('overwrite' 'true') replaces it"))
+        }
+        Err(error) if !is_absent(&error) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn with_finite_numbers(copy: CopyTo) -> Result<CopyTo> {
+    if copy.file_type.get_ext() != "json" {
+        return Ok(copy);
+    }
+    let checked = copy.input.schema().iter().map(|(table, field)| {
+        let column = Expr::Column((table, field).into());
+        match field.data_type().is_floating() {
+            true => {
+                Checked::Finite.function().call(vec![column]).alias_qualified(table.cloned(), field.name())
+            }
+            false => column,
+        }
+    });
+    let input = LogicalPlanBuilder::from(copy.input.clone()).project(checked.collect::<Vec<_>>())?.build()?;
+    Ok(CopyTo { input: Arc::new(input), ..copy })
+}

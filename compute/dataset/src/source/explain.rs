@@ -1,0 +1,104 @@
+//! Errors of queries whose cause is in the files.
+
+use std::ops::ControlFlow;
+
+use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::sql::parser::Statement;
+use datafusion::sql::sqlparser::ast::{Expr, visit_expressions_mut};
+use quorate_reader::ColumnLayout;
+
+use crate::error::unreadable;
+use crate::source::files::FileTable;
+use crate::source::query::{column_name, for_each_expression};
+
+pub fn is_unknown_name(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::SchemaError(cause, _) if matches!(**cause, SchemaError::FieldNotFound { .. }))
+}
+
+/// Whether a statement names a column, in any case.
+pub fn mentions(statement: &Statement, column: &str) -> bool {
+    let mut is_found = false;
+    for_each_expression(&mut statement.clone(), &mut |expression| {
+        is_found |=
+            column_name(expression).is_some_and(|name| name.value.to_lowercase() == column.to_lowercase());
+    });
+    is_found
+}
+
+/// The error of a statement over these tables, with its cause if that is in their files.
+pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionError) -> DataFusionError {
+    let text = error.strip_backtrace();
+    for table in tables {
+        let layout = table.layout();
+        match (&layout.files[..], &table.without_columns) {
+            ([file], _) if layout.columns.is_empty() => {
+                return unreadable(format!("{} is empty, so its table has no columns", file.path.display()));
+            }
+            ([file, ..], _) if layout.columns.is_empty() => {
+                return unreadable(format!(
+                    "{} and all other files of its table are empty",
+                    file.path.display()
+                ));
+            }
+            (_, Some(cause)) if is_unknown_name(&error) => return unreadable(cause),
+            _ => {}
+        }
+    }
+    let function = text
+        .split_once("Function '")
+        .and_then(|(_, rest)| rest.split_once("' failed to match any signature"));
+    match function {
+        Some((function, _)) => unreadable(wrong_argument(statement, tables, function)),
+        None => error,
+    }
+}
+
+/// Names the value because of which the argument of a function is text.
+fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -> String {
+    let mut arguments = vec![];
+    for_each_expression(&mut statement.clone(), &mut |expression| {
+        if let Expr::Function(call) = expression
+            && call.name.to_string().eq_ignore_ascii_case(function)
+        {
+            let _ = visit_expressions_mut(&mut call.args, |argument| {
+                arguments.extend(column_name(argument).map(|name| name.value.to_lowercase()));
+                ControlFlow::<()>::Continue(())
+            });
+        }
+    });
+    let columns = tables.iter().flat_map(|table| table.layout().columns.clone());
+    let texts: Vec<ColumnLayout> =
+        columns.filter(|column| column.witness.is_some() && column.seen.data_type().is_string()).collect();
+    let mut meant: Vec<&ColumnLayout> =
+        texts.iter().filter(|column| arguments.contains(&column.name.to_lowercase())).collect();
+    if meant.is_empty() {
+        // A subquery may have given it another name.
+        meant = texts
+            .iter()
+            .filter(|column| column.has_numbers_as_text && mentions(statement, &column.name))
+            .collect();
+    }
+    let Some(first) = meant.first() else { return format!("{function} does not take values of this type") };
+    let causes: Vec<String> = meant.iter().map(|column| why_text(column)).collect();
+    format!("{function} does not take text: {}. {}", causes.join("; "), remedy(first))
+}
+
+pub fn why_text(column: &ColumnLayout) -> String {
+    let because = column.witness.as_ref().map(|witness| format!(" because of {witness}"));
+    format!("{} is text{}", column.name, because.unwrap_or_default())
+}
+
+/// How a column of text becomes one of numbers or dates.
+pub fn remedy(column: &ColumnLayout) -> &'static str {
+    let value = column.witness.as_ref().map_or("", |witness| &witness.value);
+    let is_number = |text: &str| text.parse::<i64>().is_ok();
+    let is_date = value.split(['.', '/', '-']).map(str::len).eq([2, 2, 4])
+        && is_number(&value.replace(['.', '/', '-'], ""));
+    match () {
+        () if is_date => "The option dates=day-first or dates=month-first reads such dates",
+        () if value.contains(',') && is_number(&value.replace(['.', ','], "")) => {
+            "The option decimal=, reads numbers with a decimal comma"
+        }
+        () => "TRY_CAST(... AS DOUBLE) leaves out what is no number",
+    }
+}

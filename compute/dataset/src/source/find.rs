@@ -1,0 +1,141 @@
+//! The files that a pattern means as an input, and their format.
+
+use std::ffi::OsStr;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use datafusion::error::Result;
+use quorate_filesystem::{File, Match, Matches, concurrently, find};
+use quorate_reader::{Coding, Format, Options};
+
+use crate::error::unreadable;
+use crate::source::inputs::Inputs;
+use crate::source::table_log;
+
+/// The files of an input.
+#[derive(Clone, Default)]
+pub struct Files {
+    pub paths: Vec<PathBuf>,
+    pub left_out: Vec<PathBuf>,
+    /// The pattern up to its first wildcard.
+    pub root: PathBuf,
+}
+
+/// What the name of a file tells.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    Format(Format),
+    /// A table with tabs, which queries can also read as lines.
+    Tabs,
+    Unknown,
+}
+
+impl Kind {
+    /// Whatever the file is compressed with.
+    fn of(path: &Path) -> Self {
+        match path.extension().and_then(OsStr::to_str).unwrap_or_default().to_ascii_lowercase().as_str() {
+            "csv" => Kind::Format(Format::Csv),
+            "json" | "jsonl" | "ndjson" => Kind::Format(Format::Json),
+            "parquet" => Kind::Format(Format::Parquet),
+            "tsv" => Kind::Tabs,
+            "gz" | "bz2" | "xz" | "zst" | "zstd" => Kind::of(&path.with_extension("")),
+            _ => Kind::Unknown,
+        }
+    }
+}
+
+/// The files of a table. Those at the top of a folder decide on its format: deeper ones of another format are left out.
+pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files, Kind)> {
+    let mut found = find(pattern).map_err(unreadable)?;
+    let kind = |file: &Match| match (Kind::of(&file.path), Kind::of(Path::new(pattern))) {
+        (Kind::Unknown, Kind::Format(of_folder)) => Kind::Format(of_folder),
+        (kind, _) => kind,
+    };
+    let has_parquet = found.files.iter().any(|file| kind(file) == Kind::Format(Format::Parquet));
+    if has_parquet && !options.ignores_table_log {
+        table_log::check(&found).map_err(unreadable)?;
+    }
+    let top = found.files.iter().map(|file| file.depth).min().unwrap_or_default();
+    let mut kinds: Vec<Kind> = options.format.map(Kind::Format).into_iter().collect();
+    let is_named = found.files.iter().any(|file| kinds.contains(&kind(file)));
+    for file in found.files.iter().filter(|file| file.depth == 0 || file.depth == top && !is_named) {
+        if !kinds.contains(&kind(file)) {
+            kinds.push(kind(file));
+        }
+    }
+    leave_out(&mut found, |file| !kinds.contains(&kind(file)));
+    let kind = match kinds[..] {
+        _ if let Some(format) = options.format => Kind::Format(format),
+        [kind] => kind,
+        [Kind::Tabs, Kind::Unknown] | [Kind::Unknown, Kind::Tabs] => Kind::Unknown,
+        _ => return Err(unreadable(several_formats(pattern, &found))),
+    };
+    let mut files = readable(inputs, found.clone())?;
+    if kind == Kind::Unknown && is_parquet(&files.paths[0]) {
+        return Ok((files, Kind::Format(Format::Parquet)));
+    }
+    if matches!(kind, Kind::Unknown | Kind::Format(Format::Text)) {
+        files = without_binary(inputs, found)?;
+    }
+    Ok((files, kind))
+}
+
+/// The files of a dataset of lines.
+pub fn text(inputs: &Inputs, pattern: &str) -> Result<Files> {
+    without_binary(inputs, find(pattern).map_err(unreadable)?)
+}
+
+/// Files below the top of a folder are left out if they are no text, such as the pictures of documents.
+fn without_binary(inputs: &Inputs, mut found: Matches) -> Result<Files> {
+    let is_binary =
+        |file: &Match| Ok::<_, std::convert::Infallible>(file.depth > 0 && Coding::is_binary(&file.path));
+    let Ok(are_binary) = concurrently(&found.files, is_binary);
+    // Otherwise the reader says what they are.
+    if are_binary.contains(&false) {
+        let mut are_binary = are_binary.into_iter();
+        leave_out(&mut found, |_| are_binary.next() == Some(true));
+    }
+    readable(inputs, found)
+}
+
+fn leave_out(found: &mut Matches, mut is_left_out: impl FnMut(&Match) -> bool) {
+    found.skipped.extend(found.files.extract_if(.., |file| is_left_out(file)).map(|file| file.path));
+}
+
+fn readable(inputs: &Inputs, found: Matches) -> Result<Files> {
+    let regular = |Match { path, .. }: &Match| {
+        inputs.regular(path).map_err(|error| unreadable(format!("cannot read {}: {error}", path.display())))
+    };
+    Ok(Files {
+        paths: found.files.iter().map(regular).collect::<Result<_>>()?,
+        left_out: found.skipped,
+        root: found.root,
+    })
+}
+
+/// Its first page begins behind `PAR1`.
+fn is_parquet(path: &Path) -> bool {
+    let mut head = [0; 5];
+    File::open_range(path, 0..5).and_then(|mut file| file.read_exact(&mut head)).is_ok()
+        && head == *b"PAR1\x15"
+}
+
+/// Names a pattern that would do.
+fn several_formats(pattern: &str, found: &Matches) -> String {
+    let known =
+        found.files.iter().find(|file| Kind::of(&file.path) != Kind::Unknown).unwrap_or(&found.files[0]);
+    let other =
+        found.files.iter().find(|file| Kind::of(&file.path) != Kind::of(&known.path)).unwrap_or(known);
+    let is_flat = known.path.parent() == Some(&found.root);
+    let names = format!(
+        "{}*.{}",
+        if is_flat { "" } else { "**/" },
+        known.path.extension().unwrap_or_default().display()
+    );
+    format!(
+        "{pattern} has files of several formats, {} and {}: name those of one, such as {}",
+        known.path.display(),
+        other.path.display(),
+        found.root.join(names).display()
+    )
+}

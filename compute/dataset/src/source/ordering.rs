@@ -1,0 +1,115 @@
+//! Warns where a query orders or compares a column that is text only because of some of its values: as text, 9.5 is more than 100.
+
+use std::sync::Arc;
+
+use datafusion::common::Column;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::datasource::source_as_provider;
+use datafusion::error::Result;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use datafusion::optimizer::AnalyzerRule;
+use quorate_reader::ColumnLayout;
+
+use crate::source::explain::{remedy, why_text};
+use crate::source::files::FileTable;
+use crate::warnings::Warnings;
+
+/// Functions that order their arguments.
+const ORDERING: [&str; 4] = ["min", "max", "least", "greatest"];
+
+#[derive(Debug)]
+pub struct OrderedText(pub Arc<Warnings>);
+
+impl AnalyzerRule for OrderedText {
+    fn name(&self) -> &str {
+        "ordered_text"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        plan.apply_with_subqueries(|node| {
+            let warn = |ordered: &Expr| {
+                for column in sources(node, ordered).iter().filter(|column| column.has_numbers_as_text) {
+                    let (cause, remedy) = (why_text(column), remedy(column));
+                    self.0.add(format!("{cause}, so it is ordered and compared as text. {remedy}"));
+                }
+            };
+            match node {
+                LogicalPlan::Sort(sort) => sort.expr.iter().for_each(|key| warn(&key.expr)),
+                LogicalPlan::Join(join) => {
+                    join.on.iter().flat_map(|(left, right)| [left, right]).for_each(warn)
+                }
+                _ => {}
+            }
+            node.apply_expressions(|expression| {
+                expression.apply(|part| {
+                    compared(part).into_iter().for_each(warn);
+                    Ok(TreeNodeRecursion::Continue)
+                })
+            })
+        })?;
+        Ok(plan)
+    }
+}
+
+/// What an expression orders or compares. Looking for one value, as in `x <> 'NA'`, is meant as text.
+fn compared(expression: &Expr) -> Vec<&Expr> {
+    let is_literal = |side: &Expr| side.column_refs().is_empty();
+    match expression {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
+            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => vec![left, right],
+            Operator::Eq | Operator::NotEq if !is_literal(left) && !is_literal(right) => vec![left, right],
+            _ => vec![],
+        },
+        Expr::Between(between) => vec![&between.expr, &between.low, &between.high],
+        Expr::ScalarFunction(call) if ORDERING.contains(&call.name()) => call.args.iter().collect(),
+        Expr::AggregateFunction(call) => {
+            let arguments = call.params.args.iter().filter(|_| ORDERING.contains(&call.func.name()));
+            arguments.chain(call.params.order_by.iter().map(|key| &key.expr)).collect()
+        }
+        Expr::WindowFunction(call) => {
+            let arguments = call.params.args.iter().filter(|_| ORDERING.contains(&call.fun.name()));
+            arguments.chain(call.params.order_by.iter().map(|key| &key.expr)).collect()
+        }
+        _ => vec![],
+    }
+}
+
+/// The columns of files whose values an expression of a node has, as they stand there.
+fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
+    match expression {
+        Expr::Alias(alias) => sources(node, &alias.expr),
+        Expr::Cast(cast) if cast.field.data_type().is_string() => sources(node, &cast.expr),
+        Expr::ScalarFunction(call) if ["nullif", "coalesce", "nvl", "btrim"].contains(&call.name()) => {
+            call.args.iter().flat_map(|argument| sources(node, argument)).collect()
+        }
+        Expr::Column(column) => of_inputs(node, column),
+        _ => vec![],
+    }
+}
+
+fn of_inputs(node: &LogicalPlan, column: &Column) -> Vec<ColumnLayout> {
+    let of_input =
+        |input: &&LogicalPlan| Some(of_output(input, input.schema().maybe_index_of_column(column)?));
+    node.inputs().iter().find_map(of_input).unwrap_or_default()
+}
+
+/// The same for a column of a node's output.
+fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
+    match node {
+        LogicalPlan::TableScan(scan) => {
+            let Ok(table) = source_as_provider(&scan.source) else { return vec![] };
+            let columns = table.downcast_ref::<FileTable>().map(|table| table.layout().columns.clone());
+            columns
+                .into_iter()
+                .flatten()
+                .filter(|column| column.name == *node.schema().field(at).name())
+                .collect()
+        }
+        LogicalPlan::Projection(projection) => sources(node, &projection.expr[at]),
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
+            node.inputs().into_iter().flat_map(|input| of_output(input, at)).collect()
+        }
+        _ => of_inputs(node, &Column::from(node.schema().qualified_field(at))),
+    }
+}

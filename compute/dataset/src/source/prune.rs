@@ -1,0 +1,91 @@
+//! Leaves out the files and row groups in which no row can pass the filters of a query, by their folders and statistics.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, BooleanArray};
+use datafusion::catalog::Session;
+use datafusion::common::pruning::PruningStatistics;
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
+use quorate_filesystem::concurrently;
+use quorate_reader::{Bounds, FileLayout, Form, Layout, Split, bounds, splits_of};
+
+use crate::source::inputs::blocking;
+
+/// Whether filters can save reading a table.
+pub fn is_possible(layout: &Layout) -> bool {
+    layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }) || !file.constants.is_empty())
+}
+
+/// What each partition has to read.
+pub async fn splits(state: &dyn Session, layout: Arc<Layout>, filters: &[Expr]) -> Result<Vec<Vec<Split>>> {
+    let (predicate, partitions) = (predicate(state, &layout, filters), state.config().target_partitions());
+    blocking(move || {
+        let Some(predicate) = predicate else { return Ok(splits_of(&layout, partitions, |_, _| true)?) };
+        let columns: Vec<usize> =
+            collect_columns(predicate.orig_expr()).iter().map(|column| column.index()).collect();
+        let of_file = |file: &FileLayout| {
+            let names = columns.iter().map(|at| layout.columns[*at].name.as_str());
+            let parts = if let Form::Parquet { groups, .. } = &file.form { groups.len() } else { 1 };
+            let known = Known { columns: names.zip(bounds(&layout, file, &columns)).collect(), parts };
+            // What cannot be decided is read.
+            Ok::<_, Infallible>(predicate.prune(&known).unwrap_or_default())
+        };
+        let Ok(wanted) = concurrently(&layout.files, of_file);
+        Ok(splits_of(&layout, partitions, |file, part| wanted[file].get(part) != Some(&false))?)
+    })
+    .await
+}
+
+fn predicate(state: &dyn Session, layout: &Layout, filters: &[Expr]) -> Option<PruningPredicate> {
+    let filter = unnormalize_col(conjunction(filters.iter().cloned())?);
+    let filter = state.create_physical_expr(filter, &DFSchema::try_from(layout.schema()).ok()?).ok()?;
+    let predicate =
+        PruningPredicateBuilder::new().with_file_schema(layout.schema()).try_build(filter).ok()?;
+    (!predicate.always_true()).then_some(predicate)
+}
+
+/// What is known of the parts of one file.
+struct Known<'a> {
+    columns: Vec<(&'a str, Option<Bounds>)>,
+    parts: usize,
+}
+
+impl Known<'_> {
+    fn bounds(&self, column: &Column) -> Option<&Bounds> {
+        self.columns.iter().find(|(name, _)| *name == column.name)?.1.as_ref()
+    }
+}
+
+impl PruningStatistics for Known<'_> {
+    fn min_values(&self, column: &Column) -> Option<ArrayRef> {
+        Some(self.bounds(column)?.least.clone())
+    }
+
+    fn max_values(&self, column: &Column) -> Option<ArrayRef> {
+        Some(self.bounds(column)?.greatest.clone())
+    }
+
+    fn num_containers(&self) -> usize {
+        self.parts
+    }
+
+    fn null_counts(&self, column: &Column) -> Option<ArrayRef> {
+        Some(Arc::new(self.bounds(column)?.nulls.clone()?))
+    }
+
+    fn row_counts(&self) -> Option<ArrayRef> {
+        None
+    }
+
+    fn contained(&self, _: &Column, _: &HashSet<ScalarValue>) -> Option<BooleanArray> {
+        None
+    }
+}

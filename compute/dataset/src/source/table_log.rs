@@ -1,0 +1,48 @@
+//! Folders of Delta Lake, Iceberg and Hudi. They keep files with replaced and deleted rows, and only their log tells which count.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use quorate_filesystem::{Matches, below, concurrently, names_in};
+
+/// Refuses files that belong to such a table, unless the pattern names a single file.
+pub fn check(found: &Matches) -> Result<(), String> {
+    if matches!(&found.files[..], [file] if below(&file.path, &found.root).is_some_and(|names| names.is_empty()))
+    {
+        return Ok(());
+    }
+    let folders: BTreeSet<&Path> = found.files.iter().filter_map(|file| file.path.parent()).collect();
+    let mut tops: BTreeSet<&Path> = folders.into_iter().flat_map(possible_tops).collect();
+    tops.insert(&found.root);
+    let refusal = |folder: &&Path| match format_of(folder) {
+        Some(format) => Err(format!(
+            "{} is a table of {format}, whose log is not read here, so its files would include replaced and deleted rows. Export it \
+             as Parquet, or read all files anyway with the option table-log=ignore",
+            if folder.as_os_str().is_empty() { Path::new(".") } else { folder }.display()
+        )),
+        None => Ok(()),
+    };
+    concurrently(&Vec::from_iter(tops), refusal).map(drop)
+}
+
+/// Where the log would be: above the folders of partitions, and for Iceberg above `data`.
+fn possible_tops(folder: &Path) -> impl Iterator<Item = &Path> {
+    let is_partition =
+        |folder: &Path| folder.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b'='));
+    let top = folder.ancestors().find(|folder| !is_partition(folder));
+    top.into_iter().chain(top.filter(|top| top.ends_with("data")).and_then(Path::parent))
+}
+
+/// A folder that may not be listed is taken for an ordinary one.
+fn format_of(folder: &Path) -> Option<&'static str> {
+    let is_iceberg = || {
+        names_in(&folder.join("metadata"))
+            .is_ok_and(|names| names.iter().any(|name| name.contains(".metadata.json")))
+    };
+    names_in(folder).ok()?.iter().find_map(|name| match name.as_str() {
+        "_delta_log" => Some("Delta Lake"),
+        ".hoodie" => Some("Apache Hudi"),
+        "metadata" if is_iceberg() => Some("Apache Iceberg"),
+        _ => None,
+    })
+}

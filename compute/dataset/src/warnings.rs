@@ -1,0 +1,69 @@
+//! What a context tells its user beside a result: what was left out, and what may not mean what it seems to.
+
+use std::path::PathBuf;
+
+use parking_lot::Mutex;
+use quorate_reader::Layout;
+
+/// So many files are named. The command `schema` shows all.
+const NAMED_FILES: usize = 5;
+
+#[derive(Debug, Default)]
+pub struct Warnings {
+    /// Whether they go to the standard error at once. Those of a cluster's job go to its client.
+    is_printed: bool,
+    given: Mutex<Vec<String>>,
+}
+
+impl Warnings {
+    pub fn new(is_printed: bool) -> Self {
+        Warnings { is_printed, given: Mutex::default() }
+    }
+
+    /// Each is given once, however often a plan is made.
+    pub fn add(&self, text: String) {
+        let mut given = self.given.lock();
+        if !given.contains(&text) {
+            if self.is_printed {
+                eprintln!("warning: {text}");
+            }
+            given.push(text);
+        }
+    }
+
+    pub fn add_left_out(&self, paths: &[PathBuf]) {
+        if paths.is_empty() {
+            return;
+        }
+        let named: Vec<String> =
+            paths.iter().take(NAMED_FILES).map(|path| path.display().to_string()).collect();
+        let more = if paths.len() > named.len() {
+            format!(" and {} more", paths.len() - named.len())
+        } else {
+            String::new()
+        };
+        self.add(format!(
+            "not read: {}{more}. To read one of them, name it in the pattern",
+            named.join(", ")
+        ));
+    }
+
+    pub fn add_layout(&self, layout: &Layout) {
+        self.add_left_out(&layout.left_out);
+        let mut all = layout.warnings();
+        all.by_ref().take(NAMED_FILES).for_each(|text| self.add(text));
+        if let more @ 1.. = all.count() {
+            self.add(format!(
+                "there are {more} more warnings about files, which `quorate-compute schema` shows"
+            ));
+        }
+    }
+
+    pub fn all(&self) -> Vec<String> {
+        self.given.lock().clone()
+    }
+
+    pub fn clear(&self) {
+        self.given.lock().clear();
+    }
+}

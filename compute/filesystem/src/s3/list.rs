@@ -1,0 +1,94 @@
+//! What is in a folder: ListObjectsV2.
+//!
+//! `object_store` fails a whole listing for one key that is no path, such as `in//b.log`. Here such keys are set aside.
+
+use std::io;
+
+use http::Method;
+use object_store::path::Path as Key;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde::Deserialize;
+
+use crate::s3::location::Location;
+use crate::s3::request::run;
+
+/// What is directly in a folder.
+#[derive(Default)]
+pub struct Listing {
+    pub files: Vec<Location>,
+    pub folders: Vec<Location>,
+    /// Names that cannot be part of a path. That of a folder ends with a slash.
+    pub unusable: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Page {
+    #[serde(default)]
+    contents: Vec<Entry>,
+    #[serde(default)]
+    common_prefixes: Vec<Entry>,
+    is_truncated: bool,
+    next_continuation_token: Option<String>,
+    encoding_type: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    #[serde(rename = "Key", alias = "Prefix")]
+    key: String,
+}
+
+impl Location {
+    pub fn list(&self) -> io::Result<Listing> {
+        let (mut listing, mut query) = (Listing::default(), "delimiter=%2F".to_owned());
+        loop {
+            let page = self.page(&query)?;
+            for Entry { key } in page.contents.iter().chain(&page.common_prefixes) {
+                match page.encoding_type {
+                    Some(_) => self
+                        .add(&mut listing, &percent_decode_str(&key.replace('+', " ")).decode_utf8_lossy()),
+                    None => self.add(&mut listing, key),
+                }
+            }
+            if !page.is_truncated {
+                return Ok(listing);
+            }
+            let token =
+                page.next_continuation_token.ok_or_else(|| io::Error::other("a listing breaks off"))?;
+            query =
+                format!("delimiter=%2F&continuation-token={}", utf8_percent_encode(&token, NON_ALPHANUMERIC));
+        }
+    }
+
+    /// Whether an object is in this folder, at any depth.
+    pub fn is_folder(&self) -> io::Result<bool> {
+        Ok(!self.page("max-keys=1")?.contents.is_empty())
+    }
+
+    fn prefix(&self) -> String {
+        if self.is_root() { String::new() } else { format!("{}/", self.key) }
+    }
+
+    fn add(&self, listing: &mut Listing, key: &str) {
+        // Some tools mark a folder with an empty object `KEY/`.
+        let Some(name) = key.strip_prefix(&self.prefix()).filter(|name| !name.is_empty()) else { return };
+        match Key::parse(key).ok().filter(|_| name != "/") {
+            Some(key) if name.ends_with('/') => listing.folders.push(self.with_key(key)),
+            Some(key) => listing.files.push(self.with_key(key)),
+            None => listing.unusable.push(name.to_owned()),
+        }
+    }
+
+    fn page(&self, query: &str) -> io::Result<Page> {
+        let prefix = utf8_percent_encode(&self.prefix(), NON_ALPHANUMERIC).to_string();
+        let target = format!("/{}?list-type=2&encoding-type=url&prefix={prefix}&{query}", self.bucket);
+        let server = self.server;
+        let (status, text) = run(async move { server.send(Method::GET, &target, &[]).await })?;
+        if !status.is_success() {
+            return Err(server.refusal(status, &text));
+        }
+        quick_xml::de::from_str(&text)
+            .map_err(|error| io::Error::other(format!("the listing is damaged: {error}")))
+    }
+}

@@ -1,0 +1,83 @@
+//! Columns whose types the user has chosen or declared.
+
+use std::borrow::Cow;
+
+use arrow::datatypes::{DataType, TimeUnit};
+use arrow::temporal_conversions::date32_to_datetime;
+
+use crate::options::{Notation, Options};
+use crate::seen::Seen;
+use crate::{number, time};
+
+/// The declared column with a name, in any case.
+pub fn by_name(declared: &[(String, Seen)], name: &str) -> Option<usize> {
+    let exact = declared.iter().position(|(known, _)| known == name);
+    exact.or_else(|| declared.iter().position(|(known, _)| known.eq_ignore_ascii_case(name)))
+}
+
+/// For each field of a CSV file, its declared column: by name if the header has all names, and otherwise in order. Columns that
+/// `folders` give are not expected in the file.
+pub fn places(
+    declared: &[(String, Seen)],
+    names: &[&str],
+    folders: &[(String, String)],
+) -> Result<Vec<Option<usize>>, String> {
+    let is_in_file = |at: &usize| !folders.iter().any(|(name, _)| by_name(declared, name) == Some(*at));
+    let expected: Vec<usize> = (0..declared.len()).filter(is_in_file).collect();
+    let named: Vec<Option<usize>> = names.iter().map(|name| by_name(declared, name)).collect();
+    let is_once = |at: &usize| named.iter().filter(|place| **place == Some(*at)).count() == 1;
+    if names.is_empty() || expected.iter().all(is_once) {
+        return Ok(named);
+    }
+    match names.len() {
+        fields if fields == expected.len() => Ok(expected.into_iter().map(Some).collect()),
+        fields if fields == declared.len() => Ok((0..fields).map(Some).collect()),
+        fields => Err(format!("there are {fields} fields, but {} columns are declared", expected.len())),
+    }
+}
+
+/// The type that is chosen or declared for the column with a name.
+pub fn type_of<'a>(options: &'a Options, name: &str) -> Option<&'a Seen> {
+    options.types.get(name).or_else(|| Some(&options.columns[by_name(&options.columns, name)?].1))
+}
+
+/// A value as Arrow parses it for a type. None if Arrow would cut something off.
+pub fn for_cast<'a>(text: &'a str, data_type: &DataType, notation: Notation) -> Option<Cow<'a, str>> {
+    let digits = |fraction: &str| fraction.trim_end_matches('0').len();
+    match data_type {
+        _ if data_type.is_integer() => {
+            let text = number::normal(text, notation)?;
+            match text.split_once('.') {
+                Some((whole, fraction)) => (digits(fraction) == 0).then(|| whole.to_owned().into()),
+                None => Some(text),
+            }
+        }
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
+            let text = number::normal(text, notation)?;
+            let needed = text.split_once('.').map_or(0, |(_, fraction)| digits(fraction));
+            (needed <= usize::try_from(*scale).ok()?).then_some(text)
+        }
+        _ if data_type.is_floating() => number::normal(text, notation),
+        DataType::Date32 => match time::date(text, notation.dates) {
+            Some(days) => Some(date32_to_datetime(days)?.date().to_string().into()),
+            None => {
+                let is_midnight =
+                    text.get(11..).is_none_or(|rest| rest.trim_matches(['0', ':', '.']).is_empty());
+                is_midnight.then_some(text.into())
+            }
+        },
+        DataType::Timestamp(unit, _) => {
+            let kept = match unit {
+                TimeUnit::Second => 0,
+                TimeUnit::Millisecond => 3,
+                TimeUnit::Microsecond => 6,
+                TimeUnit::Nanosecond => 9,
+            };
+            let fraction = text
+                .split_once('.')
+                .and_then(|(_, rest)| rest.split(|next: char| !next.is_ascii_digit()).next());
+            (fraction.map_or(0, digits) <= kept).then_some(text.into())
+        }
+        _ => Some(text.into()),
+    }
+}

@@ -1,0 +1,189 @@
+//! What stands above the rows of a CSV file: titles, comments and the header.
+//!
+//! Lines are left out only if they are clearly no rows, and then with a warning. If that is unclear, the file is refused.
+
+use crate::layout::quoted;
+use crate::number::is_not_finite;
+use crate::options::{Notation, Options};
+use crate::seen::Seen;
+use crate::tally::looks_like_number;
+
+/// A record of a sample.
+pub struct Record {
+    pub from: usize,
+    pub to: usize,
+    pub line: u64,
+    pub next_line: u64,
+    pub values: Vec<String>,
+    /// Whether a space follows a separator, as in a sentence.
+    pub is_spaced: bool,
+}
+
+impl Record {
+    /// Its fields without the empty ones at the end.
+    pub fn needed(&self) -> usize {
+        self.values.iter().rposition(|value| !value.is_empty()).map_or(0, |at| at + 1)
+    }
+
+    fn is_comment(&self) -> bool {
+        self.values.first().is_some_and(|first| first.starts_with('#'))
+    }
+
+    /// Whether it has the form of a title or a comment.
+    fn is_note(&self) -> bool {
+        self.needed() == 1 || self.is_comment()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Heading {
+    /// The number of records that are left out.
+    pub title: usize,
+    pub has_header: bool,
+    /// Whether the header begins with `# `, as NumPy writes it.
+    pub is_commented: bool,
+    pub warnings: Vec<String>,
+    /// For an error about the number of fields: the option that would leave out what may be a title.
+    pub hint: Option<String>,
+    /// A line that may be a title as well as the header.
+    pub doubt: Option<(u64, String)>,
+}
+
+/// The records of a sample.
+pub struct Lines<'a> {
+    pub records: &'a [Record],
+    /// The first that has as many fields as most.
+    pub first: usize,
+    pub has_separators: bool,
+}
+
+impl Lines<'_> {
+    /// Whether the records with another number of fields than most are a title.
+    pub fn has_title(&self) -> bool {
+        self.first > 0 && self.heading(&Options::default()).title >= self.first
+    }
+
+    pub fn heading(&self, options: &Options) -> Heading {
+        let mut heading = Heading::default();
+        if options.skip.is_none() && self.has_separators {
+            self.find_title(&mut heading, options);
+        }
+        heading.has_header =
+            options.has_header.unwrap_or(heading.is_commented || self.has_names(heading.title));
+        if let Some((first, next)) = self.records.first().zip(self.records.get(heading.title))
+            && heading.title > 0
+        {
+            let (from, to) = (first.line, self.records[heading.title - 1].line);
+            let lines =
+                if from == to { format!("line {from} is") } else { format!("lines {from} to {to} are") };
+            heading.warnings.push(format!(
+                "{lines} left out as a title or a comment ({}), and the table begins in line {}. The option skip decides that",
+                quoted(&first.values[0]),
+                next.line
+            ));
+        }
+        if heading.is_commented {
+            let line = self.records[heading.title].line;
+            heading.warnings.push(format!(
+                "line {line} is taken for the header. If it is a comment, use the option comment=#"
+            ));
+        }
+        heading
+    }
+
+    fn find_title(&self, heading: &mut Heading, options: &Options) {
+        // Spreadsheets fill titles up with separators. Without a header, such lines could be values.
+        let is_padded = |record: &&Record| {
+            options.has_header != Some(false) && (record.needed() == 1 || record.values[0].starts_with("# "))
+        };
+        let padded = self.records[self.first..].iter().take_while(is_padded).count();
+        let end = self.first + padded;
+        if padded > 0 && self.is_commented_header(end - 1) && self.is_title(end - 1) {
+            (heading.title, heading.is_commented) = (end - 1, true);
+        } else if self.is_title(end) {
+            heading.title = end;
+        } else if self.is_title(self.first) {
+            heading.title = self.first;
+            if padded == 1 && self.has_names(end) && self.records.get(end).is_some_and(is_full) {
+                let (line, next) = (self.records[self.first].line, self.records[end].line);
+                let (as_title, as_header) = (next - 1, line - 1);
+                let cause = format!(
+                    "this may be a title or the header: the option skip={as_title} leaves it out, and skip={as_header} keeps it"
+                );
+                heading.doubt = Some((line, cause));
+            }
+        } else {
+            let lines = self.records[self.first].line - 1;
+            heading.hint =
+                Some(format!("If the table begins in line {}, use the option skip={lines}", lines + 1));
+        }
+    }
+
+    /// Whether the records before `end` are clearly no rows of the table.
+    fn is_title(&self, end: usize) -> bool {
+        let Some((above, [next, ..])) = self.records.split_at_checked(end) else { return end == 0 };
+        let Some(last) = above.last() else { return true };
+        let is_apart = next.line > last.next_line;
+        let titles = above.iter().filter(|record| !record.is_comment()).count();
+        let is_padded = end > self.first;
+        if !above.iter().all(Record::is_note) {
+            // Such as `Account;123` above the statement of a bank.
+            return is_apart && (self.is_surely_header(end) || titles == 1 && self.has_names(end));
+        }
+        titles == 0
+            || is_apart && (!is_padded || self.has_names(end))
+            || self.is_surely_header(end)
+                && (!is_padded
+                    || next.values.iter().skip(1).take(next.needed() - 1).all(|name| !name.is_empty()))
+            || titles == 1 && !is_padded && next.values.len() > 2 && self.has_names(end)
+    }
+
+    /// Whether a line such as `# name,town` names the columns of the rows directly below it.
+    fn is_commented_header(&self, at: usize) -> bool {
+        let Some([comment, next]) = self.records.get(at..at + 2) else { return false };
+        let is_sentence = comment.is_spaced && !next.is_spaced && self.has_names(at + 1);
+        let has_all_names = comment.needed() >= next.needed().max(2);
+        comment.is_comment() && has_all_names && !is_sentence && !self.is_surely_header(at + 1)
+    }
+
+    /// Whether a record has names, and numbers or dates stand below one of them.
+    fn is_surely_header(&self, at: usize) -> bool {
+        let is_number = |value: &String| is_typed(value) || looks_like_number(value);
+        let Some([header, rows @ ..]) = self.records.get(at..) else { return false };
+        let is_above_numbers = |(at, name): (usize, &String)| {
+            let mut values =
+                rows.iter().filter_map(|row| row.values.get(at)).filter(|value| !value.is_empty()).peekable();
+            let is_name = is_typed(name) || !name.is_empty() && !looks_like_number(name);
+            is_name && values.peek().is_some() && values.all(is_number)
+        };
+        self.has_names(at) && header.values.iter().enumerate().any(is_above_numbers)
+    }
+
+    /// Names are no numbers and no dates, except years or numbers in a row: `name,2024,2025` or `name,1,2,3`.
+    fn has_names(&self, at: usize) -> bool {
+        let Some([Record { values: first, .. }, others @ ..]) = self.records.get(at..) else { return false };
+        let typed: Vec<&String> = first.iter().filter(|value| is_typed(value)).collect();
+        let numbers: Vec<i32> = typed.iter().filter_map(|value| value.parse().ok()).collect();
+        let are_years = numbers.iter().all(|year| (1000..3000).contains(year));
+        let are_counted = numbers.len() == typed.len()
+            && numbers.len() > if are_years { 1 } else { 2 }
+            && numbers.windows(2).all(|pair| pair[1].abs_diff(pair[0]) == 1);
+        let has_type = |at: usize, value: &String| {
+            let kind = |text: &str| std::mem::discriminant(&Seen::of(text, Notation::default()));
+            let mut values =
+                others.iter().filter_map(|record| record.values.get(at)).filter(|value| !value.is_empty());
+            values.next().is_none_or(|other| kind(other) == kind(value))
+        };
+        let is_record = first.iter().enumerate().any(|(at, value)| is_typed(value) && has_type(at, value));
+        are_counted || !is_record
+    }
+}
+
+fn is_full(record: &Record) -> bool {
+    record.values.iter().all(|value| !value.is_empty())
+}
+
+/// A column can be named `inf`.
+fn is_typed(value: &str) -> bool {
+    !is_not_finite(value) && !matches!(Seen::of(value, Notation::default()), Seen::Nothing | Seen::Text)
+}
