@@ -1,6 +1,7 @@
 //! What a member that hangs, is full or has a failing disk costs the others, and what the members say of it.
 
 use quorate_files::{Error, Health};
+use quorate_kv::{Command, GroupKind, KeyspaceChange, Placed};
 
 use crate::running::{Cluster, Machine, OPTIONS};
 
@@ -48,13 +49,25 @@ fn a_member_that_has_hung_catches_up_at_once() {
 
 #[test]
 fn reads_do_not_wait_for_the_timeout_of_a_member_that_hangs() {
-    for hanging in 2..=5 {
+    for hanging in 1..=3 {
         let cluster = Cluster::start(5, OPTIONS);
+        let directory = cluster.directory();
+        let volumes = directory.of_kind(GroupKind::Volume);
+        let placed = volumes.map(|(_, volume)| Placed { id: volume.id, replicas: vec![1, 2, 3] });
+        cluster.commit(Command::Keyspace(KeyspaceChange::Place(placed.collect())));
+        cluster.pass(3_000);
         (0..8).for_each(|key| _ = cluster.put(1, &key.to_string(), b"data").expect("a put"));
+        assert_eq!([4, 5].map(|id| cluster.block_count(id)), [0, 0], "so they must ask others");
+        // They begin before anybody suspects the member.
+        let readers = 4..=5;
+        let mut downloads: Vec<_> = readers
+            .flat_map(|at| (0..8).map(move |key| (at, key)))
+            .map(|(at, key)| cluster.download(at, &key.to_string()))
+            .collect();
         cluster.machine(hanging, |machine| machine.hangs = true);
         let begun_ms = cluster.world().now_ms;
-        for at in (1..=5).filter(|at| *at != hanging) {
-            (0..8).for_each(|key| assert_eq!(cluster.get(at, &key.to_string()).as_deref(), Ok(&b"data"[..])));
+        for download in &mut downloads {
+            assert_eq!(cluster.run(download.next()), Ok(Some(b"data"[..].into())));
         }
         assert!(cluster.world().now_ms < begun_ms + 3_000, "m{hanging}");
     }
