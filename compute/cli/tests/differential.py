@@ -26,7 +26,7 @@ import pyarrow
 import pyarrow.csv
 import pyarrow.parquet
 
-UTC = datetime.timezone.utc
+UTC = datetime.UTC
 
 # The types for DuckDB and for Arrow.
 COLUMNS = {
@@ -51,6 +51,7 @@ QUERIES = [
     "SELECT price, count(*) FROM t GROUP BY price ORDER BY price NULLS LAST",
     "SELECT x, count(*) FROM t GROUP BY x ORDER BY x NULLS LAST",
     "SELECT id FROM t WHERE price > 20 OR x <> 3 AND units < 5 ORDER BY id",
+    "SELECT id, units / price AS ratio FROM t WHERE price IN (8.2, 4.5, 0.35, 14.1) OR price BETWEEN 1.15 AND 9.3 ORDER BY id",
     "SELECT a.id AS a, b.id AS b FROM t a JOIN t b ON a.units = b.id AND a.price <= b.price ORDER BY 1, 2",
 ]
 

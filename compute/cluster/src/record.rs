@@ -8,7 +8,7 @@
 //! | `/compute/executors/ID` | [`Address`] | each executor, under its lease |
 //!
 //! With a [`Secret`], records and the addresses of executors are signed. A record's signature covers the revision at which its key
-//! was created and the key's version, which never occur together again. So a job cannot be run again by writing back an old value.
+//! was created and the key's version, which never occur together again in one store. So writing back an old value runs no job.
 
 use std::collections::BTreeMap;
 use std::fmt;

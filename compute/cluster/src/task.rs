@@ -13,7 +13,7 @@ use ballista_core::serde::protobuf::{
 use ballista_executor::execution_engine::{DefaultExecutionEngine, ExecutionEngine, QueryStageExecutor};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use quorate_dataset::cluster::{Plan, Reports, SchemaMismatch, StageExec};
+use quorate_dataset::cluster::{Attempt, Plan, Reports, SchemaMismatch, StageExec};
 use quorate_dataset::datafusion::arrow::error::ArrowError;
 use quorate_dataset::datafusion::error::{DataFusionError, Result};
 use quorate_dataset::datafusion::execution::TaskContext;
@@ -80,7 +80,12 @@ impl QueryStageExecutor for Task {
         context: Arc<TaskContext>,
     ) -> Result<Vec<ShuffleWritePartition>> {
         let stages = Arc::new(Reports::default());
-        let config = context.session_config().clone().with_extension(stages.clone());
+        let (_running, attempt) = tokio::sync::watch::channel(());
+        let config = context
+            .session_config()
+            .clone()
+            .with_extension(stages.clone())
+            .with_extension(Arc::new(Attempt(attempt)));
         let written = self.inner.execute_query_stage(task, with_config(&context, config)).await;
         let written = written.map_err(for_driver)?;
         if let Some(folder) = &self.reports {

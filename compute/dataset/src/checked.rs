@@ -1,19 +1,20 @@
-//! Operators on integers that fail where DataFusion's wrap around.
+//! Operators on integers that fail where DataFusion's wrap around, and casts that keep their digits.
 //!
 //! They take the place of its own before a plan is optimized, since the optimizer computes constants. As functions they also
 //! survive the way to an executor.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, make_array};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options, try_binary};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Float64Type};
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::DFSchema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::{DataFusionError, Result};
+use datafusion::logical_expr::expr::schema_name_from_exprs;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
@@ -23,6 +24,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum::apply;
 
+use crate::decimals::{exact_cast, is_inexact};
 use crate::error::Error;
 use crate::extreme::extreme;
 
@@ -33,11 +35,14 @@ pub enum Checked {
     Multiply,
     ShiftLeft,
     Negate,
-    /// A floating-point number as it is, unless it is NaN or infinite.
+    /// See [`exact_cast`]. The second argument is a null of the wanted type.
+    Cast,
+    /// A value as it is, unless it has NaN or infinity in it.
     Finite,
 }
 
-const NAMES: [(Checked, &str); 6] = [
+const NAMES: [(Checked, &str); 7] = [
+    (Checked::Cast, "exact_cast"),
     (Checked::Add, "checked_add"),
     (Checked::Subtract, "checked_subtract"),
     (Checked::Multiply, "checked_multiply"),
@@ -85,7 +90,12 @@ impl AnalyzerRule for Arithmetic {
             let names = NamePreserver::new(&node);
             node.map_expressions(|expression| {
                 let name = names.save(&expression);
-                let rewritten = expression.transform_up(|part| Ok(checked(part, &schema)))?;
+                // An exact cast has another name than a cast, and a grouping set cannot be given its old one back.
+                let keeps_casts = matches!(expression, Expr::GroupingSet(_));
+                let rewritten = expression.transform_up(|part| match part {
+                    Expr::Cast(_) if keeps_casts => Ok(Transformed::no(part)),
+                    part => Ok(checked(part, &schema)),
+                })?;
                 Ok(rewritten.update_data(|expression| name.restore(expression)))
             })
         });
@@ -106,6 +116,12 @@ fn checked(expression: Expr, schema: &DFSchema) -> Transformed<Expr> {
         }
         Expr::Negative(operand) if is_integer(&operand) => {
             Transformed::yes(Checked::Negate.function().call(vec![*operand]))
+        }
+        Expr::Cast(cast)
+            if cast.expr.get_type(schema).is_ok_and(|from| is_inexact(&from, cast.field.data_type()))
+                && let Ok(null) = ScalarValue::try_from(cast.field.data_type()) =>
+        {
+            Transformed::yes(Checked::Cast.function().call(vec![*cast.expr, Expr::Literal(null, None)]))
         }
         Expr::AggregateFunction(mut call)
             if let Some(function) = extreme(call.func.name())
@@ -135,7 +151,7 @@ impl ScalarUDFImpl for Function {
                 format!("{} {operator} {}", left.schema_name(), right.schema_name())
             }
             (None, [operand]) if self.0 == Checked::Negate => format!("(- {})", operand.schema_name()),
-            _ => self.name().to_owned(),
+            _ => format!("{}({})", self.name(), schema_name_from_exprs(arguments)?),
         })
     }
 
@@ -144,16 +160,18 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
-        Ok(types[0].clone())
+        Ok(types[usize::from(self.0 == Checked::Cast)].clone())
     }
 
     fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
-        let is_nullable = arguments.arg_fields.iter().any(|field| field.is_nullable());
-        Ok(Arc::new(Field::new(self.name(), arguments.arg_fields[0].data_type().clone(), is_nullable)))
+        let (fields, is_cast) = (arguments.arg_fields, self.0 == Checked::Cast);
+        let is_nullable =
+            fields[0].is_nullable() || !is_cast && fields.iter().any(|field| field.is_nullable());
+        Ok(Arc::new(Field::new(self.name(), fields[usize::from(is_cast)].data_type().clone(), is_nullable)))
     }
 
     fn is_strict(&self) -> bool {
-        true
+        self.0 != Checked::Cast
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -164,6 +182,9 @@ impl ScalarUDFImpl for Function {
             Checked::Multiply => apply(&values[0], &values[1], numeric::mul),
             Checked::ShiftLeft => shift_left(&arrays()?).map(ColumnarValue::Array).map_err(Into::into),
             Checked::Negate => numeric::neg(&arrays()?[0]).map(ColumnarValue::Array).map_err(Into::into),
+            Checked::Cast => exact_cast(&values[0].to_array(arguments.number_rows)?, arguments.return_type())
+                .map(ColumnarValue::Array)
+                .map_err(Into::into),
             Checked::Finite => check_finite(&arrays()?[0]).map(|()| values[0].clone()),
         };
         result.map_err(|error| match error.find_root() {
@@ -203,6 +224,13 @@ fn shift_left(operands: &[ArrayRef]) -> Result<ArrayRef, ArrowError> {
 }
 
 fn check_finite(values: &ArrayRef) -> Result<()> {
+    if !values.data_type().is_floating() {
+        return values
+            .to_data()
+            .child_data()
+            .iter()
+            .try_for_each(|part| check_finite(&make_array(part.clone())));
+    }
     match cast(values, &DataType::Float64)?
         .as_primitive::<Float64Type>()
         .iter()

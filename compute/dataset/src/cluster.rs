@@ -5,6 +5,7 @@
 //! | driver | [`Context::on`](crate::Context::on), whose actions hand plans to a [`Cluster`] |
 //! | executor | [`Context::replay`](crate::Context::replay), which makes a job's stages again, and [`Reports`] of each task |
 
+pub use crate::attempt::Attempt;
 pub use crate::checked::checked_function;
 pub use crate::engine::{configuration, environment};
 pub use crate::error::SchemaMismatch;

@@ -9,9 +9,9 @@ use std::thread::available_parallelism;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::TableProvider;
 use datafusion::error::DataFusionError;
-use datafusion::execution::TaskContext;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::execution::{FunctionRegistry, TaskContext};
 use datafusion::physical_plan::displayable;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::StreamExt;
@@ -20,6 +20,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use crate::checked::Arithmetic;
+use crate::decimals::Decimals;
 use crate::encode::BATCH_ROWS;
 use crate::error::Error;
 use crate::job::Job;
@@ -126,8 +127,10 @@ impl Engine {
             (_, Err(error)) => Some(Error::Context(error.strip_backtrace())),
             _ => None,
         };
-        let session = SessionContext::new_with_config_rt(config, environment.unwrap_or_default());
-        session.register_udaf(sum());
+        let mut session = SessionContext::new_with_config_rt(config, environment.unwrap_or_default());
+        // It only adds to a list.
+        let _ = session.register_expr_planner(Arc::new(Decimals));
+        SessionContext::register_udaf(&session, sum());
         session.add_analyzer_rule(Arc::new(Arithmetic));
         session.add_analyzer_rule(Arc::new(OrderedText(warnings)));
         external::install(&session);

@@ -21,6 +21,7 @@ use futures::future::ready;
 use futures::stream::once;
 use tokio::runtime::Handle;
 
+use crate::attempt::Attempt;
 use crate::report::{Report, Reports};
 use crate::stage::{Input, Stage, Task, Threads};
 
@@ -164,7 +165,7 @@ impl ExecutionPlan for StageExec {
         let mut builder = RecordBatchReceiverStream::builder(self.stage.schema.clone(), 2);
         let config = context.session_config();
         let reports = config.get_extension::<Reports>();
-        let threads = config.get_extension::<Threads>();
+        let (threads, attempt) = (config.get_extension::<Threads>(), config.get_extension::<Attempt>());
         let task = Task {
             partition: self.setting.partitions.get(partition).copied().unwrap_or(partition),
             context: context.clone(),
@@ -199,7 +200,10 @@ impl ExecutionPlan for StageExec {
             }
             Ok(())
         });
-        Ok(builder.build())
+        Ok(match attempt {
+            Some(attempt) => attempt.limit(builder.build()),
+            None => builder.build(),
+        })
     }
 
     fn metrics(&self) -> Option<MetricsSet> {

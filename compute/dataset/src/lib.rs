@@ -30,16 +30,18 @@
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | the graph behind a dataset, and the engine's plan of it |
 //! | `engine`, `memory`, `spill` | threads, the memory that they share, and the files for what does not fit |
-//! | `sum`, `checked`, `extreme` | what queries have where the engine's arithmetic gives wrong numbers |
-//! | [`cluster`], `remote`, `job`, `report`, `stored` | what lets other processes run a part |
+//! | `sum`, `checked`, `decimals`, `extreme` | what queries have where the engine's arithmetic gives wrong numbers |
+//! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | what lets other processes run a part |
 //! | `step`, `error`, `warnings` | what went wrong where, and what was left out |
 
 mod action;
+mod attempt;
 mod cache;
 mod checked;
 pub mod cluster;
 mod context;
 mod dataset;
+mod decimals;
 mod encode;
 mod engine;
 mod error;

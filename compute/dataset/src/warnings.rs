@@ -42,10 +42,7 @@ impl Warnings {
         } else {
             String::new()
         };
-        self.add(format!(
-            "not read: {}{more}. To read one of them, name it in the pattern",
-            named.join(", ")
-        ));
+        self.add(format!("not read: {}{more}", named.join(", ")));
     }
 
     pub fn add_layout(&self, layout: &Layout) {

@@ -42,7 +42,7 @@ impl Matches {
             !is_read && !is_mark(&path.file_name().unwrap_or_default().to_string_lossy())
         });
         self.skipped.sort();
-        self.skipped.dedup();
+        self.skipped.dedup_by(|later, first| later.as_os_str() == first.as_os_str());
         self
     }
 }

@@ -14,7 +14,6 @@ pub fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError>
     Ok(match (values.data_type(), to) {
         (from, _) if from == to => values.clone(),
         (DataType::Null, _) => new_null_array(to, values.len()),
-        (_, DataType::Null) if values.null_count() == values.len() => new_null_array(to, values.len()),
         (DataType::Dictionary(_, plain), _) => convert(&cast(values, plain)?, to)?,
         (DataType::Struct(_), DataType::Struct(fields)) => {
             let values = values.as_struct();
@@ -57,6 +56,8 @@ pub fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError>
                 lists.nulls().cloned(),
             )?)
         }
+        // Arrow would multiply, and miss the nearest number.
+        (DataType::Decimal128(_, 1..), DataType::Float64) => cast(&cast(values, &DataType::Utf8)?, to)?,
         (from, _) => {
             let converted =
                 cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() })?;

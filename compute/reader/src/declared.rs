@@ -29,6 +29,17 @@ pub fn places(
     if names.is_empty() || expected.iter().all(is_once) {
         return Ok(named);
     }
+    if let Some((at, _)) = named
+        .iter()
+        .enumerate()
+        .find(|(at, place)| place.is_some_and(|place| place != *at && expected.get(*at) != Some(&place)))
+    {
+        let names = (names[at], names.join(", "));
+        return Err(format!(
+            "{} is declared at another place, and the header does not have all declared names: {}",
+            names.0, names.1
+        ));
+    }
     match names.len() {
         fields if fields == expected.len() => Ok(expected.into_iter().map(Some).collect()),
         fields if fields == declared.len() => Ok((0..fields).map(Some).collect()),

@@ -2,6 +2,7 @@
 //!
 //! Lines are left out only if they are clearly no rows, and then with a warning. If that is unclear, the file is refused.
 
+use crate::declared::by_name;
 use crate::layout::quoted;
 use crate::number::is_not_finite;
 use crate::options::{Notation, Options};
@@ -82,6 +83,11 @@ impl Lines<'_> {
                 next.line
             ));
         }
+        if options.has_header.is_none()
+            && let Some(doubt) = self.doubt_of_header(&heading, options)
+        {
+            heading.warnings.push(doubt);
+        }
         if heading.is_commented {
             let line = self.records[heading.title].line;
             heading.warnings.push(format!(
@@ -89,6 +95,29 @@ impl Lines<'_> {
             ));
         }
         heading
+    }
+
+    /// Says so if the first line was taken for one thing, and may well be the other.
+    fn doubt_of_header(&self, heading: &Heading, options: &Options) -> Option<String> {
+        let Record { line, values, .. } = self.records.get(heading.title)?;
+        if heading.has_header {
+            let is_known = options.columns.is_empty()
+                || values.iter().any(|name| by_name(&options.columns, name).is_some());
+            return (!is_known && !self.is_surely_header(heading.title)).then(|| {
+                format!("line {line} has none of the declared names, but is taken for the header. The option header decides that")
+            });
+        }
+        // Years, or the numbers that pandas gives to columns without names.
+        let is_name = |(at, value): (usize, &String)| {
+            !is_typed(value)
+                || value
+                    .parse()
+                    .is_ok_and(|number: usize| at > 0 && (number == at - 1 || (1900..2100).contains(&number)))
+        };
+        let doubt = format!(
+            "line {line} is taken for a row, although it may be the header. The option header decides that"
+        );
+        values.iter().enumerate().all(is_name).then_some(doubt)
     }
 
     fn find_title(&self, heading: &mut Heading, options: &Options) {
@@ -128,7 +157,10 @@ impl Lines<'_> {
         let is_padded = end > self.first;
         if !above.iter().all(Record::is_note) {
             // Such as `Account;123` above the statement of a bank.
-            return is_apart && (self.is_surely_header(end) || titles == 1 && self.has_names(end));
+            let has_rows = above.iter().any(|record| is_typed(&record.values[0]));
+            return is_apart
+                && !has_rows
+                && (self.is_surely_header(end) || titles == 1 && self.has_names(end));
         }
         titles == 0
             || is_apart && (!is_padded || self.has_names(end))

@@ -147,6 +147,18 @@ fn clusters_answer_alike() {
         assert_eq!(printed.matches("place").count(), 1, "{printed}");
         assert!(printed.contains('b') && printed.contains("21"), "{printed}");
     }
+    let numbers: String = (0..2000).map(|number| format!("{number}\n")).collect();
+    fs::write(below(&folder, "c.csv"), format!("n\n{numbers}")).unwrap();
+    let sorted = [
+        "sql",
+        "SELECT n FROM c GROUP BY n ORDER BY n",
+        "--table",
+        &format!("c={}", below(&folder, "c.csv")),
+    ];
+    assert!(
+        cluster.printed(&[&sorted[..], &["--cluster", "--format", "csv"]].concat())
+            == format!("n\n{numbers}")
+    );
     // The store has the text itself.
     for place in [&["--partitions", "3"][..], &["--cluster"]] {
         let ask = [

@@ -89,6 +89,6 @@ fn a_star_passes_over_the_marks_of_spark() {
         ("mixed/b.json", "{}"),
     ]);
     shell.write("d/a.parquet", crate::parquet::of_query("SELECT 1 AS x"));
-    assert_eq!(shell.warned("d/*", SUM, "not read: d/_committed_1."), "x\n1\n");
+    assert_eq!(shell.warned("d/*", SUM, "not read: d/_committed_1\n"), "x\n1\n");
     shell.refused("mixed/*", SUM, "name those of one, such as mixed/*.csv");
 }

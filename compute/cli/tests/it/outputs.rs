@@ -47,10 +47,12 @@ fn copy_replaces_and_adds_only_if_it_is_told_to() {
     let shell = Shell::new(&[("a.csv", "id\n1\n"), ("keep.csv", "kept\nyes\n")]);
     for copy in [
         "COPY t TO 'keep.csv'",
+        "COPY t TO 'nowhere/../keep.csv'",
+        &format!("COPY t TO 'file://localhost{}'", shell.path("kee%70.csv").display()),
         "EXPLAIN ANALYZE COPY t TO 'keep.csv'",
         "COPY t TO 'keep.csv' OPTIONS ('append' 'true')",
     ] {
-        shell.refused("a.csv", copy, "cannot write keep.csv: it exists already");
+        shell.refused("a.csv", copy, ".csv: it exists already");
     }
     assert_eq!(shell.read("keep.csv"), "kept\nyes\n");
     shell.answer("a.csv", "COPY t TO 'keep.csv' OPTIONS ('overwrite' 'true')");
@@ -60,4 +62,9 @@ fn copy_replaces_and_adds_only_if_it_is_told_to() {
     shell.answer("a.csv", "COPY t TO 'out/' STORED AS CSV OPTIONS ('append' 'true')");
     assert_eq!(shell.answer("out", ALL), "id\n1\n1\n");
     shell.refused("", "COPY (SELECT 'NaN'::DOUBLE AS x) TO 'nan.json'", "COPY cannot write NaN as JSON");
+    shell.refused(
+        "",
+        "COPY (SELECT [1.5, 'NaN'::DOUBLE] AS x) TO 'list.json'",
+        "COPY cannot write NaN as JSON",
+    );
 }

@@ -325,7 +325,9 @@ fn odd_keys_fail_no_job() {
     for key in ["m/a.csv", "dbl/a.csv", "deep/a.csv", "deep/y=1/b.csv"] {
         bucket.put(key, "x\n1\n");
     }
-    ["m/sub_%24folder%24", "dbl//b.csv", "dbl/tab%09.log"].into_iter().for_each(|key| bucket.put_odd(key));
+    ["m/sub_%24folder%24", "deep/y=1", "dbl//b.csv", "dbl/tab%09.log"]
+        .into_iter()
+        .for_each(|key| bucket.put_odd(key));
     for (pattern, sum, warning) in
         [("m", 1, ""), ("dbl/a*.csv", 1, ""), ("dbl", 1, "not read: s3://data/dbl//, "), ("deep", 2, "")]
     {

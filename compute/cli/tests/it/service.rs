@@ -152,6 +152,24 @@ fn a_cancelled_job_leaves_nothing() {
     assert!(cluster.printed(&["jobs"]).contains("lengths-1\tcancelled"));
 }
 
+#[test]
+fn cancelling_a_job_kills_its_commands() {
+    let cluster = Cluster::start(program(), 1);
+    let folder = folder(&[("in", b"x\n" as &[u8])]);
+    let (input, id) = (below(&folder, "in"), below(&folder, "id"));
+    // It ends with the test's folder at the latest.
+    let map = format!("echo $$ >{id}.new; mv {id}.new {id}; while [ -e {id} ]; do sleep 0.1; done");
+    let mut job =
+        cluster.command(&["mapreduce", "--cluster", "--input", &input, "--map", &map, "--reduce", "cat"]);
+    let mut client = job.stderr(Stdio::null()).spawn().unwrap();
+    wait_until("the command runs", || Path::new(&id).exists());
+    let process = Path::new("/proc").join(fs::read_to_string(&id).unwrap().trim());
+    assert!(process.exists());
+    cluster.printed(&["cancel", "mapreduce-1"]);
+    wait_until("the command has ended", || !process.exists());
+    assert!(!client.wait().unwrap().success());
+}
+
 /// A scheduler has died when a job's files were complete, before they had their names or after.
 #[test]
 fn the_next_scheduler_completes_an_output() {

@@ -22,6 +22,50 @@ fn a_number_is_a_number() {
 }
 
 #[test]
+fn prices_are_the_same_as_decimals_and_as_doubles() {
+    let shell = Shell::new(&[("a.csv", "a,b,c\n8.2,8.2,NaN\n4.07,4.07,1\n25000.50,25000.5,2\n0.10,0.1,3\n")]);
+    let count = |filter: &str| shell.answer("a.csv", &format!("SELECT count(*) AS n FROM t WHERE {filter}"));
+    for filter in ["a = b", "a IN (SELECT b FROM t)", "a < 1e25", "a <> c", "a IN (8.2, 4.07, 25000.5, 0.1)"]
+    {
+        assert_eq!(count(filter), "n\n4\n", "{filter}");
+    }
+    for filter in ["a = 8.2", "a BETWEEN 8.2 AND 8.2", "1 / a BETWEEN 0.00003 AND 0.00004"] {
+        assert_eq!(count(filter), "n\n1\n", "{filter}");
+    }
+    for rows in ["t JOIN (SELECT b AS a FROM t) AS u USING (a)", "(SELECT a FROM t UNION SELECT b FROM t)"] {
+        assert_eq!(shell.answer("a.csv", &format!("SELECT count(*) AS n FROM {rows}")), "n\n4\n");
+    }
+    assert_eq!(shell.answer("a.csv", "SELECT median(a) = median(b) AS same FROM t"), "same\ntrue\n");
+    for query in [
+        "SELECT a / 2, sum(a / b) OVER () FROM t ORDER BY a / 3",
+        "SELECT a / 2, max(a + b) FROM t GROUP BY ROLLUP (a / 2)",
+        "SELECT DISTINCT a / 2 FROM t GROUP BY a / 2",
+    ] {
+        assert!(shell.answer("a.csv", query).contains("\n4.1"), "{query}");
+    }
+}
+
+#[test]
+fn a_guess_at_the_header_is_said() {
+    let shell = Shell::new(&[
+        ("years.csv", "item,2026\na,5\n"),
+        ("pandas.csv", ",0\n0,1.5\n"),
+        ("words.tsv", "Ada\tYork\nBob\tBath\n"),
+        ("two.csv", "a,b\n1,2\n3,4\n\nc,d,e\n5,6,7\n8,9,10\n11,12,13\n"),
+    ]);
+    for file in ["years.csv", "pandas.csv"] {
+        shell.warned(file, ALL, "line 1 is taken for a row, although it may be the header");
+    }
+    shell.warned("words.tsv", "SELECT count(*) FROM t", "the first line is taken for the header");
+    shell.refused("two.csv", ALL, "line 5: there are 3 fields instead of 2");
+    let declared = |columns: &str| {
+        format!("CREATE EXTERNAL TABLE u ({columns}) STORED AS CSV LOCATION 'words.tsv'; SELECT * FROM u")
+    };
+    shell.warned("", &declared("name TEXT, town TEXT"), "line 1 has none of the declared names");
+    shell.refused("", &declared("york TEXT, other TEXT"), "York is declared at another place");
+}
+
+#[test]
 fn times_with_different_offsets_are_instants() {
     let late = "{\"id\":1,\"at\":\"2026-10-25T02:30:00+02:00\"}\n".repeat(30_000);
     let shell = Shell::new(&[
@@ -51,6 +95,8 @@ fn ordering_numbers_as_text_warns() {
         "SELECT town FROM t ORDER BY price",
         "SELECT town FROM t WHERE price > '20'",
         "SELECT town FROM t WHERE price BETWEEN '1' AND '20'",
+        "SELECT max(CASE WHEN price <> 'NA' THEN price END) FROM t",
+        "SELECT DISTINCT ON (town) price FROM t ORDER BY town, price",
         "SELECT rank() OVER (ORDER BY price) FROM t",
         "SELECT p FROM (SELECT price AS p FROM t GROUP BY 1) AS renamed ORDER BY 1",
         "SELECT a.town FROM t a JOIN t b USING (price)",
@@ -67,6 +113,8 @@ fn ordering_numbers_as_text_warns() {
     );
     shell.answer("a.csv type.price=text", "SELECT max(price) FROM t");
     shell.warned("comma.csv", "SELECT max(price) FROM t", "The option decimal=,");
+    shell.write("thousands.csv", "price\n\"1,200\"\n950\n");
+    shell.warned("thousands.csv", "SELECT max(price) FROM t", "If its commas divide thousands");
     shell.warned("a.json", "SELECT max(price) FROM t", "price is text");
 }
 

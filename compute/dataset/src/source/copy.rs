@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::datasource::listing::ListingTableUrl;
 use datafusion::error::Result;
 use datafusion::logical_expr::dml::CopyTo;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
@@ -50,9 +51,14 @@ pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan>
     }
     let guard = move |node| {
         let LogicalPlan::Copy(copy) = node else { return Ok(Transformed::no(node)) };
-        let path = Path::new(copy.output_url.strip_prefix("file://").unwrap_or(&copy.output_url));
-        check(path, allowed)
-            .map_err(|cause| Error::Output { path: path.to_owned(), cause: cause.to_string() })?;
+        let failed = |cause: io::Error| Error::Output {
+            path: copy.output_url.clone().into(),
+            cause: cause.to_string(),
+        };
+        // The engine takes the target for a URL, so this is where it writes.
+        let url = ListingTableUrl::parse(&copy.output_url)?;
+        let root = if url.scheme() == "file" { "/".to_owned() } else { url.object_store().to_string() };
+        check(&Path::new(&root).join(url.prefix().as_ref()), allowed).map_err(failed)?;
         Ok(Transformed::yes(LogicalPlan::Copy(with_finite_numbers(copy)?)))
     };
     blocking(move || Ok(plan.transform_down(guard)?.data)).await
@@ -89,7 +95,7 @@ fn with_finite_numbers(copy: CopyTo) -> Result<CopyTo> {
     }
     let checked = copy.input.schema().iter().map(|(table, field)| {
         let column = Expr::Column((table, field).into());
-        match field.data_type().is_floating() {
+        match field.data_type().is_floating() || field.data_type().is_nested() {
             true => {
                 Checked::Finite.function().call(vec![column]).alias_qualified(table.cloned(), field.name())
             }

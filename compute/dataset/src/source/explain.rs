@@ -96,6 +96,15 @@ pub fn remedy(column: &ColumnLayout) -> &'static str {
         && is_number(&value.replace(['.', '/', '-'], ""));
     match () {
         () if is_date => "The option dates=day-first or dates=month-first reads such dates",
+        () if value.split(',').skip(1).all(|group| group.len() == 3)
+            && value.contains(',')
+            && is_number(&value.replace(',', "")) =>
+        {
+            "If its commas divide thousands, use CAST(replace(..., ',', '') AS DOUBLE); if they are decimal commas, the option decimal=,"
+        }
+        () if value.get(..4).is_some_and(is_number) && value.get(4..5) == Some("-") => {
+            "TRY_CAST(... AS TIMESTAMP) leaves out what is no time"
+        }
         () if value.contains(',') && is_number(&value.replace(['.', ','], "")) => {
             "The option decimal=, reads numbers with a decimal comma"
         }

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType, cas
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quorate_reader::{Format, Layout, Options, Seen};
+use quorate_reader::{FileLayout, Form, Format, Layout, Options, Seen};
 
 use crate::error::Error;
 use crate::node::Source;
@@ -85,8 +85,8 @@ pub struct FileTable {
     lines: Option<Arc<FileLayouts>>,
     /// For such files that can only be read as lines: the reason.
     pub without_columns: Option<String>,
-    /// Whether columns without any value have the type of `NULL`, which fits any function, not that of text.
-    has_untyped_nulls: bool,
+    /// Columns without any value that are taken for numbers, not for text.
+    empty_numbers: Vec<String>,
 }
 
 impl FileTable {
@@ -110,15 +110,16 @@ impl FileTable {
     }
 
     fn of(layouts: Arc<FileLayouts>) -> Self {
-        FileTable { layouts, lines: None, without_columns: None, has_untyped_nulls: false }
+        FileTable { layouts, lines: None, without_columns: None, empty_numbers: vec![] }
     }
 
     pub fn layout(&self) -> Arc<Layout> {
         let mut layout = self.layouts.layout();
-        if self.has_untyped_nulls {
-            let empty =
-                Arc::make_mut(&mut layout).columns.iter_mut().filter(|column| column.seen == Seen::Nothing);
-            empty.for_each(|column| column.seen = Seen::declared(&DataType::Null));
+        if !self.empty_numbers.is_empty() {
+            let columns = Arc::make_mut(&mut layout).columns.iter_mut();
+            let empty = columns
+                .filter(|column| column.seen == Seen::Nothing && self.empty_numbers.contains(&column.name));
+            empty.for_each(|column| column.seen = Seen::declared(&DataType::Int64));
         }
         layout
     }
@@ -128,8 +129,8 @@ impl FileTable {
         self.lines.clone().map(Self::of)
     }
 
-    pub fn with_untyped_nulls(&self) -> Self {
-        FileTable { has_untyped_nulls: true, ..self.clone() }
+    pub fn with_empty_numbers(&self, names: &[String]) -> Self {
+        FileTable { empty_numbers: names.to_vec(), ..self.clone() }
     }
 }
 
@@ -163,6 +164,17 @@ impl TableProvider for FileTable {
     ) -> Result<Plan> {
         let (layout, warnings) = (self.layout(), Inputs::of(&state.task_ctx()).warnings.clone());
         warnings.add_layout(&layout);
+        let has_header = |file: &FileLayout| matches!(file.form, Form::Csv { has_header: true, .. });
+        let is_text = layout.columns.iter().all(|column| column.seen == Seen::Text);
+        if self.lines.is_some()
+            && self.layouts.guesses_header()
+            && is_text
+            && let Some(file) = layout.files.iter().find(|file| has_header(file))
+        {
+            // Such files are often lines without a header.
+            let path = file.path.display();
+            warnings.add(format!("{path}: the first line is taken for the header. The option header or format=text decides that"));
+        }
         if let Some(cause) = &self.without_columns {
             warnings.add(format!("{cause}. So the table has lines, not columns"));
         }

@@ -32,6 +32,10 @@ impl FileLayouts {
         self.layout.read().clone()
     }
 
+    pub fn guesses_header(&self) -> bool {
+        self.options.has_header.is_none()
+    }
+
     /// Looks at all values, unless that has been done.
     pub async fn complete(&self) -> Result<()> {
         if !self.layout().is_complete {

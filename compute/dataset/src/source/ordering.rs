@@ -7,7 +7,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator};
 use datafusion::optimizer::AnalyzerRule;
 use quorate_reader::ColumnLayout;
 
@@ -38,6 +38,9 @@ impl AnalyzerRule for OrderedText {
                 LogicalPlan::Sort(sort) => sort.expr.iter().for_each(|key| warn(&key.expr)),
                 LogicalPlan::Join(join) => {
                     join.on.iter().flat_map(|(left, right)| [left, right]).for_each(warn)
+                }
+                LogicalPlan::Distinct(Distinct::On(on)) => {
+                    on.sort_expr.iter().flatten().for_each(|key| warn(&key.expr))
                 }
                 _ => {}
             }
@@ -79,7 +82,14 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        Expr::Cast(cast) if cast.field.data_type().is_string() => sources(node, &cast.expr),
+        // Beside a whole number the engine casts to that, and would blame the first fraction.
+        Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
+            sources(node, &cast.expr)
+        }
+        Expr::Case(case) => {
+            let results = case.when_then_expr.iter().map(|(_, result)| result).chain(&case.else_expr);
+            results.flat_map(|result| sources(node, result)).collect()
+        }
         Expr::ScalarFunction(call) if ["nullif", "coalesce", "nvl", "btrim"].contains(&call.name()) => {
             call.args.iter().flat_map(|argument| sources(node, argument)).collect()
         }

@@ -70,27 +70,38 @@ impl Failed {
         {
             return Ok(plan);
         }
-        let has_empty_column = |table: &&FileTable| {
-            table
-                .layout()
-                .columns
-                .iter()
-                .any(|column| column.seen == Seen::Nothing && mentions(&self.statement, &column.name))
-        };
-        let sparse: Vec<&FileTable> = files.iter().filter(has_empty_column).collect();
-        if !is_unknown_name(&error) && !sparse.is_empty() {
-            // Its values may come behind the sample.
-            for table in sparse {
-                table.layouts.complete().await?;
-            }
-            if let Ok(plan) = self.plan_with(|_| None).await {
-                return Ok(plan);
-            }
-            if let Ok(plan) = self.plan_with(|table| Some(table.with_untyped_nulls())).await {
-                return Ok(plan);
-            }
+        if !is_unknown_name(&error)
+            && let Some(plan) = self.plan_with_empty_columns(&files).await?
+        {
+            return Ok(plan);
         }
         Err(explain(&self.statement, &files, error))
+    }
+
+    /// A column without any value is text, which the statement may not take.
+    async fn plan_with_empty_columns(&self, tables: &[FileTable]) -> Result<Option<LogicalPlan>> {
+        /// So many choices of columns are tried, the one with all of them first.
+        const CHOICES: usize = 64;
+        let empty = |table: &FileTable| -> Vec<String> {
+            let columns =
+                table.layout().columns.clone().into_iter().filter(|column| column.seen == Seen::Nothing);
+            columns.map(|column| column.name).filter(|name| mentions(&self.statement, name)).collect()
+        };
+        let sparse: Vec<&FileTable> = tables.iter().filter(|table| !empty(table).is_empty()).collect();
+        for table in &sparse {
+            // Its values may come behind the sample.
+            table.layouts.complete().await?;
+        }
+        let names: Vec<String> = sparse.iter().flat_map(|table| empty(table)).collect();
+        for choice in (0..CHOICES.min(1 << names.len().min(16))).filter(|_| !sparse.is_empty()) {
+            let is_number = |(at, _): &(usize, &String)| choice.checked_shr(*at as u32).unwrap_or(0) & 1 == 0;
+            let numbers: Vec<String> =
+                names.iter().enumerate().filter(is_number).map(|(_, name)| name.clone()).collect();
+            if let Ok(plan) = self.plan_with(|table| Some(table.with_empty_numbers(&numbers))).await {
+                return Ok(Some(plan));
+            }
+        }
+        Ok(None)
     }
 
     /// Plans the statement with other tables in the place of some.

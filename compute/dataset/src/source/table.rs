@@ -115,7 +115,13 @@ impl Source for Whole {
     }
 
     fn plan(&self, context: Arc<TaskContext>) -> BoxFuture<'_, Result<Plan>> {
-        async move { Ok(Arc::new(CoalescePartitionsExec::new(self.0.plan(context).await?)) as Plan) }.boxed()
+        async move {
+            let plan = self.0.plan(context).await?;
+            // A sorted answer is one partition already. Above it, this node would tell a cluster that the order does not matter.
+            let is_whole = plan.properties().output_partitioning().partition_count() == 1;
+            Ok(if is_whole { plan } else { Arc::new(CoalescePartitionsExec::new(plan)) })
+        }
+        .boxed()
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! `object_store` fails a whole listing for one key that is no path, such as `in//b.log`. Here such keys are set aside.
 
+use std::collections::HashSet;
 use std::io;
 
 use http::Method;
@@ -37,21 +38,33 @@ struct Page {
 struct Entry {
     #[serde(rename = "Key", alias = "Prefix")]
     key: String,
+    #[serde(rename = "Size")]
+    bytes: Option<u64>,
 }
 
 impl Location {
     pub fn list(&self) -> io::Result<Listing> {
         let (mut listing, mut query) = (Listing::default(), "delimiter=%2F".to_owned());
+        let mut empty = HashSet::new();
         loop {
             let page = self.page(&query)?;
-            for Entry { key } in page.contents.iter().chain(&page.common_prefixes) {
-                match page.encoding_type {
-                    Some(_) => self
-                        .add(&mut listing, &percent_decode_str(&key.replace('+', " ")).decode_utf8_lossy()),
-                    None => self.add(&mut listing, key),
-                }
+            for Entry { key, bytes } in page.contents.iter().chain(&page.common_prefixes) {
+                let key = match page.encoding_type {
+                    Some(_) => percent_decode_str(&key.replace('+', " ")).decode_utf8_lossy().into_owned(),
+                    None => key.clone(),
+                };
+                self.add(&mut listing, &key);
+                empty.extend((*bytes == Some(0)).then_some(key));
             }
             if !page.is_truncated {
+                // Some tools mark a folder with an empty object of its name.
+                let marks: HashSet<&Key> = listing
+                    .folders
+                    .iter()
+                    .map(|folder| &folder.key)
+                    .filter(|key| empty.contains(key.as_ref()))
+                    .collect();
+                listing.files.retain(|file| !marks.contains(&file.key));
                 return Ok(listing);
             }
             let token =
@@ -71,7 +84,7 @@ impl Location {
     }
 
     fn add(&self, listing: &mut Listing, key: &str) {
-        // Some tools mark a folder with an empty object `KEY/`.
+        // Others mark it with an empty object `KEY/`.
         let Some(name) = key.strip_prefix(&self.prefix()).filter(|name| !name.is_empty()) else { return };
         match Key::parse(key).ok().filter(|_| name != "/") {
             Some(key) if name.ends_with('/') => listing.folders.push(self.with_key(key)),
