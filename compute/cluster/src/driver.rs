@@ -188,33 +188,14 @@ impl Driver {
         let cx = Context::on(Arc::new(run), &text, &settings);
         connect(&cx, &self.access);
         let _cancel = Cancel(cx.clone());
-        let (jobs, folder, context) = (self.jobs.clone(), partial.0.clone(), cx.clone());
-        let written = tokio::task::spawn_blocking(move || {
-            let Built { output, is_escaped, .. } = jobs.build(&cx, &job)?;
-            Ok::<_, Error>((
-                output.write(&folder)?,
-                output.extension().to_owned(),
-                is_escaped,
-                output.is_file(),
-            ))
-        });
-        let (written, extension, is_escaped, is_file) = tokio::select! {
+        let (jobs, folder) = (self.jobs.clone(), partial.0.clone());
+        let written = tokio::task::spawn_blocking(move || write_files(&jobs, &job, &cx, folder));
+        let files = tokio::select! {
             written = written => written.map_err(|error| Error::new(error.to_string()))??,
             never = self.publish(&held.id, progress) => match never {},
         };
-        let parts = written.into_iter().map(|part| (part.partition, part.name, part.records)).collect();
         let lineage = std::mem::take(&mut history.lock().unwrap_or_else(PoisonError::into_inner).lineage);
-        let (counters, warnings) = (context.counters(), context.warnings());
-        Ok(Files {
-            folder: partial.keep(),
-            parts,
-            counters,
-            lineage,
-            extension,
-            is_escaped,
-            is_file,
-            warnings,
-        })
+        Ok(Files { folder: partial.keep(), lineage, ..files })
     }
 
     /// An attempt's folder for what its tasks share, and that for its files until the output is complete. The second is beside the
@@ -281,6 +262,23 @@ impl Drop for Scratch {
             let _ = remove_folder(&self.0);
         }
     }
+}
+
+/// Runs a job, and waits for its files. Their lineage is not known here.
+fn write_files(jobs: &Jobs, job: &Job, cx: &Context, folder: PathBuf) -> Result<Files, Error> {
+    let Built { output, is_escaped, .. } = jobs.build(cx, job)?;
+    let parts =
+        output.write(&folder)?.into_iter().map(|part| (part.partition, part.name, part.records)).collect();
+    Ok(Files {
+        folder,
+        parts,
+        counters: cx.counters(),
+        lineage: String::new(),
+        extension: output.extension().to_owned(),
+        is_escaped,
+        is_file: output.is_file(),
+        warnings: cx.warnings(),
+    })
 }
 
 fn make_visible(files: &Files, output: &Path) -> Result<(), Error> {

@@ -32,6 +32,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::Channel;
 
 use crate::codec::Codec;
 use crate::error::Error;
@@ -164,20 +165,7 @@ async fn serve_one(
     let mut serving = JoinSet::new();
     serving.spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 
-    let scheme = if secret.is_set() { "https" } else { "http" };
-    let endpoint = format!("{scheme}://{}:{}", scheduler.host, scheduler.port);
-    let connector = create_grpc_client_endpoint(endpoint.clone(), Some(&GrpcClientConfig::default()));
-    let connector = connector.map_err(Into::into).and_then(&*secret.client());
-    let connector = connector
-        .map_err(|error| Error::new(format!("cannot reach the scheduler at {endpoint}: {error}")))?;
-    let channel = loop {
-        match connector.connect().await {
-            Ok(channel) => break channel,
-            // If it is gone, its key in the store will be, too.
-            Err(error) => log::warn!("cannot reach the scheduler at {endpoint}: {error}"),
-        }
-        sleep(Duration::from_millis(500)).await;
-    };
+    let (endpoint, channel) = connect(scheduler, secret).await?;
     let client = SchedulerGrpcClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES)
         .max_encoding_message_size(MESSAGE_BYTES);
@@ -200,6 +188,24 @@ async fn serve_one(
     store.clone().put(key, value, Some(PutOptions::new().with_lease(lease))).await?;
     println!("the executor {}:{port} serves the scheduler at {endpoint}", options.listen.host);
     Ok(poll_loop(client, executor, codec, None, None, ExecutorHealth::new()).await?)
+}
+
+/// Waits for a connection to the scheduler, and returns it with its URL.
+async fn connect(scheduler: &Address, secret: &Secret) -> Result<(String, Channel), Error> {
+    let scheme = if secret.is_set() { "https" } else { "http" };
+    let endpoint = format!("{scheme}://{}:{}", scheduler.host, scheduler.port);
+    let connector = create_grpc_client_endpoint(endpoint.clone(), Some(&GrpcClientConfig::default()));
+    let connector = connector.map_err(Into::into).and_then(&*secret.client());
+    let connector = connector
+        .map_err(|error| Error::new(format!("cannot reach the scheduler at {endpoint}: {error}")))?;
+    loop {
+        match connector.connect().await {
+            Ok(channel) => return Ok((endpoint, channel)),
+            // If it is gone, its key in the store will be, too.
+            Err(error) => log::warn!("cannot reach the scheduler at {endpoint}: {error}"),
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
 }
 
 fn executor(

@@ -122,12 +122,7 @@ async fn lead(
     let mut known = HashMap::new();
     loop {
         let mut now = decoded(&records.borrow_and_update());
-        let is_unsigned = |id: &String, (record, entry): &mut (Record, Entry)| {
-            !record.state.has_ended() && !Record::is_signed(id, entry, &secret)
-        };
-        for (id, (record, entry)) in now.extract_if(.., is_unsigned) {
-            refuse(&store, &secret, &id, record, &entry).await;
-        }
+        refuse_unsigned(&store, &secret, &mut now).await;
         known.retain(|id, task: &mut tokio::task::AbortHandle| {
             match now.get(id).map(|(record, _)| &record.state) {
                 Some(state) if !state.has_ended() => return true,
@@ -168,6 +163,16 @@ fn signed(mut all: watch::Receiver<Keys>, secret: Secret) -> watch::Receiver<Key
         async move { while all.changed().await.is_ok() && sender.send(current(&mut all)).is_ok() {} },
     );
     receiver
+}
+
+/// Takes out the jobs that have not ended, and that nobody with the secret has written.
+async fn refuse_unsigned(store: &Client, secret: &Secret, records: &mut BTreeMap<String, (Record, Entry)>) {
+    let is_unsigned = |id: &String, (record, entry): &mut (Record, Entry)| {
+        !record.state.has_ended() && !Record::is_signed(id, entry, secret)
+    };
+    for (id, (record, entry)) in records.extract_if(.., is_unsigned) {
+        refuse(store, secret, &id, record, &entry).await;
+    }
 }
 
 /// Tells the client of a job without a signature why it does not run.

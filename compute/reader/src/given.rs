@@ -3,12 +3,12 @@
 use std::cmp::max;
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema};
+use arrow::datatypes::{
+    DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Field, FieldRef, Fields, Schema,
+};
 use arrow::ipc::convert::{IpcSchemaEncoder, fb_to_schema};
 use arrow::ipc::writer::DictionaryTracker;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-
-use crate::number::DECIMAL_DIGITS;
 
 /// A type that can be sent to another process.
 #[derive(Clone, Debug, PartialEq)]
@@ -103,8 +103,8 @@ fn numbers(a: &DataType, b: &DataType) -> DataType {
     let scale = max(scale, other_scale);
     let all = max(whole, other_whole) + i16::from(scale);
     match u8::try_from(all) {
-        Ok(all) if all <= DECIMAL_DIGITS => DataType::Decimal128(all, scale),
-        _ => DataType::Decimal256(2 * DECIMAL_DIGITS, scale),
+        Ok(all) if all <= DECIMAL128_MAX_PRECISION => DataType::Decimal128(all, scale),
+        _ => DataType::Decimal256(DECIMAL256_MAX_PRECISION, scale),
     }
 }
 
