@@ -46,7 +46,10 @@ QUERIES = [
     "SELECT count(*), count(units), count(price), count(x), count(day), count(stamp), count(DISTINCT zip) FROM t",
     "SELECT min(units), max(units), sum(units), min(price), max(price), sum(price), min(x), max(x), sum(x) FROM t",
     "SELECT min(day), max(day), min(stamp), max(stamp), min(zip), max(town) FROM t",
-    *(f"SELECT id, {column} FROM t ORDER BY {column} NULLS LAST, id" for column in ("price", "x", "day", "stamp")),
+    *(f"SELECT id, {column} FROM t ORDER BY {column} NULLS LAST, id" for column in ("price", "day", "stamp")),
+    # -0.0 comes before 0.0 here, and is no other value to DuckDB.
+    "SELECT id, x FROM t WHERE x IS NULL OR x <> 0 ORDER BY x NULLS LAST, id",
+    "SELECT id FROM t WHERE x = 0 ORDER BY id",
     "SELECT town, count(*), sum(price), max(x) FROM t GROUP BY town ORDER BY town NULLS LAST",
     "SELECT price, count(*) FROM t GROUP BY price ORDER BY price NULLS LAST",
     "SELECT x, count(*) FROM t GROUP BY x ORDER BY x NULLS LAST",

@@ -32,7 +32,7 @@ struct Reading {
     /// Without empty ones.
     records: Vec<Record>,
     fault: Option<Fault>,
-    /// The most frequent number of fields.
+    /// The most frequent number of fields, not counting a title.
     width: usize,
     /// The first record that has it, not counting empty fields at its end.
     first: usize,
@@ -67,13 +67,8 @@ impl Reading {
             line = next_line;
             at += length;
         }
-        let mut counts = BTreeMap::new();
-        records.iter().for_each(|record| *counts.entry(record.values.len()).or_insert(0) += 1);
-        let width =
-            counts.iter().max_by_key(|(width, count)| (**count, **width)).map_or(1, |(width, _)| *width);
-        let first = records.iter().position(|record| record.values.len() == width).unwrap_or(0);
-        let regular = regular_from(&records);
-        let (first, is_regular) = (first.min(regular), regular <= first);
+        let (first, width) = table_in(&records);
+        let is_regular = regular_from(&records) <= first;
         Reading { dialect, records, fault, width, first, is_regular, are_spaced }
     }
 
@@ -85,7 +80,12 @@ impl Reading {
             _ if self.width > 1 && self.is_regular && self.first == 0 && self.fault.is_none() => 6,
             _ if self.width > 1 && self.is_regular && self.lines().has_title() => 5,
             // A record has a field too many or too few. Whoever reads it will say which.
-            _ if self.width > 1 && self.first == 0 => 4,
+            _ if self.width > 1
+                && (self.first == 0
+                    || self.lines().has_title() && self.lines().is_surely_header(self.first)) =>
+            {
+                4
+            }
             _ if self.width > 1 && self.dialect.separator == b',' => 3,
             _ if self.width > 1 => 1,
             _ => 2,
@@ -95,6 +95,26 @@ impl Reading {
     fn lines(&self) -> Lines<'_> {
         Lines { records: &self.records, first: self.first, has_separators: self.width > 1 }
     }
+}
+
+/// The first record of the table, and the number of fields that most of its records have.
+fn table_in(records: &[Record]) -> (usize, usize) {
+    // A title can have more lines than a short table.
+    let notes = records.iter().take_while(|record| record.is_note()).count();
+    let lines = Lines { records, first: notes, has_separators: true };
+    let is_table = |pair: &[Record]| regular_from(pair) == 0 && pair[0].needed() > 1;
+    if records.get(notes..notes + 2).is_some_and(is_table)
+        && records[..notes].iter().all(|note| note.values.len() < records[notes].needed())
+        && lines.has_title()
+        && lines.is_surely_header(notes)
+    {
+        return (notes, records[notes].values.len());
+    }
+    let mut counts = BTreeMap::new();
+    records.iter().for_each(|record| *counts.entry(record.values.len()).or_insert(0) += 1);
+    let width = counts.iter().max_by_key(|(width, count)| (**count, **width)).map_or(1, |(width, _)| *width);
+    let first = records.iter().position(|record| record.values.len() == width);
+    (first.map_or(0, |first| regular_from(&records[..=first])), width)
 }
 
 /// The first record from which on all have the same number of fields, if empty ones at their ends do not count.
@@ -180,10 +200,11 @@ fn found(reading: Reading, length: usize, options: &Options) -> Found {
         return Found { start: length, ..Found::empty(options) };
     };
     let mut values = first.values.clone();
-    if reading.is_regular && reading.first <= heading.title {
+    if reading.first <= heading.title {
         // A separator at the end of some lines adds no field.
+        let needed = reading.records[heading.title..].iter().map(Record::needed).max().unwrap_or_default();
         let lengths = reading.records[heading.title..].iter().map(|record| record.values.len());
-        values.truncate(lengths.min().unwrap_or_default());
+        values.truncate(lengths.filter(|length| *length >= needed).min().unwrap_or_default());
     }
     if heading.is_commented {
         values[0] = values[0].trim_start_matches(['#', ' ']).to_owned();

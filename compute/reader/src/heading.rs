@@ -31,7 +31,7 @@ impl Record {
     }
 
     /// Whether it has the form of a title or a comment.
-    fn is_note(&self) -> bool {
+    pub fn is_note(&self) -> bool {
         self.needed() == 1 || self.is_comment()
     }
 }
@@ -179,7 +179,7 @@ impl Lines<'_> {
     }
 
     /// Whether a record has names, and numbers or dates stand below one of them.
-    fn is_surely_header(&self, at: usize) -> bool {
+    pub fn is_surely_header(&self, at: usize) -> bool {
         let is_number = |value: &String| is_typed(value) || looks_like_number(value);
         let Some([header, rows @ ..]) = self.records.get(at..) else { return false };
         let is_above_numbers = |(at, name): (usize, &String)| {

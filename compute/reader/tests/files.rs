@@ -173,6 +173,8 @@ fn headers() {
             "day text, text text, sum bigint\n1.2.2026 | x | 5\n2.2.2026 | y | 6",
         ),
         ("name,\nAda,\nBob,x\n", "name text, column_2 text\nAda | -\nBob | x"),
+        ("Sales\nby town\n\na|b\n1|2|\n", "a bigint, b bigint\n1 | 2"),
+        ("# one\n# two, three\na;b\n1;2;\n", "a bigint, b bigint\n1 | 2"),
         ("x,inf\n1,2.5\n", "x bigint, inf double\n1 | 2.5"),
         // Programs write an empty value so where a line would be empty.
         ("x\n1\n\"\"\n2\n", "x bigint\n1\n-\n2"),
@@ -229,6 +231,8 @@ fn columns_are_matched_by_name() {
 fn faults_name_the_line() {
     for (text, line, cause) in [
         ("id,name\n1,Ada\n2,\"Bob\n3,Eve\n4,Cyd\n", 3, "a quote is opened and never closed"),
+        ("Sales\n\na|b\n1|2|\nTotal\n", 5, "there are 1 fields instead of 2"),
+        ("a;b\n1;2;\n3;4;\nTotal\n", 4, "there are 1 fields instead of 2"),
         ("id,name\n1,Ada\n\n2,Bob,x\n", 4, "there are 3 fields instead of 2"),
         ("id,name\n\"1\n\",Ada\n2\n", 4, "there are 1 fields instead of 2"),
         ("id,name\n1,\"Ada\" B\n", 2, "there is text between a closing quote and the next separator"),

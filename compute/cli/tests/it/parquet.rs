@@ -110,6 +110,10 @@ fn files_that_differ_are_united() {
         ALL,
         "9007199254740993 would become",
     );
+    assert_eq!(
+        with_files(&["SELECT NULL AS n"]).answer("d", "SELECT sum(n) IS NULL AS none FROM t"),
+        "none\ntrue\n"
+    );
     with_files(&["SELECT [1] AS n", "SELECT 1 AS n"]).refused("d", ALL, "d/1.parquet: n is Int64, but List");
     with_files(&["SELECT 9 AS n", "SELECT '10' AS n"]).warned("d", "SELECT max(n) FROM t", "n is text");
 }

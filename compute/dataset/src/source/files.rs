@@ -13,7 +13,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType, cas
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quorate_reader::{FileLayout, Form, Format, Layout, Options, Seen};
+use quorate_reader::{ColumnLayout, FileLayout, Form, Format, Layout, Options, Seen};
 
 use crate::error::Error;
 use crate::node::Source;
@@ -77,6 +77,11 @@ pub fn for_queries(state: &dyn Session, options: Options) -> Options {
     Options { has_views: state.config_options().execution.parquet.schema_force_view_types, ..options }
 }
 
+/// Whether a column has no value that would give it a type.
+pub fn is_empty(column: &ColumnLayout) -> bool {
+    column.seen == Seen::Nothing || column.seen.data_type().is_null()
+}
+
 /// Files that [`quorate_reader`] reads.
 #[derive(Clone)]
 pub struct FileTable {
@@ -117,8 +122,8 @@ impl FileTable {
         let mut layout = self.layouts.layout();
         if !self.empty_numbers.is_empty() {
             let columns = Arc::make_mut(&mut layout).columns.iter_mut();
-            let empty = columns
-                .filter(|column| column.seen == Seen::Nothing && self.empty_numbers.contains(&column.name));
+            let empty =
+                columns.filter(|column| is_empty(column) && self.empty_numbers.contains(&column.name));
             empty.for_each(|column| column.seen = Seen::declared(&DataType::Int64));
         }
         layout

@@ -16,11 +16,10 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::{CopyToSource, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, visit_expressions_mut};
-use quorate_reader::Seen;
 
 use crate::source::copy;
 use crate::source::explain::{explain, is_unknown_name, mentions};
-use crate::source::files::FileTable;
+use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
 
 /// Plans a query.
@@ -83,8 +82,7 @@ impl Failed {
         /// So many choices of columns are tried, the one with all of them first.
         const CHOICES: usize = 64;
         let empty = |table: &FileTable| -> Vec<String> {
-            let columns =
-                table.layout().columns.clone().into_iter().filter(|column| column.seen == Seen::Nothing);
+            let columns = table.layout().columns.clone().into_iter().filter(is_empty);
             columns.map(|column| column.name).filter(|name| mentions(&self.statement, name)).collect()
         };
         let sparse: Vec<&FileTable> = tables.iter().filter(|table| !empty(table).is_empty()).collect();
