@@ -15,8 +15,8 @@ const TAKEN: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone, Debug)]
 pub struct Listen {
-    /// The address at which the cluster's other processes reach this one. Without --secret-file, whoever reaches it can run
-    /// jobs and read their data
+    /// The address at which the cluster's other processes reach this one. Without --secret-file, there is no
+    /// authentication: anyone who can connect can run jobs and read their data
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     pub host: String,
     /// 0 for any that is free
@@ -25,12 +25,12 @@ pub struct Listen {
 }
 
 impl Listen {
-    /// Says so if other machines can connect, and need no secret.
+    /// Warns if the address is not on loopback and no secret is set.
     pub async fn warn_if_open(&self, secret: &Secret) {
         let mut addresses = lookup_host((&*self.host, self.port)).await.into_iter().flatten();
         if !secret.is_set() && addresses.any(|address| !address.ip().is_loopback()) {
             eprintln!(
-                "warning: whoever reaches {} can run jobs and commands and read their data, since there is no {FLAG}",
+                "warning: there is no authentication without {FLAG}: anyone who can connect to {} can run commands and read data",
                 self.host
             );
         }

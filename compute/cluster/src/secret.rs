@@ -25,17 +25,17 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server,
 
 use crate::error::Error;
 
-/// Whoever sees a signature can try secrets at leisure, so a short one is none.
+/// A signature allows an offline brute-force attack on the secret, so short secrets are refused.
 const LEAST_BYTES: usize = 16;
 
-/// The name in all certificates. Who has one may have any address.
+/// The host name in all certificates. They prove knowledge of the secret, not an address.
 const NAME: &str = "compute.quorate.invalid";
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const SIGNATURE: &[u8] = br#"{"signature":""#;
 
-/// What messages tell the user to give.
+/// The flag that error messages name.
 pub const FLAG: &str = "--secret-file";
 
 #[derive(Clone, Default)]
@@ -85,7 +85,7 @@ impl Secret {
         self.0.is_some()
     }
 
-    /// Tells processes with different secrets that they have, for their messages. It proves nothing.
+    /// Lets processes notice that their secrets differ, for an error message. It authenticates nothing.
     pub fn fingerprint(&self) -> Option<String> {
         self.0.as_ref().map(|keys| keys.fingerprint.clone())
     }
@@ -128,7 +128,7 @@ impl Secret {
             .map_err(|error| Error::new(format!("cannot use TLS: {error}")))
     }
 
-    /// What makes a connection one to such a server.
+    /// Configures mutual TLS on an endpoint, if a secret is set.
     pub fn client(&self) -> EndpointOverrideFn {
         let keys = self.0.clone();
         Arc::new(move |mut endpoint: Endpoint| {

@@ -128,7 +128,7 @@ impl Engine {
             _ => None,
         };
         let mut session = SessionContext::new_with_config_rt(config, environment.unwrap_or_default());
-        // It only adds to a list.
+        // Registering a planner cannot fail.
         let _ = session.register_expr_planner(Arc::new(Decimals));
         SessionContext::register_udaf(&session, sum());
         session.add_analyzer_rule(Arc::new(Arithmetic));

@@ -146,7 +146,7 @@ impl AggregateUDFImpl for Sum {
         self.0.set_monotonicity(data_type)
     }
 
-    /// `sum(x + 1)` as `sum(x) + count(x)`, but not for integers: their operators do not notice an overflow.
+    /// `sum(x + 1)` as `sum(x) + count(x)`, but not for integers: the rewritten form could overflow unchecked.
     fn simplify_expr_op_literal(
         &self,
         function: &AggregateFunction,

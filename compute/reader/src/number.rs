@@ -81,7 +81,7 @@ struct Parts<'a> {
     has_exponent: bool,
 }
 
-/// None if it is no number, or one that would change: 007, +5.
+/// None if the text is not a number, or is a code that would lose its leading zero or plus sign: 007, +5.
 fn parts(text: &[u8]) -> Option<Parts<'_>> {
     let (is_negative, rest) = match text {
         [b'-', rest @ ..] => (true, rest),

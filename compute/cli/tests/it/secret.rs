@@ -127,7 +127,7 @@ fn an_open_port_is_said_at_the_start() {
     for role in ["scheduler", "executor"] {
         // It ends at the missing certificate, before it listens or connects.
         let warns = |flags: &[&str]| {
-            files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("whoever reaches")
+            files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("no authentication")
         };
         assert!(warns(&["--host", "0.0.0.0"]));
         assert!(!warns(&[]) && !warns(&["--host", "0.0.0.0", "--secret-file", "ours"]));

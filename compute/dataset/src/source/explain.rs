@@ -103,11 +103,11 @@ pub fn remedy(column: &ColumnLayout) -> &'static str {
             "If its commas divide thousands, use CAST(replace(..., ',', '') AS DOUBLE); if they are decimal commas, the option decimal=,"
         }
         () if value.get(..4).is_some_and(is_number) && value.get(4..5) == Some("-") => {
-            "TRY_CAST(... AS TIMESTAMP) leaves out what is no time"
+            "TRY_CAST(... AS TIMESTAMP) turns invalid timestamps into NULL"
         }
         () if value.contains(',') && is_number(&value.replace(['.', ','], "")) => {
             "The option decimal=, reads numbers with a decimal comma"
         }
-        () => "TRY_CAST(... AS DOUBLE) leaves out what is no number",
+        () => "TRY_CAST(... AS DOUBLE) turns non-numeric values into NULL",
     }
 }

@@ -84,7 +84,7 @@ impl Location {
     }
 
     fn add(&self, listing: &mut Listing, key: &str) {
-        // Others mark it with an empty object `KEY/`.
+        // Some tools mark a folder with an empty object `KEY/`.
         let Some(name) = key.strip_prefix(&self.prefix()).filter(|name| !name.is_empty()) else { return };
         match Key::parse(key).ok().filter(|_| name != "/") {
             Some(key) if name.ends_with('/') => listing.folders.push(self.with_key(key)),
