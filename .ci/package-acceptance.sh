@@ -24,8 +24,8 @@ gzip --test "$scratch"/local/share/man/man1/*.gz
 
 # Not every container may do this.
 if ! unshare --mount --net --pid --fork true; then
-    echo 'SKIPPED: the package is built but not installed, which needs processes and a network of its own' >&2
-    exit
+    echo 'the package cannot be installed: that needs the right to create namespaces' >&2
+    exit 1
 fi
 debian=$scratch/debian
 timeout 300 mmdebstrap --variant=essential --include=adduser,systemd bookworm "$debian" 2>"$scratch/log" ||

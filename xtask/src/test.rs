@@ -1,35 +1,67 @@
-//! `cargo xtask test`: all tests of this workspace, of `compute/`, which is a workspace of its own, and of the pages in `web/`.
+//! `cargo xtask test`: all tests of this workspace, of `compute/`, which is a workspace of its own, and of the
+//! pages in `web/`.
 //!
-//! Tests that fail do not keep the others from running.
+//! Tests that fail do not keep the others from running. Skipped tests are listed at the end.
+
+mod scratch;
+mod skips;
 
 use std::process::Command;
 
-use crate::cargo::cargo;
+use self::scratch::Scratch;
+use crate::cargo;
 use crate::tree::root;
 
 /// The prerequisites of the pages' tests beside Node.js: their packages, and the module of the lab.
 const PAGES_NEED: [&str; 2] = ["web/node_modules", "web/lab/lab.wasm"];
 
+/// The environment variable that, if set, makes a skipped test a failure.
+const NO_SKIPS: &str = "QUORATE_TEST_NO_SKIPS";
+
 /// # Errors
 /// Says which tests fail.
 pub fn run() -> Result<(), String> {
-    let results = [
-        cargo(&["test", "--workspace", "--no-fail-fast"]),
-        cargo(&["test", "--manifest-path", "compute/Cargo.toml", "--workspace", "--no-fail-fast"]),
-        pages(),
+    let scratch = Scratch::create()?;
+    println!("test data in {}", scratch.path().display());
+    let skips_file = scratch.path().join("skips");
+    std::fs::write(&skips_file, "").map_err(|error| format!("cannot write {skips_file:?}: {error}"))?;
+
+    let mut suites = vec![
+        cargo::command(&["test", "--workspace", "--no-fail-fast"]),
+        cargo::command(&["test", "--manifest-path", "compute/Cargo.toml", "--workspace", "--no-fail-fast"]),
     ];
-    let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+    let mut skipped = String::new();
+    match PAGES_NEED.into_iter().find(|path| !root().join(path).exists()) {
+        Some(missing) => skipped += &format!("the tests of the pages\t{missing} is missing\n"),
+        None => suites.push(pages()),
+    }
+    let mut failures = Vec::new();
+    for mut suite in suites {
+        suite.env("TMPDIR", scratch.path()).env(skips::FILE_VARIABLE, &skips_file);
+        failures.extend(run_suite(&mut suite).err());
+    }
+
+    skipped += &std::fs::read_to_string(&skips_file)
+        .map_err(|error| format!("cannot read {skips_file:?}: {error}"))?;
+    print!("{}", skips::summary(&skipped));
+    if !skipped.is_empty() && std::env::var_os(NO_SKIPS).is_some() {
+        failures.push(format!("tests were skipped, and {NO_SKIPS} is set"));
+    }
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
-fn pages() -> Result<(), String> {
-    if let Some(missing) = PAGES_NEED.into_iter().find(|path| !root().join(path).exists()) {
-        println!("skipped: the tests of the pages need {missing}; docs/lab.md says how to make it");
-        return Ok(());
-    }
-    match Command::new("npm").args(["--prefix", "web", "test"]).current_dir(root()).status() {
+fn pages() -> Command {
+    let mut command = Command::new("npm");
+    command.args(["--prefix", "web", "test"]).current_dir(root());
+    command
+}
+
+fn run_suite(suite: &mut Command) -> Result<(), String> {
+    let words = std::iter::once(suite.get_program()).chain(suite.get_args());
+    let line = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+    match suite.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("npm --prefix web test failed: {status}")),
-        Err(error) => Err(format!("cannot run npm: {error}")),
+        Ok(status) => Err(format!("{line} failed: {status}")),
+        Err(error) => Err(format!("cannot run {line}: {error}")),
     }
 }

@@ -274,6 +274,22 @@ impl Cluster {
         shows(&self.endpoint(at), line);
     }
 
+    /// Waits until each of these members has written another checkpoint.
+    pub async fn await_checkpoint(&self, members: &[usize]) {
+        let count = |at| {
+            let metrics = metrics(&self.endpoint(at)).expect("metrics");
+            let prefix = "quorate_checkpoint_duration_seconds_count ";
+            let count = metrics.lines().find_map(|line| line.strip_prefix(prefix)?.parse::<u64>().ok());
+            count.expect("a count of checkpoints")
+        };
+        let before: Vec<u64> = members.iter().map(|&at| count(at)).collect();
+        // A state without changes needs no checkpoint. A lease is a change that takes no revision.
+        self.client(members[0]).await.lease_grant(3600, None).await.expect("a lease");
+        for (&at, before) in members.iter().zip(before) {
+            wait_until!(count(at) > before, TIMEOUT, "m{at} writes no checkpoint");
+        }
+    }
+
     /// Returns a client of one member.
     pub async fn client(&self, at: usize) -> Client {
         connect(&self.endpoint(at)).await
@@ -347,6 +363,15 @@ impl Cluster {
             format!("--- m{at}\n{}\n", lines[lines.len().saturating_sub(40)..].join("\n"))
         };
         (0..self.len()).map(tail).collect()
+    }
+}
+
+/// A test that fails shows the end of each member's log, whichever assertion has failed.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.post_mortem());
+        }
     }
 }
 

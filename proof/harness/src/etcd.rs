@@ -30,7 +30,7 @@ pub fn find() -> Vec<PathBuf> {
         }
     }
     if found.is_empty() {
-        println!("SKIPPED: no genuine etcd on PATH and none named in ETCD_BIN, nothing was compared with it");
+        crate::skip("there is no genuine etcd to compare with, on PATH or in ETCD_BIN");
     }
     found
 }

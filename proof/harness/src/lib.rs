@@ -40,6 +40,7 @@ pub mod raw;
 pub mod records;
 pub mod rot;
 pub mod s3;
+mod skip;
 pub mod storm;
 pub mod tmpfs;
 pub mod upgrade;
@@ -47,6 +48,7 @@ pub mod wipe;
 
 pub use cluster::{Cluster, Setup};
 pub use process::Process;
+pub use skip::skip;
 
 use std::time::Duration;
 
@@ -70,7 +72,7 @@ pub const ALL_PROTOCOLS: &str = "QUORATE_TEST_ALL_PROTOCOLS";
 pub fn is_selected(protocol: &str) -> bool {
     let selected = protocol == "raft" || std::env::var_os(ALL_PROTOCOLS).is_some();
     if !selected {
-        eprintln!("not run under {protocol}: set {ALL_PROTOCOLS}=1");
+        skip(&format!("Paxos and Zab are tested only with {ALL_PROTOCOLS}=1"));
     }
     selected
 }

@@ -28,7 +28,11 @@ impl Tmpfs {
         let mut command = Command::new("mount");
         command.args(["-t", kind, "-o", options, kind]).arg(at);
         let done = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
-        done.is_ok_and(|status| status.success()).then(|| Tmpfs { at: at.to_owned() })
+        if !done.is_ok_and(|status| status.success()) {
+            crate::skip(&format!("this process may not mount a {kind}"));
+            return None;
+        }
+        Some(Tmpfs { at: at.to_owned() })
     }
 
     pub fn resize(&self, bytes: u64) {
@@ -83,7 +87,6 @@ mod tests {
     fn a_full_disk_takes_no_byte_until_it_is_freed() {
         let home = tempfile::tempdir().expect("a directory");
         let Some(disk) = Tmpfs::mount(&home.path().join("small"), 1 << 20) else {
-            println!("SKIPPED: this process may not mount a tmpfs");
             return;
         };
         let written = || {

@@ -303,7 +303,7 @@ fn duckdb_agrees() {
         .output()
         .is_ok_and(|output| output.status.success());
     if !is_there {
-        eprintln!("skipped: Python has no package duckdb");
+        crate::skip::skip("Python has no package duckdb");
         return;
     }
     for seed in 20..24 {

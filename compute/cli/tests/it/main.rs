@@ -24,6 +24,8 @@ mod s3;
 mod secret;
 mod service;
 mod shell;
+#[path = "../../../../proof/harness/src/skip.rs"]
+mod skip;
 mod sorting;
 mod streaming;
 mod tables;

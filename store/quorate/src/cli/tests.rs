@@ -176,7 +176,7 @@ fn with_each_etcdctl(test: impl Fn(&dyn Fn(&[&str]) -> String)) {
     for etcdctl in std::env::split_paths(&named).chain(beside) {
         let run = |words: &[&str]| Process::new(&etcdctl).args(words).env("ETCDCTL_API", "3").output();
         if run(&["version"]).is_err() {
-            println!("SKIPPED: {} is not installed, nothing was compared with it", etcdctl.display());
+            quorate_harness::skip(&format!("{} is not installed", etcdctl.display()));
             continue;
         }
         test(&|words| String::from_utf8_lossy(&run(words).expect("it runs").stdout).into_owned());

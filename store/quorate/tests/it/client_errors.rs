@@ -32,13 +32,18 @@ fn no_command_waits_beyond_its_deadline() {
     // Two members do not answer any more, and the third has no majority.
     cluster.hang(0, true);
     cluster.hang(1, true);
-    for line in SHORT {
-        let flags = ["--endpoints", &endpoints, "--command-timeout=2s"];
-        let begun = Instant::now();
-        let output = run(&[&line.split(' ').collect::<Vec<_>>()[..], &flags].concat());
-        // Two seconds for the answers, and time for a busy machine.
-        assert!(begun.elapsed() < Duration::from_millis(3500), "{line}: {:?}, {output:?}", begun.elapsed());
-    }
+    // The deadline is shorter than the members' own, and long beside the start of a process.
+    let flags = ["--endpoints", &endpoints, "--command-timeout=6s"];
+    std::thread::scope(|scope| {
+        for line in SHORT {
+            scope.spawn(move || {
+                let begun = Instant::now();
+                let output = run(&[&line.split(' ').collect::<Vec<_>>()[..], &flags].concat());
+                let took = begun.elapsed();
+                assert!(took < Duration::from_millis(10_500), "{line} waited twice: {took:?}, {output:?}");
+            });
+        }
+    });
     cluster.hang(0, false);
     cluster.hang(1, false);
 }

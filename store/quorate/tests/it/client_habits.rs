@@ -29,7 +29,7 @@ fn addresses_are_written_in_many_ways() {
 fn an_address_may_be_in_brackets() {
     let (office, port) = (Office::new(), quorate_harness::ports::free_pairs(1));
     if std::net::TcpListener::bind(("::1", port)).is_err() {
-        return println!("SKIPPED: this machine has no IPv6");
+        return quorate_harness::skip("this machine has no IPv6");
     }
     office.issue("server", &quorate_tls::issue::Subject::new("server", &["::1"]));
     let url = format!("https://[::1]:{port}");

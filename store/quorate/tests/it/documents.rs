@@ -87,7 +87,7 @@ fn isolated() -> Option<Command> {
             return Some(unshare(flags));
         }
     }
-    println!("SKIPPED: no network of its own: this needs `unshare`, `ip`, and the right to use them");
+    quorate_harness::skip("a network namespace needs `unshare`, `ip`, and the right to use them");
     None
 }
 
@@ -202,7 +202,7 @@ fn keyspaces() {
 #[test]
 fn files() {
     if Command::new("rclone").arg("version").output().is_err() {
-        return println!("SKIPPED: rclone is not installed");
+        return quorate_harness::skip("rclone is not installed");
     }
     let own_settings = "unset ${!AWS_*} ${!RCLONE_*} XDG_CONFIG_HOME; export AWS_EC2_METADATA_DISABLED=true";
     run_page("docs/files.md", &[("rclone config create q", own_settings)]);
@@ -261,7 +261,9 @@ fn first_programs() {
         );
         match read_along(&script).as_deref() {
             None => return,
-            Some("missing\n") => println!("SKIPPED: no {language} with its client library"),
+            Some("missing\n") => {
+                quorate_harness::skip(&format!("{language} or its client library is missing"))
+            }
             Some(printed) => assert_eq!(printed, GREETINGS, "{language}"),
         }
     }

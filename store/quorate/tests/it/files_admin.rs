@@ -322,7 +322,7 @@ fn the_lines_that_dev_prints_work_as_they_stand() {
             ("rclone ", "rclone version", "first"),
         ] {
             if !shell(is_installed).status.success() {
-                println!("SKIPPED: `{is_installed}` fails");
+                quorate_harness::skip(&format!("`{is_installed}` fails"));
                 continue;
             }
             let output = shell(&format!("{}\n{}", line("export "), line(program)));

@@ -83,6 +83,8 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
     cluster.stop(second);
     let error = waiting.await.expect("no panic").expect_err("there is no majority");
     assert_eq!(error.message(), "etcdserver: server stopped", "{error:?}");
+    let has_warned = || cluster.log(second).contains("requests have not finished");
+    quorate_harness::wait_until!(has_warned(), TIMEOUT, "the failed request is not logged");
 }
 
 /// What was passed to a leader that is gone is answered once another leads, not when its time is up.
@@ -90,15 +92,16 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
 async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     let cluster = start(3);
     let leader = cluster.leader().await;
-    let client = cluster.raw((leader + 1) % 3);
+    let follower = (leader + 1) % 3;
+    let client = cluster.raw(follower);
     client.call(put("before")).await.expect("put");
     cluster.member(leader).signal(Signal::STOP);
     stopped(cluster.member(leader).id());
-    let begun = std::time::Instant::now();
     let error = client.call(put("lost")).await.expect_err("nobody hears it");
-    let took = begun.elapsed();
     assert_eq!(error.message(), "etcdserver: request timed out, possibly due to previous leader failure");
-    assert!(took < Duration::from_millis(6_500), "that was the time a request may take: {took:?}");
+    // A request timeout has the same text.
+    let is_lost = || cluster.log(follower).contains("sent to a former leader");
+    quorate_harness::wait_until!(is_lost(), TIMEOUT, "the request has timed out");
     client.call(put("after")).await.expect("put");
     cluster.member(leader).signal(Signal::CONT);
 }

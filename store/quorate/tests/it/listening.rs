@@ -18,7 +18,7 @@ fn serve(port: u16, directory: &std::path::Path, words: &[String]) -> Process {
 #[test]
 fn all_addresses_are_those_of_ipv6_too() {
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
-        println!("SKIPPED: this machine has no IPv6");
+        quorate_harness::skip("this machine has no IPv6");
         return;
     }
     let (directory, port) = (tempfile::tempdir().expect("a directory"), free_ports(1));

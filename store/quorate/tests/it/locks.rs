@@ -270,10 +270,9 @@ async fn waiting_callers_do_not_delay_the_end_of_a_member() {
         assert!(begun.elapsed() < TIMEOUT, "both wait");
     }
 
-    let begun = std::time::Instant::now();
-    cluster.stop(0);
-    // A member gives calls that do not end three seconds.
-    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    cluster.member_mut(0).signal(rustix::process::Signal::TERM);
+    cluster.member_mut(0).ends_with(0, &[" stopped\n"]);
+    assert!(!cluster.log(0).contains("requests have not finished"));
     for caller in waiting {
         assert_eq!(refusal(&caller.await.expect("no panic")), "Unavailable: etcdserver: server stopped");
     }

@@ -56,7 +56,7 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     cluster.kill(away);
     fill(&client, "snapshot/", PUTS, &"v".repeat(300)).await;
     // A checkpoint must come by before the log is shortened.
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;
     fill(&client, "after/", 200, "v").await;
     // Nobody is there to take one: making them all the same would slow everything down.
     let made = cluster.log(leader).matches("sending a snapshot").count();
@@ -175,7 +175,7 @@ async fn a_watch_survives_the_snapshot_its_member_is_given() {
     watcher.reaches(2).await.expect("an event");
     cluster.hang(asleep, true);
     fill(&writer, "asleep/", PUTS, &"v".repeat(300)).await;
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;
     fill(&writer, "later/", 300, "v").await;
     cluster.hang(asleep, false);
     let revision = 2 + PUTS as i64 + 300;

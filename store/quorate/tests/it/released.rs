@@ -18,7 +18,7 @@ quorate_harness::under_each_protocol!(
 /// The directories of all releases at hand.
 fn releases() -> Vec<PathBuf> {
     let Some(root) = std::env::var_os("QUORATE_RELEASED") else {
-        eprintln!("not run: QUORATE_RELEASED names no directory with earlier releases");
+        quorate_harness::skip("QUORATE_RELEASED names no directory with earlier releases");
         return Vec::new();
     };
     let listed = std::fs::read_dir(&root).expect("QUORATE_RELEASED is a directory");

@@ -43,9 +43,14 @@ impl Replica {
         let (host, before) = (Arc::clone(host), proposals(host).next());
         self.node.runtime.spawn(async move {
             tokio::time::sleep(FORWARDING_GRACE).await;
-            let lost = proposals(&host).sent_to_others(before, leader.0);
+            let unanswered = || proposals(&host).sent_to_others(before, leader.0);
+            if unanswered().is_empty() {
+                return;
+            }
+            barrier(Arc::clone(&host)).await;
+            let lost = unanswered();
             if !lost.is_empty() {
-                barrier(Arc::clone(&host)).await;
+                tracing::warn!(count = lost.len(), "writes that were sent to a former leader have failed");
                 proposals(&host).complete(lost.into_iter().map(|number| (number, Err(error))));
             }
         });

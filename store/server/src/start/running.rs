@@ -164,6 +164,7 @@ impl Node {
             && !runtime.block_on(clients.close(DRAIN_TIMEOUT))
         {
             // Without a majority, for example. Waiting clients get an error before their connection closes.
+            tracing::warn!("requests have not finished within {DRAIN_TIMEOUT:?}, and fail");
             self.fail_requests();
             runtime.block_on(clients.close(ERROR_TIMEOUT));
         }

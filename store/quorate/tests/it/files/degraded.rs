@@ -12,10 +12,7 @@ use super::store::{BUCKET, Store, content, scaled, small_blobs};
 /// Three members, of which the last has a disk below its reserve. Drop the disk first.
 fn with_a_full_member() -> Option<(Store, Tmpfs)> {
     let mut cluster = Cluster::prepare(Store::setup(3, "raft").flag("--strict-reconfig-check=false"));
-    let Some(disk) = Tmpfs::mount(&cluster.data_dir(2), 256 << 20) else {
-        println!("SKIPPED: this process may not mount a tmpfs");
-        return None;
-    };
+    let disk = Tmpfs::mount(&cluster.data_dir(2), 256 << 20)?;
     cluster.start_all();
     let store = Store::of(cluster);
     disk.resize(used_bytes(&store, 2) + RESERVE_BYTES * 3 / 4);

@@ -184,7 +184,6 @@ fn a_member_starts_with_an_unusable_folder_and_loads_it_later() {
 fn a_member_warns_once_if_its_file_system_cannot_punch_holes() {
     let mut store = Store { cluster: Cluster::prepare(Store::setup(2, "raft")) };
     let Some(_disk) = Tmpfs::mount_ramfs(&folder(&store, 0)) else {
-        println!("SKIPPED: this process may not mount a ramfs");
         return;
     };
     (0..2).for_each(|at| launch(&mut store, at, at, &[]));

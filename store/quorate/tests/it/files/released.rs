@@ -21,7 +21,7 @@ fn release() -> Option<PathBuf> {
     let beside = |root| Path::new(&root).with_file_name("released-0.3");
     let found = std::env::var_os("QUORATE_RELEASED").map(beside).filter(|folder| folder.is_dir());
     if found.is_none() {
-        eprintln!("not run: there is no released-0.3 beside the directory that QUORATE_RELEASED names");
+        quorate_harness::skip("there is no released-0.3 beside the directory that QUORATE_RELEASED names");
     }
     found
 }

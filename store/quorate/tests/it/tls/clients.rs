@@ -185,7 +185,7 @@ fn dev_makes_certificates_and_says_how_to_use_them() {
     assert_eq!(crate::common::ok(&words), "OK\n");
     bench(&words[3..]);
     let Ok(version) = Command::new("etcdctl").env("ETCDCTL_API", "3").arg("version").output() else {
-        return eprintln!("not run with etcdctl: it is not installed");
+        return quorate_harness::skip("etcdctl is not installed");
     };
     let put = Command::new("etcdctl").env("ETCDCTL_API", "3").args(&words).output().expect("etcdctl runs");
     assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n", "{put:?} {version:?}");

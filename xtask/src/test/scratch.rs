@@ -1,0 +1,83 @@
+//! The directory for the tests' data: in memory if the machine has room there, otherwise on the disk.
+//!
+//! On a shared disk an fsync can take longer than an election timeout. No cluster can then keep what the
+//! tests demand, such as that no request fails. A `TMPDIR` that is set is always respected.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const MEMORY: &str = "/dev/shm";
+
+/// The free space that the tests need in memory.
+const NEEDED_BYTES: u64 = 8 << 30;
+
+/// A new directory, which is removed on drop.
+pub struct Scratch(PathBuf);
+
+impl Scratch {
+    /// # Errors
+    /// The directory cannot be created.
+    pub fn create() -> Result<Scratch, String> {
+        let is_in_memory = std::env::var_os("TMPDIR").is_none() && is_suitable(&describe_mount(MEMORY));
+        let parent = if is_in_memory { PathBuf::from(MEMORY) } else { std::env::temp_dir() };
+        // A directory that exists belongs to another run, and must not be removed by this one.
+        for number in 0..10_000 {
+            let path = parent.join(format!("quorate-tests-{number}"));
+            match std::fs::create_dir(&path) {
+                Ok(()) => return Ok(Scratch(path)),
+                Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(format!("cannot create {}: {error}", path.display())),
+            }
+        }
+        Err(format!("{} is full of directories quorate-tests-N: remove them", parent.display()))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+            eprintln!("xtask: cannot remove {}: {error}", self.0.display());
+        }
+    }
+}
+
+/// Returns the type, the options and the free bytes of a mount point; an empty text if they are unknown.
+fn describe_mount(path: &str) -> String {
+    let flags = ["--noheadings", "--bytes", "--output", "FSTYPE,OPTIONS,AVAIL", path];
+    let output = Command::new("findmnt").args(flags).output();
+    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
+}
+
+/// Returns true for a tmpfs that has room, and on which programs can run. The last of stacked mounts counts.
+fn is_suitable(description: &str) -> bool {
+    let words: Vec<&str> = description.lines().last().unwrap_or_default().split_whitespace().collect();
+    let ["tmpfs", options, free] = words[..] else { return false };
+    !options.contains("noexec") && free.parse().is_ok_and(|free: u64| free >= NEEDED_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_needs_room_and_must_run_programs() {
+        assert!(is_suitable("tmpfs  rw,nosuid 12884901888\n"));
+        for mount in ["", "tmpfs rw 67108864", "tmpfs rw,noexec 12884901888", "ext4 rw 12884901888"] {
+            assert!(!is_suitable(mount), "{mount}");
+        }
+    }
+
+    #[test]
+    fn each_run_has_a_directory_of_its_own_until_it_ends() {
+        let first = Scratch::create().expect("a directory");
+        let second = Scratch::create().expect("another directory");
+        let path = first.path().to_owned();
+        std::fs::write(path.join("data"), "x").expect("a file");
+        drop(first);
+        assert!(!path.join("data").exists() && second.path().is_dir());
+    }
+}
