@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_harness::proxy::{Proxies, Rule};
-use quorate_harness::{Cluster, Setup, raw};
+use quorate_harness::{Cluster, Setup, TIMEOUT, raw, wait_until};
 use rustix::process::Signal;
 
 use crate::common::setup;
@@ -13,7 +13,8 @@ use crate::common::setup;
 quorate_harness::under_each_protocol!(
     async rolling_restarts_fail_no_request,
     a_leader_stops_behind_slow_links_and_no_request_fails,
-    a_leader_stops_while_its_followers_stall_and_no_request_fails
+    a_leader_stops_while_its_followers_stall_and_no_request_fails,
+    a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out
 );
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -115,6 +116,16 @@ impl Proxied {
         [1, 2].map(|step| (self.leader + step) % 3)
     }
 
+    /// Waits until the leader has logged one of these texts after it began to stop.
+    fn await_log_after_signal(&self, texts: &[&str]) {
+        let has_logged = || {
+            let log = self.cluster.log(self.leader);
+            let after = log.split_once("received SIGTERM").map_or("", |(_, after)| after);
+            texts.iter().any(|text| after.contains(text))
+        };
+        wait_until!(has_logged(), TIMEOUT, "the leader logs none of {texts:?}");
+    }
+
     fn set_links_from(&self, members: &[usize], change: fn(&mut Rule)) {
         for &from in members {
             ALL.into_iter().for_each(|to| self.proxies.set((self.ids[from], to), change));
@@ -155,7 +166,26 @@ async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol:
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
     proxied.cluster.member(proxied.leader).signal(Signal::TERM);
     let puts = proxied.put_at_followers(10);
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    proxied.await_log_after_signal(&["role=Follower"]);
+    // A member that did not wait for a successor would be gone after three heartbeats.
+    tokio::time::sleep(Duration::from_millis(700)).await;
+    proxied.proxies.heal();
+    puts.await.expect("no call failed");
+    tokio::task::block_in_place(|| {
+        proxied.cluster.member_mut(proxied.leader).ends_with(0, &[]);
+        drop(proxied);
+    });
+}
+
+/// The target has begun its campaign, so writes that the leader took when the links heal would be lost.
+async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(protocol: &str) {
+    let mut proxied = Proxied::start(setup(3).protocol(protocol).flag("--election-timeout=5000")).await;
+    proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
+    proxied.cluster.member(proxied.leader).signal(Signal::TERM);
+    let puts = proxied.put_at_followers(10);
+    // A leader announces itself again when a transfer times out, unless it has lost its quorum first.
+    proxied.await_log_after_signal(&["leader=Some", "role=Follower"]);
+    tokio::time::sleep(Duration::from_millis(500)).await;
     proxied.proxies.heal();
     puts.await.expect("no call failed");
     tokio::task::block_in_place(|| {

@@ -132,7 +132,8 @@ impl Node {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
                 // There is no successor for a moment after each CheckQuorum, until the followers are heard again.
-                if let Some(target) = group.view.successor().filter(|_| is_leader) {
+                // The last target is then asked again: it may be campaigning, so writes taken now would be lost.
+                if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!("transferring the leadership to member {:x}", target.0);
                     }
