@@ -1,5 +1,5 @@
-//! Messages that members exchange on behalf of their clients, the same in every protocol: proposals forwarded to the
-//! leader, and the questions of linearizable reads ([`reads`](crate::reads)).
+//! Messages that nodes exchange on behalf of their clients, the same in every protocol: proposals forwarded
+//! to the leader, and the requests for linearizable reads ([`reads`](crate::reads)).
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ pub enum ClientMessage {
     },
     /// Asks for the index at which a read is linearizable.
     ReadIndex {
-        /// Chosen by the sender; never used twice.
+        /// Identifies the request. The sender chooses it and never uses it twice.
         token: u64,
     },
     ReadIndexReply {
@@ -27,9 +27,9 @@ pub enum ClientMessage {
     },
     /// Acknowledges forwarded proposals, or says what became of them.
     ForwardReply {
-        /// The last message taken of the stream; number 0 if none was.
+        /// The last message of the stream that the leader has taken; number 0 if it has taken none.
         upto: ForwardId,
-        /// The leadership is over: no more will be taken.
+        /// The leadership has ended, so no more messages will be taken.
         is_over: bool,
     },
 }
@@ -38,7 +38,8 @@ impl ClientMessage {
     /// How many tags these messages take in a protocol's own numbering.
     pub const TAGS: u8 = 4;
 
-    /// 0 to [`TAGS`](Self::TAGS) - 1; a protocol adds the first of the tags it reserves.
+    /// Returns the message's tag, from 0 to [`TAGS`](Self::TAGS) - 1. A protocol adds the first of the tags
+    /// that it reserves.
     pub fn tag(&self) -> u8 {
         match self {
             ClientMessage::Forward { .. } => 0,
@@ -48,8 +49,8 @@ impl ClientMessage {
         }
     }
 
-    /// Returns true for messages about forwarded proposals. They name the leadership that they are about, and are valid
-    /// under any other.
+    /// Returns true for messages about forwarded proposals. They name the leadership that they are about, and
+    /// are valid under any other.
     pub fn is_forwarding(&self) -> bool {
         matches!(self, ClientMessage::Forward { .. } | ClientMessage::ForwardReply { .. })
     }

@@ -1,10 +1,10 @@
-//! Fixed little-endian layouts for what travels between peers and into the log.
+//! Fixed little-endian layouts for messages between peers and for log records.
 //!
-//! One writer and one reader serve every core, so that framing (`wire`) and the log (`wal`) are independent of the
-//! protocol. A core encodes its own messages: otherwise `wire` would depend on every core, or all messages would have to
-//! fit one shape. The writer gathers: a large value is taken by reference and ends up as a segment of its own for a
-//! vectored write, a small one is copied into the running tail. The reader slices: a decoded value shares the buffer it
-//! came in.
+//! One writer and one reader serve every core, so that framing (`wire`) and the log (`wal`) are independent
+//! of the protocol. A core encodes its own messages: otherwise `wire` would depend on every core, or all
+//! messages would have to fit one shape. The writer gathers: a large value is taken by reference and ends up
+//! as a segment of its own for a vectored write, a small one is copied into the running tail. The reader
+//! slices: a decoded value shares the buffer it came in.
 //!
 //! Nothing here can panic on bad input: every read is checked and returns [`Malformed`].
 //!
@@ -15,13 +15,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 mod standard;
 
-/// The memory reserved for a list before its items are read, at most.
+/// The most memory that is reserved for a list before its items are read.
 const RESERVE_BYTES: usize = 64 << 10;
 
 /// Values at least this long, in bytes, become segments of their own instead of being copied.
 const GATHER_BYTES: usize = 4096;
 
-/// Names the part that is malformed.
+/// A decoding error, which names the malformed part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
@@ -38,12 +38,12 @@ pub trait Encode {
 }
 
 pub trait Decode: Sized {
-    /// Takes the value off the front of `input`.
+    /// Decodes a value from the front of `input`.
     fn decode(input: &mut Reader) -> Result<Self, Malformed>;
 }
 
-/// The layout of a type: its fields in order, each with a layout of its own; for an enum, first a byte that tells the variants
-/// apart.
+/// Defines the layout of a type: its fields in order, each with a layout of its own; for an enum, first a
+/// byte that tells the variants apart.
 ///
 /// | notation | meaning |
 /// |---|---|
@@ -74,7 +74,8 @@ pub trait Decode: Sized {
 /// assert_eq!(Reader::whole(vec![2, 7, 0, 0, 0, 0, 0, 0, 0].into()), Ok(Report::Late { by: 7 }));
 /// ```
 ///
-/// The messages of a protocol may end with `client N => Variant`: its [`ClientMessage`](crate::ClientMessage)s take the tags from `N` on.
+/// The messages of a protocol may end with `client N => Variant`: its
+/// [`ClientMessage`](crate::ClientMessage)s take the tags from `N` on.
 #[macro_export]
 macro_rules! layout {
     (struct $Type:ident {
@@ -160,14 +161,14 @@ impl Writer {
         Self::default()
     }
 
-    /// The encoding of one value.
+    /// Returns the encoding of one value.
     pub fn whole(value: &impl Encode) -> Bytes {
         let mut out = Writer::new();
         value.encode(&mut out);
         out.into_bytes()
     }
 
-    /// Bytes written so far.
+    /// Returns the number of bytes written so far.
     pub fn len(&self) -> usize {
         self.len
     }
@@ -176,41 +177,41 @@ impl Writer {
         self.len == 0
     }
 
-    /// One byte.
+    /// Writes one byte.
     pub fn u8(&mut self, value: u8) {
         self.tail.put_u8(value);
         self.len += 1;
     }
 
-    /// Four bytes.
+    /// Writes four bytes.
     pub fn u32(&mut self, value: u32) {
         self.tail.put_u32_le(value);
         self.len += 4;
     }
 
-    /// Eight bytes.
+    /// Writes eight bytes.
     pub fn u64(&mut self, value: u64) {
         self.tail.put_u64_le(value);
         self.len += 8;
     }
 
-    /// Eight bytes, signed.
+    /// Writes a signed integer as eight bytes.
     pub fn i64(&mut self, value: i64) {
         self.tail.put_i64_le(value);
         self.len += 8;
     }
 
-    /// One byte, 0 or 1.
+    /// Writes one byte, 0 or 1.
     pub fn bool(&mut self, value: bool) {
         self.u8(value as u8);
     }
 
-    /// Up to eight booleans in one byte, the first in the lowest bit.
+    /// Writes up to eight booleans in one byte, the first in the lowest bit.
     pub fn flags<const N: usize>(&mut self, flags: [bool; N]) {
         self.u8(flags.iter().enumerate().fold(0, |byte, (bit, flag)| byte | (u8::from(*flag) << bit)));
     }
 
-    /// A length (four bytes) and the bytes themselves.
+    /// Writes a length (four bytes) and the bytes themselves.
     pub fn bytes(&mut self, value: &Bytes) {
         self.u32(u32::try_from(value.len()).expect("a value is shorter than 4 GiB"));
         self.len += value.len();
@@ -224,19 +225,19 @@ impl Writer {
         }
     }
 
-    /// A length (four bytes) and copied bytes.
+    /// Writes a length (four bytes) and a copy of the bytes.
     pub fn slice(&mut self, value: &[u8]) {
         self.u32(u32::try_from(value.len()).expect("a value is shorter than 4 GiB"));
         self.tail.put_slice(value);
         self.len += value.len();
     }
 
-    /// A count (four bytes) and the items.
+    /// Writes a count (four bytes) and the items.
     pub fn list<T: Encode>(&mut self, items: &[T]) {
         self.items(items.iter());
     }
 
-    /// A [list](Self::list) from an iterator.
+    /// Writes a [list](Self::list) from an iterator.
     pub fn items(&mut self, items: impl ExactSizeIterator<Item: Encode>) {
         self.u32(u32::try_from(items.len()).expect("a list is shorter than 2^32"));
         for item in items {
@@ -244,7 +245,7 @@ impl Writer {
         }
     }
 
-    /// The segments, in order, for a vectored write.
+    /// Returns the segments, in order, for a vectored write.
     pub fn into_segments(mut self) -> Vec<Bytes> {
         if !self.tail.is_empty() {
             self.segments.push(self.tail.freeze());
@@ -252,7 +253,7 @@ impl Writer {
         self.segments
     }
 
-    /// Everything in one buffer; copies only if there is more than one segment.
+    /// Returns all bytes in one buffer. Copies only if there is more than one segment.
     pub fn into_bytes(self) -> Bytes {
         let len = self.len;
         let mut segments = self.into_segments();
@@ -273,17 +274,17 @@ impl Writer {
 pub struct Reader {
     input: Bytes,
     is_copying: bool,
-    /// Calls of [`Reader::nested`] in progress.
+    /// The number of calls of [`Reader::nested`] in progress.
     depth: usize,
 }
 
 impl Reader {
-    /// Read from `input`.
+    /// Creates a reader whose values share the buffer of `input`.
     pub fn new(input: Bytes) -> Self {
         Reader { input, is_copying: false, depth: 0 }
     }
 
-    /// A reader whose values are copies, so that they do not keep `input` in memory.
+    /// Creates a reader whose values are copies, so that they do not keep `input` in memory.
     pub fn copying(input: Bytes) -> Self {
         Reader { is_copying: true, ..Reader::new(input) }
     }
@@ -292,7 +293,7 @@ impl Reader {
         self.input.len()
     }
 
-    /// The next byte, which stays.
+    /// Returns the next byte without consuming it.
     pub fn peek(&self) -> Option<u8> {
         self.input.first().copied()
     }
@@ -304,27 +305,27 @@ impl Reader {
         Ok(array)
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self) -> Result<u8, Malformed> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// Four bytes.
+    /// Reads four bytes.
     pub fn u32(&mut self) -> Result<u32, Malformed> {
         Ok(u32::from_le_bytes(self.array()?))
     }
 
-    /// Eight bytes.
+    /// Reads eight bytes.
     pub fn u64(&mut self) -> Result<u64, Malformed> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
-    /// Eight bytes, signed.
+    /// Reads eight bytes as a signed integer.
     pub fn i64(&mut self) -> Result<i64, Malformed> {
         Ok(i64::from_le_bytes(self.array()?))
     }
 
-    /// One byte, 0 or 1 and nothing else.
+    /// Reads one byte, which must be 0 or 1.
     pub fn bool(&mut self) -> Result<bool, Malformed> {
         match self.u8()? {
             0 => Ok(false),
@@ -352,7 +353,8 @@ impl Reader {
         Ok(if self.is_copying { Bytes::copy_from_slice(&bytes) } else { bytes })
     }
 
-    /// Reads what [`Writer::list`] wrote. The count is not trusted: every item takes at least a byte of input.
+    /// Reads what [`Writer::list`] wrote. The count is not trusted: every item takes at least a byte of
+    /// input.
     pub fn list<T: Decode>(&mut self) -> Result<Vec<T>, Malformed> {
         let count = self.u32()? as usize;
         if count > self.input.len() {
@@ -366,7 +368,8 @@ impl Reader {
         Ok(items)
     }
 
-    /// Reads a value of a recursive type. Fails with `too_deep` inside `max_depth` such calls, before the stack overflows.
+    /// Reads a value of a recursive type. Fails with `too_deep` inside `max_depth` such calls, before the
+    /// stack overflows.
     pub fn nested<T: Decode>(&mut self, max_depth: usize, too_deep: Malformed) -> Result<T, Malformed> {
         if self.depth >= max_depth {
             return Err(too_deep);
@@ -377,7 +380,7 @@ impl Reader {
         value
     }
 
-    /// The whole value, with nothing left over.
+    /// Decodes one value from `input`. Fails if bytes are left over.
     pub fn whole<T: Decode>(input: Bytes) -> Result<T, Malformed> {
         let mut reader = Reader::new(input);
         let value = T::decode(&mut reader)?;

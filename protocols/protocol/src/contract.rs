@@ -6,18 +6,18 @@
 //!
 //! # Durability is data
 //!
-//! The core numbers its writes ([`Seq`]) and every [`Effect::Send`] carries the number of the write it must wait for; 0
-//! means none. A host may sync as many writes together as it likes and must report completion in order: `Durable(n)`
-//! means that every write up to `n` is on disk. An [`Outbox`](crate::Outbox) holds the sends that wait. A write that
-//! fails is fatal to the replica, which may report and send nothing any more.
+//! The core numbers its writes ([`Seq`]) and every [`Effect::Send`] carries the number of the write it must
+//! wait for; 0 means none. A host may sync as many writes together as it likes and must report completion in
+//! order: `Durable(n)` means that every write up to `n` is on disk. An [`Outbox`](crate::Outbox) holds the
+//! sends that wait. A write that fails is fatal to the replica, which may report and send nothing any more.
 //!
 //! # Snapshots
 //!
-//! The core never sees the state machine's bytes. When a peer needs entries that are gone, the core asks
-//! with [`Effect::SendSnapshot`]; the host prepares an image of its state and answers
-//! [`Event::SnapshotReady`] with the entry it stands at; the core then sends a message for which
-//! [`Consensus::carries_snapshot`] names that entry, and the transport attaches the image. The receiving
-//! host delivers the message only once the whole image is staged; if the core wants it, it emits
+//! The core never sees the state machine's bytes. When a peer needs entries that are compacted, the core asks
+//! with [`Effect::SendSnapshot`]; the host prepares a snapshot of its state and answers
+//! [`Event::SnapshotReady`] with the last entry that it covers; the core then sends a message for which
+//! [`Consensus::carries_snapshot`] names that entry, and the transport attaches the snapshot. The receiving
+//! host delivers the message only once the whole snapshot is staged; if the core wants it, it emits
 //! [`Effect::InstallSnapshot`], followed by the log's reset as an ordinary write.
 
 use alloc::vec::Vec;
@@ -34,31 +34,32 @@ use crate::random::Random;
 #[derive(Clone, Debug)]
 pub struct Config {
     pub id: NodeId,
-    /// The group's first voters, in force if no membership was recorded. Empty for a node that joins an existing group:
-    /// it waits until it learns the membership.
+    /// The group's first voters, in force if no membership was recorded. Empty for a node that joins an
+    /// existing group: it waits until it learns the membership.
     pub voters: Vec<NodeId>,
     /// Ticks without hearing from a leader before a follower may campaign; a timeout is drawn anew from
     /// `election_ticks..2*election_ticks` each time.
     pub election_ticks: u32,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
-    /// Bytes of entries in one message, at most (one entry always fits).
+    /// The maximum bytes of entries in one message (one entry always fits).
     pub max_message_bytes: usize,
-    /// Messages with entries in flight to one peer, at most.
+    /// The maximum number of messages with entries in flight to one peer.
     pub max_inflight: usize,
-    /// Bytes of entries proposed but not committed, at most, before proposals are dropped.
+    /// The maximum bytes of entries that are proposed but not committed. Further proposals are dropped.
     pub max_uncommitted_bytes: usize,
     /// A leader transfers its leadership to a voter of higher priority once that one has caught up. 0 for no
     /// preference.
     pub priority: u8,
-    /// Serve reads by lease, provided that the ticks of any two replicas differ by at most this percentage. Must be the
-    /// same in the whole group. The host must then deliver every tick that is due before any other event, also after it
-    /// was suspended for a while.
+    /// Enables reads by lease, provided that the ticks of any two replicas differ by at most this percentage.
+    /// Must be the same in the whole group. The host must then deliver every tick that is due before any
+    /// other event, also after it was suspended for a while.
     pub lease_drift_percent: Option<u8>,
 }
 
 impl Config {
-    /// Default settings for a group of `voters`: an election timeout of ten heartbeats of ten ticks.
+    /// Returns the default settings for a group of `voters`: an election timeout of ten heartbeats of ten
+    /// ticks.
     pub fn new(id: NodeId, voters: Vec<NodeId>) -> Self {
         Config {
             id,
@@ -73,7 +74,7 @@ impl Config {
         }
     }
 
-    /// The membership recorded on disk, or that of the first voters if none was.
+    /// Returns the membership recorded on disk, or that of the first voters if none was recorded.
     pub fn membership(&self, recorded: Membership) -> Membership {
         match recorded.is_empty() {
             true => Membership::new(self.voters.iter().copied(), []),
@@ -99,37 +100,37 @@ pub enum Event<M> {
     Propose(Vec<Bytes>),
     /// Asks for the index at which the state machine can serve this read linearizably.
     Read(ReadId),
-    /// The state machine's image stands at `id` and is ready to be sent.
+    /// A snapshot of the state machine covers the log up to `id` and is ready to be sent.
     SnapshotReady {
-        /// The peer that needs it.
+        /// The peer that needs the snapshot.
         to: NodeId,
         id: LogId,
-        /// The membership recorded in it.
+        /// The membership recorded in the snapshot.
         membership: Membership,
     },
-    /// The transport has delivered an image, or failed to.
+    /// The transport has delivered a snapshot, or failed to.
     SnapshotSent {
         to: NodeId,
-        /// The whole image was delivered.
+        /// The whole snapshot was delivered.
         ok: bool,
     },
     /// The state machine's checkpoint covers the log up to here, which may be dropped.
     Compact(Index),
-    /// Requests this membership, which must not be joint. A leader begins the change if it can: if no other is under
-    /// way and an entry of its own is committed. Other replicas ignore it, and there is no answer: the host repeats it
-    /// until [`Status::membership`] is the requested one.
+    /// Requests this membership, which must not be joint. A leader begins the change if it can: if no other
+    /// is under way and an entry of its own is committed. Other replicas ignore it, and there is no answer:
+    /// the host repeats it until [`Status::membership`] is the requested one.
     Change(Membership),
-    /// Requests a leadership transfer to this voter. Ignored unless this replica leads. The leader takes no proposals
-    /// meanwhile, and aborts the transfer after an election timeout.
+    /// Requests a leadership transfer to this voter. Ignored unless this replica leads. The leader takes no
+    /// proposals meanwhile, and aborts the transfer after an election timeout.
     Transfer(NodeId),
 }
 
 /// Why proposals were dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// No leader is known; they were not replicated.
+    /// No leader is known; the proposals were not replicated.
     NoLeader,
-    /// Too much is proposed and not yet committed; they were not replicated.
+    /// Too much is proposed and not yet committed; the proposals were not replicated.
     Overloaded,
 }
 
@@ -149,7 +150,7 @@ pub enum Effect<M> {
     Send {
         to: NodeId,
         message: M,
-        /// The write it must wait for; 0 for none.
+        /// The write that the message must wait for; 0 for none.
         after: Seq,
     },
     /// Entries up to here are chosen; apply them. Read them with [`Consensus::entries`] before the next step.
@@ -164,9 +165,10 @@ pub enum Effect<M> {
         proposals: Vec<Bytes>,
         reason: DropReason,
     },
-    /// A peer needs an image of the state machine.
+    /// A peer needs a snapshot of the state machine.
     SendSnapshot(NodeId),
-    /// Replace the state machine by the staged image that stands at `id`, durably, before what follows.
+    /// Replace the state machine with the staged snapshot that ends at `id`. This must be durable before the
+    /// effects that follow.
     InstallSnapshot(LogId),
     /// This replica's role, round or known leader changed. During a leadership transfer no leader is known.
     Role {
@@ -184,11 +186,11 @@ pub type Effects<M> = Vec<Effect<M>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
     pub node: NodeId,
-    /// Its log agrees with the leader's up to here.
+    /// The peer's log agrees with the leader's up to here.
     pub matched: Index,
     /// The next entry to send.
     pub next: Index,
-    /// It was heard recently.
+    /// The leader has heard from the peer recently.
     pub active: bool,
 }
 
@@ -199,20 +201,21 @@ pub struct Status {
     pub promised: Ballot,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The entry before its first.
+    /// The entry just before the first one in the log.
     pub base: LogId,
     pub last: LogId,
-    /// Chosen up to here.
+    /// The commit index: entries up to here are chosen.
     pub commit: Index,
     /// The membership in force, committed or not.
     pub membership: Membership,
-    /// The last entry it is known to have held; after `last` while entries at the end of its log are lost.
+    /// The last entry that the replica is known to have held. It is after `last` while entries at the end of
+    /// the log are lost.
     pub held: LogId,
-    /// Its disk has lost entries, and it does not campaign until they are restored.
+    /// The replica's disk has lost entries, and it does not campaign until they are restored.
     pub repairing: bool,
-    /// The peers' progress, when it leads.
+    /// The peers' progress, if this replica leads.
     pub peers: Vec<PeerStatus>,
-    /// Ticks that it has waited for a leader, and after how many it campaigns.
+    /// The ticks that the replica has waited for a leader, and the ticks after which it campaigns.
     pub timer: (u32, u32),
 }
 
@@ -233,10 +236,10 @@ impl Violation {
 /// Differences between protocols that matter to observers, not to hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caps {
-    /// Slots may be filled out of order and an entry's ballot is rewritten in place (Paxos). Then logs have holes, the
-    /// same entry has different ballots at different replicas, and a round may have several leaders, each with a ballot
-    /// of its own. Where not, an entry's id determines its content and all that precedes it, and a round has one
-    /// leader.
+    /// Slots may be filled out of order and an entry's ballot is rewritten in place (Paxos). Then logs have
+    /// holes, the same entry has different ballots at different replicas, and a round may have several
+    /// leaders, each with a ballot of its own. Otherwise an entry's id determines its content and all that
+    /// precedes it, and a round has one leader.
     pub sparse_log: bool,
 }
 
@@ -244,7 +247,8 @@ pub struct Caps {
 pub trait Consensus: Sized {
     type Message: Clone + Debug + Encode + Decode;
 
-    /// Recorded on disk and in handshakes, so that two protocols never meet in one group.
+    /// The protocol's name. It is recorded on disk and sent in handshakes, so that two protocols never meet
+    /// in one group.
     const NAME: &'static str;
 
     const CAPS: Caps;
@@ -254,21 +258,21 @@ pub trait Consensus: Sized {
 
     fn step(&mut self, event: Event<Self::Message>, effects: &mut Effects<Self::Message>);
 
-    /// The entries in `from..=upto`, which must be in the log.
+    /// Returns the entries in `from..=upto`, which must be in the log.
     fn entries(&self, from: Index, upto: Index) -> Vec<Entry>;
 
-    /// The entry an attached image must stand at, for messages that carry one.
+    /// Returns the entry at which the attached snapshot must end, if the message carries a snapshot.
     fn carries_snapshot(message: &Self::Message) -> Option<LogId>;
 
     fn status(&self) -> Status;
 
-    /// What it was started with.
+    /// Returns the settings that the replica was started with.
     fn config(&self) -> &Config;
 
-    /// A violation of the protocol met by a step. Cheap: a host checks it after every step, and ends the replica if
-    /// there is one.
+    /// Returns the violation of the protocol that a step has detected, if any. This is cheap: a host checks
+    /// it after every step, and stops the replica if there is one.
     fn broken(&self) -> Option<Violation>;
 
-    /// All its invariants; run after every step in tests and simulation.
+    /// Checks all invariants of the replica. Tests and the simulator call it after every step.
     fn check(&self) -> Result<(), Violation>;
 }

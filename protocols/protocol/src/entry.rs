@@ -1,10 +1,11 @@
 //! Log entries, and the writes a core requests.
 //!
-//! There are two forms of logs, because replicas differ in what they may give up. A follower in Raft or Zab that replaces
-//! an entry gives up all that came after it, for its leader's log does not have it ([`WriteOp::Append`]). An acceptor in
-//! Paxos keeps what it has accepted in a slot until it accepts something else in that slot ([`WriteOp::Put`]): if
-//! rewriting slot 7 dropped slot 8, a chosen value could be forgotten. For the same reason a snapshot resets the former
-//! log ([`WriteOp::Reset`]) and only purges the latter ([`WriteOp::Purge`]).
+//! There are two forms of logs, because replicas differ in what they may discard. A follower in Raft or Zab
+//! that replaces an entry discards all entries after it, because its leader's log does not have them
+//! ([`WriteOp::Append`]). An acceptor in Paxos keeps what it has accepted in a slot until it accepts
+//! something else in that slot ([`WriteOp::Put`]): if rewriting slot 7 dropped slot 8, a chosen value could
+//! be forgotten. For the same reason a snapshot resets the former log ([`WriteOp::Reset`]) and only purges
+//! the latter ([`WriteOp::Purge`]).
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -19,8 +20,8 @@ pub enum EntryKind {
     Noop,
     /// Carries a command of the state machine.
     Command,
-    /// Carries a [`Membership`](crate::Membership), in force from here on. The state machine records it too, so that a
-    /// checkpoint or an image includes the membership.
+    /// Carries a [`Membership`](crate::Membership), in force from here on. The state machine records it too,
+    /// so that a checkpoint or a snapshot includes the membership.
     Config,
 }
 
@@ -29,12 +30,12 @@ pub enum EntryKind {
 pub struct Entry {
     pub id: LogId,
     pub kind: EntryKind,
-    /// Opaque to every core.
+    /// The payload, which is opaque to every core.
     pub data: Bytes,
 }
 
 impl Entry {
-    /// Entries that follow `last`, one for each of `data`.
+    /// Creates the entries that follow `last`, one for each item of `data`.
     pub fn after(
         last: Index,
         ballot: Ballot,
@@ -45,7 +46,7 @@ impl Entry {
         (last.0 + 1..).zip(data).map(entry).collect()
     }
 
-    /// Returns true if these follow `prev` without a gap, in ascending rounds up to `max_round`.
+    /// Returns true if `entries` follow `prev` without a gap, in ascending rounds up to `max_round`.
     pub fn are_dense(prev: LogId, entries: &[Entry], max_round: u64) -> bool {
         let mut last = prev;
         entries.iter().all(|entry| {
@@ -57,7 +58,8 @@ impl Entry {
         })
     }
 
-    /// The membership it brings; `None` if it brings none, or one that cannot be read.
+    /// Returns the membership that the entry carries; `None` if it carries none, or one that cannot be
+    /// decoded.
     pub fn membership(&self) -> Option<Membership> {
         let config = (self.kind == EntryKind::Config).then(|| self.data.clone())?;
         Membership::from_bytes(config).ok()
@@ -69,28 +71,31 @@ impl Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOp {
     Meta {
-        /// The promise. Raft: (term, vote), node 0 when no vote was given in that term. Paxos: the greatest ballot
-        /// promised. Zab: acceptedEpoch.
+        /// The promise. Raft: (term, vote), node 0 when no vote was given in that term. Paxos: the greatest
+        /// ballot promised. Zab: acceptedEpoch.
         promised: Ballot,
         /// Zab: currentEpoch, that of the leader with which the log was last synchronised. Unused elsewhere.
         joined: Ballot,
     },
-    /// Entries, dense and ascending; whatever the log holds from the first one's index on is replaced. The log of a
-    /// replica is written by `Append` and `Truncate`, or by `Put`, never by both.
+    /// Append these entries, which are dense and ascending. They replace everything that the log holds from
+    /// the first one's index on. The log of a replica is written by `Append` and `Truncate`, or by `Put`,
+    /// never by both.
     Append(Vec<Entry>),
     /// Drop the entries after this index.
     Truncate(Index),
-    /// Entries, ascending, not necessarily dense: each replaces what its own slot held, and nothing else. Slots that
-    /// were never put are holes.
+    /// Store these entries, which ascend but may have gaps. Each replaces the content of its own slot, and
+    /// nothing else. Slots that were never put are holes.
     Put(Vec<Entry>),
-    /// The state machine now stands at `id` by a snapshot; the log before and after is gone.
+    /// A snapshot has brought the state machine to `id`. The whole log is dropped, before and after that
+    /// entry.
     Reset {
         /// The last entry the snapshot covers.
         id: LogId,
     },
-    /// Entries up to and including `id` are no longer needed, whether the log holds them or not; those after it stay.
+    /// Entries up to and including `id` are no longer needed, whether the log holds them or not; those after
+    /// it stay.
     Purge {
-        /// The last of them.
+        /// The last entry to purge.
         id: LogId,
     },
 }
@@ -110,12 +115,15 @@ pub struct Recovered {
     pub applied: LogId,
     /// The membership at `applied`; empty before any was recorded, and then the configured one is in force.
     pub membership: Membership,
-    /// The last entry the log is known to have held durably, by (round, index). Where that is after the last of
-    /// `entries`, the entries between are damaged: they must come from the peers, and until then the replica does not
-    /// campaign and compares candidates with this entry, for others may rely on its copy. For a log written by
-    /// [`WriteOp::Put`]: 0, unless damage was found in it once; then the greatest ballot and, independently of it,
-    /// the greatest index it had held by then. Until every slot up to that index is chosen or accepted anew at that
-    /// ballot or a later one, the replica promises nothing.
+    /// The last entry the log is known to have held durably, by (round, index). Where that is after the last
+    /// of `entries`, the entries between are damaged: they must come from the peers, and until then the
+    /// replica does not campaign and compares candidates with this entry, because others may rely on its
+    /// copy.
+    ///
+    /// In a log written by [`WriteOp::Put`] it is 0, unless damage was once found in the log. Then it has the
+    /// greatest ballot and, independently, the greatest index that the log had held by then. Until every slot
+    /// up to that index is chosen or accepted anew at that ballot or a later one, the replica promises
+    /// nothing.
     pub held: LogId,
 }
 

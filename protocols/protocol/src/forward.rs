@@ -1,19 +1,23 @@
 //! Proposals that a follower forwards to its leader, each proposed at most once.
 //!
-//! A connection that breaks takes with it what was under way. A client cannot send a write again, for it might be applied
-//! twice; a member can, because its messages are numbered:
+//! When a connection breaks, the messages in flight are lost. A client cannot send a write again, because it
+//! might be applied twice; a node can, because its messages are numbered:
 //!
-//! * The sender numbers its messages to one leadership from 1, and keeps each until it is acknowledged. It sends them again
-//!   when the connection was lost, or when no acknowledgement comes for some heartbeat intervals.
-//! * The leader takes the messages of a stream in order and without gaps, so each of them once, and acknowledges them
-//!   together, once in a heartbeat interval.
-//! * A node leads a round at most once. When that is over, it still knows how far it took each stream, and can take no more.
-//!   The sender asks by sending the first message again, and proposes what was not taken to the next leader.
-//! * A former leader that has restarted does not know. What it may have taken is not proposed again: it may have been
-//!   committed, and only the client can decide what to do.
+//! * The sender numbers its messages to one leadership from 1, and keeps each until it is acknowledged. It
+//!   sends them again when the connection was lost, or when no acknowledgement comes for some heartbeat
+//!   intervals.
+//! * The leader takes the messages of a stream in order and without gaps, so each of them once, and
+//!   acknowledges them together, once in a heartbeat interval.
+//! * A node leads a round at most once. When its leadership has ended, it still knows how far it took each
+//!   stream, and can take no more. The sender asks by sending the first message again, and forwards the
+//!   proposals that were not taken to the next leader.
+//! * A former leader that has restarted no longer knows how far it took a stream. The proposals that it may
+//!   have taken are not proposed again: they may have been committed, and only the client can decide what to
+//!   do.
 //!
-//! A table of requests in the replicated state, by which any leader would recognise a repetition, would survive restarts
-//! too. But it would cost every write a record, and add to the state what etcd's snapshots do not have.
+//! A table of requests in the replicated state, by which any leader would recognise a repetition, would
+//! survive restarts too. But it would cost every write a record, and add to the state what etcd's snapshots
+//! do not have.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -27,18 +31,20 @@ use crate::ids::NodeId;
 /// Heartbeat intervals without an acknowledgement after which messages are sent again.
 const RETRY_HEARTBEATS: u32 = 3;
 
-/// Messages of the largest size that are sent again after that time, at most. After a lost connection all are.
+/// After that timeout, at most this many messages of the largest size are resent. After a lost connection all
+/// messages are resent.
 const RETRY_MESSAGES: usize = 8;
 
 /// Election timeouts after which a message is no longer sent: its client has given up.
 const MAX_AGE_ELECTIONS: u32 = 6;
 
-/// The name of a forwarded message.
+/// Identifies a forwarded message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ForwardId {
-    /// The round of the leadership that it is for.
+    /// The round of the leadership that the message is addressed to.
     pub round: u64,
-    /// Differs between the lives of a sender, and between the leaderships it forwards to.
+    /// Identifies the stream. It differs between the incarnations of a sender, and between the leaderships
+    /// that it forwards to.
     pub stream: u64,
     /// Counts the messages of the stream, from 1.
     pub number: u64,
@@ -52,7 +58,7 @@ fn total_bytes(proposals: &[Bytes]) -> usize {
 #[derive(Clone, Debug)]
 pub struct Forwards {
     next_stream: u64,
-    /// One for each leadership, the present one last.
+    /// One stream for each leadership, the current one last.
     streams: VecDeque<Stream>,
     /// Bytes of proposals that are not acknowledged.
     bytes: usize,
@@ -60,24 +66,24 @@ pub struct Forwards {
     now: u32,
 }
 
-/// Messages to one leadership.
+/// The messages forwarded to one leadership.
 #[derive(Clone, Debug)]
 struct Stream {
     leader: NodeId,
-    /// The name of the last message.
+    /// The id of the last message.
     last: ForwardId,
     /// The last messages, which are not acknowledged, with the tick in which each was first sent.
     pending: VecDeque<(Vec<Bytes>, u32)>,
-    /// Ticks since the messages were sent again, or something was acknowledged.
+    /// Ticks since the last retransmission or acknowledgement.
     waited: u32,
     /// The sender followed this leader in the last tick.
     is_present: bool,
-    /// The leader takes no more.
+    /// The leader takes no more messages of this stream.
     is_over: bool,
 }
 
 impl Stream {
-    /// The messages without acknowledgement, oldest first, up to a total size.
+    /// Returns the unacknowledged messages, oldest first, up to a total size.
     fn messages(&self, max_bytes: usize) -> impl Iterator<Item = (NodeId, ClientMessage)> {
         let first = self.last.number + 1 - self.pending.len() as u64;
         let mut bytes = 0;
@@ -93,7 +99,7 @@ impl Stream {
 }
 
 impl Forwards {
-    /// `first_stream` should differ between the lives of a node.
+    /// Starts with no forwarded proposals. `first_stream` should differ between the incarnations of a node.
     pub fn new(first_stream: u64) -> Self {
         Forwards { next_stream: first_stream, streams: VecDeque::new(), bytes: 0, now: 0 }
     }
@@ -101,7 +107,7 @@ impl Forwards {
     /// Returns the message that carries these proposals to the leader of a round.
     ///
     /// # Errors
-    /// They cannot be forwarded now, and come back with the reason.
+    /// Returns the proposals and the reason if they cannot be forwarded now.
     pub fn send(
         &mut self,
         (leader, round): (NodeId, u64),
@@ -142,8 +148,8 @@ impl Forwards {
         self.streams.back_mut().expect("there is at least this one")
     }
 
-    /// A leader, present or former, has taken everything up to `upto`, and if `is_over`, will take no more. Returns the
-    /// proposals that it has not taken and never will.
+    /// Handles the reply of a current or former leader, which has taken everything up to `upto`, and if
+    /// `is_over`, will take no more. Returns the proposals that it has not taken and never will.
     pub fn answered(&mut self, leader: NodeId, upto: ForwardId, is_over: bool) -> Vec<Bytes> {
         let is_meant = |stream: &&mut Stream| {
             (stream.leader, stream.last.round, stream.last.stream) == (leader, upto.round, upto.stream)
@@ -164,13 +170,14 @@ impl Forwards {
         rest
     }
 
-    /// The connection to `peer` was lost, or made again. Returns the messages to send to it again.
+    /// Returns the messages to resend to `peer` after the connection to it was lost or re-established.
     pub fn resend(&self, peer: NodeId) -> Vec<(NodeId, ClientMessage)> {
         let to_peer = self.streams.iter().filter(|stream| stream.leader == peer);
         to_peer.flat_map(|stream| stream.messages(if stream.is_present { usize::MAX } else { 0 })).collect()
     }
 
-    /// A tick has passed. `present`: the leader and the round. Returns the messages to send again.
+    /// Advances time by one tick, and returns the messages to resend. `present` is the current leader and its
+    /// round.
     pub fn tick(&mut self, present: (Option<NodeId>, u64), config: &Config) -> Vec<(NodeId, ClientMessage)> {
         if self.streams.is_empty() {
             return Vec::new();
@@ -182,11 +189,12 @@ impl Forwards {
             let was_present = stream.is_present;
             stream.is_present = present == (Some(stream.leader), stream.last.round);
             stream.waited += 1;
-            // A former leader is asked more often. It cannot answer while it transfers its leadership, and may end soon after.
+            // A former leader is asked more often. It cannot answer while it transfers its leadership, and
+            // may stop soon after.
             let heartbeats = if stream.is_present { RETRY_HEARTBEATS } else { 1 };
             if was_present != stream.is_present || stream.waited >= heartbeats * config.heartbeat_ticks {
                 stream.waited = 0;
-                // To a former leader one message is a question.
+                // A former leader gets only one message, which asks how far it took the stream.
                 let max_bytes = if stream.is_present { RETRY_MESSAGES * config.max_message_bytes } else { 0 };
                 again.extend(stream.messages(max_bytes));
             }
@@ -211,7 +219,7 @@ impl Forwards {
     }
 }
 
-/// The unacknowledged messages. Names and times are left out: they count what has been.
+/// Hashes the unacknowledged messages. Ids and times are left out, because they only count past events.
 impl Hash for Forwards {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for stream in &self.streams {
@@ -223,9 +231,9 @@ impl Hash for Forwards {
 /// The messages that a node has taken from the streams of others, in its last leadership.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TakenForwards {
-    /// The last round that this node has led in this life; 0 for none.
+    /// The last round that this node has led in this incarnation; 0 for none.
     round: u64,
-    /// By sender and stream.
+    /// The progress of each stream, by sender and stream id.
     streams: BTreeMap<(NodeId, u64), Taken>,
 }
 
@@ -234,20 +242,21 @@ struct Taken {
     /// The number of the last message taken.
     last: u64,
     is_acknowledged: bool,
-    /// Taken since the last acknowledgement.
+    /// Bytes taken since the last acknowledgement.
     bytes: usize,
 }
 
 impl TakenForwards {
-    /// This node leads `round`.
+    /// Records that this node leads `round`.
     pub fn lead(&mut self, round: u64) {
         if self.round != round {
             *self = TakenForwards { round, streams: BTreeMap::new() };
         }
     }
 
-    /// Proposals have arrived from a member. `can_take` is `None` if this node does not lead, and false if it takes nothing
-    /// now. Returns whether they are to be proposed, and the answer, if one is due. Without either, they will be sent again.
+    /// Handles proposals that another node has forwarded. `can_take` is `None` if this node does not lead,
+    /// and false if it takes no proposals now. Returns whether they are to be proposed, and the reply, if one
+    /// is due. If neither is the case, the sender will resend them.
     pub fn receive(
         &mut self,
         from: NodeId,
@@ -279,7 +288,7 @@ impl TakenForwards {
         (true, answer)
     }
 
-    /// The acknowledgements that are due once in a heartbeat interval.
+    /// Returns the acknowledgements that are due once in a heartbeat interval.
     pub fn acknowledge(&mut self) -> Vec<(NodeId, ClientMessage)> {
         let round = self.round;
         let due = self.streams.iter_mut().filter(|(_, taken)| !taken.is_acknowledged);

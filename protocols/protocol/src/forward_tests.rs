@@ -15,7 +15,7 @@ fn commands(text: &'static str) -> Vec<Bytes> {
     vec![Bytes::from_static(text.as_bytes())]
 }
 
-/// A sender and a leader of round 1, with everything that is on its way between them.
+/// A sender and a leader of round 1, with the messages in flight between them.
 struct Pair {
     sender: Forwards,
     leader: TakenForwards,
@@ -34,7 +34,7 @@ impl Pair {
         self.sender.send((LEADER, 1), commands(text), &config()).expect("it is forwarded")
     }
 
-    /// The leader receives a message. Returns its answer.
+    /// Delivers a message to the leader, and returns its reply.
     fn receive(&mut self, message: ClientMessage) -> Option<ClientMessage> {
         let ClientMessage::Forward { id, proposals } = message else {
             panic!("{message:?} forwards nothing")
@@ -46,7 +46,7 @@ impl Pair {
         answer
     }
 
-    /// The sender receives an answer. Returns what it is to propose anew.
+    /// Delivers a reply to the sender, and returns the proposals that it must propose again.
     fn answer(&mut self, message: ClientMessage) -> Vec<Bytes> {
         let ClientMessage::ForwardReply { upto, is_over } = message else {
             panic!("{message:?} is no answer")

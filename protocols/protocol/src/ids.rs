@@ -3,7 +3,7 @@
 use core::fmt;
 use core::ops::{Add, Sub};
 
-/// Never 0: on disk and on the wire 0 means "no node".
+/// Identifies a node. It is never 0: on disk and on the wire 0 means "no node".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -11,13 +11,13 @@ pub struct NodeId(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Index(pub u64);
 
-/// The number of a write that a core has requested from its host, from 1 and without gaps. Completion is reported by
-/// this number and never by (index, ballot): an index may be written twice under one ballot (the ABA problem of
-/// overwritten entries), but each write has its own number.
+/// The number of a write that a core has requested from its host, from 1 and without gaps. Completion is
+/// reported by this number and never by (index, ballot): an index may be written twice under one ballot (the
+/// ABA problem of overwritten entries), but each write has its own number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seq(pub u64);
 
-/// Chosen by the caller; unique within one life of a replica.
+/// Identifies a read. The caller chooses it; it is unique within one incarnation of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
@@ -32,20 +32,20 @@ pub struct Ballot {
 /// Identifies an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
-    /// The ballot under which it was proposed.
+    /// The ballot under which the entry was proposed.
     pub ballot: Ballot,
     pub index: Index,
 }
 
 impl LogId {
-    /// Orders the last entries of logs by how up to date the logs are (Raft §5.4.1).
+    /// Returns a key that orders the last entries of logs by how up to date the logs are (Raft §5.4.1).
     pub fn recency(self) -> (u64, Index) {
         (self.ballot.round, self.index)
     }
 
     /// Returns true if a leader of this round can have a snapshot that ends here.
     pub fn can_end_snapshot(self, round: u64) -> bool {
-        // Nobody counts that far.
+        // No real log reaches such an index.
         self.ballot.round <= round && self.index.0 < u64::MAX / 2
     }
 }
@@ -55,7 +55,7 @@ impl Index {
         Index(self.0 + 1)
     }
 
-    /// 0 stays 0.
+    /// Returns the previous index; 0 stays 0.
     pub fn prev(self) -> Index {
         Index(self.0.saturating_sub(1))
     }
@@ -93,7 +93,7 @@ impl fmt::Display for Ballot {
     }
 }
 
-/// `index:round@node`.
+/// Formats the id as `index:round@node`.
 impl fmt::Display for LogId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.index, self.ballot)

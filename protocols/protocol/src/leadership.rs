@@ -1,8 +1,8 @@
-//! A leader's state, whatever the protocol: its peers' progress, its own writes under way, the reads and proposals
-//! it has taken, its lease, and the transfer of its leadership.
+//! A leader's state, whatever the protocol: its peers' progress, its own writes under way, the reads and
+//! proposals it has taken, its lease, and the transfer of its leadership.
 //!
-//! It is data with methods. Elections, acceptance and catching up are the protocols' own; so is the decision what
-//! commits. A core asks here what is due, and sends its own messages.
+//! It is data with methods. Elections, acceptance and catching up are the protocols' own; so is the decision
+//! what commits. A core asks here what is due, and sends its own messages.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -23,7 +23,7 @@ use crate::transfer::Transfer;
 #[derive(Clone, Debug)]
 pub struct Leadership<X = ()> {
     pub peers: BTreeMap<NodeId, Peer<X>>,
-    /// The leader's own log is durable up to here.
+    /// The leader's own log is durable up to this index.
     own: Index,
     /// Writes of this leadership that are not durable yet, with the last index of each.
     writing: VecDeque<(Seq, Index)>,
@@ -36,8 +36,8 @@ pub struct Leadership<X = ()> {
 }
 
 impl<X> Leadership<X> {
-    /// `own`: the leader's log is durable up to here, as far as that counts. `uncommitted`: its entries after the
-    /// commit index.
+    /// Starts a leadership. `own` is the index up to which the leader's log counts as durable, and
+    /// `uncommitted` are its entries after the commit index.
     pub fn new<'a>(
         peers: impl Iterator<Item = (NodeId, Peer<X>)>,
         own: Index,
@@ -69,7 +69,7 @@ impl<X> Leadership<X> {
         self.peers.iter().map(status).collect()
     }
 
-    /// `last`: the end of the leader's log.
+    /// Checks the invariants of the leadership. `last` is the last index of the leader's log.
     pub fn check(&self, last: Index) -> Result<(), Violation> {
         Violation::check_all([
             (
@@ -87,8 +87,8 @@ impl<X> Leadership<X> {
 
 /// Proposals, and how far they are durable.
 impl<X> Leadership<X> {
-    /// Returns the proposals if they may be appended. They are dropped while the leadership is being transferred, or if
-    /// too much is not yet committed.
+    /// Returns the proposals if they may be appended. They are dropped while the leadership is being
+    /// transferred, or if too much is not yet committed.
     pub fn admit<M>(
         &mut self,
         proposals: Vec<Bytes>,
@@ -112,12 +112,12 @@ impl<X> Leadership<X> {
         !self.transfer.is_active() && self.uncommitted_bytes <= config.max_uncommitted_bytes
     }
 
-    /// The leader's write `seq` holds its log up to `last`.
+    /// Records that the leader's write `seq` holds its log up to `last`.
     pub fn on_write(&mut self, seq: Seq, last: Index) {
         self.writing.push_back((seq, last));
     }
 
-    /// The leader's writes up to `seq` are durable.
+    /// Records that the leader's writes up to `seq` are durable.
     pub fn on_durable(&mut self, seq: Seq) {
         while let Some(&(_, last)) = self.writing.front().filter(|(waits, _)| *waits <= seq) {
             self.own = last;
@@ -125,7 +125,7 @@ impl<X> Leadership<X> {
         }
     }
 
-    /// How far the log of `id` is known to be durable and to agree with the leader's.
+    /// Returns the index up to which the log of `id` is known to be durable and to agree with the leader's.
     pub fn durable_at(&self, leader: NodeId, id: NodeId) -> Index {
         match id == leader {
             true => self.own,
@@ -133,17 +133,17 @@ impl<X> Leadership<X> {
         }
     }
 
-    /// These entries are committed now.
+    /// Records that these entries are committed.
     pub fn on_commit<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
         let bytes = entries.map(|entry| entry.data.len()).sum();
         self.uncommitted_bytes = self.uncommitted_bytes.saturating_sub(bytes);
     }
 }
 
-/// Time.
+/// Ticks, heartbeats and CheckQuorum.
 impl<X> Leadership<X> {
-    /// CheckQuorum (Ongaro's dissertation §6.2), once in an election timeout: returns true if enough voters to commit
-    /// were heard since the last time.
+    /// Runs CheckQuorum (Ongaro's dissertation §6.2), which is due once per election timeout. Returns true if
+    /// enough voters to commit were heard since the last check.
     pub fn check_quorum(&mut self, node: &Node, membership: &Membership) -> bool {
         let peers = &self.peers;
         let active = |id| id == node.id() || peers.get(&id).is_some_and(|peer| peer.active);
@@ -152,8 +152,8 @@ impl<X> Leadership<X> {
         has_quorum
     }
 
-    /// A tick has passed. Returns true if heartbeats are due; `awaits_answer` returns true for peers that have not
-    /// answered something.
+    /// Advances time by one tick, and returns true if heartbeats are due. `awaits_answer` returns true for a
+    /// peer that has an unanswered message.
     pub fn tick(&mut self, config: &Config, awaits_answer: fn(&Peer<X>) -> bool) -> bool {
         self.transfer.tick(config.election_ticks);
         self.heartbeat_elapsed += 1;
@@ -167,7 +167,7 @@ impl<X> Leadership<X> {
         due
     }
 
-    /// Heartbeats go out now. Returns the round they belong to.
+    /// Records that heartbeats are being sent, and returns the round that they belong to.
     pub fn begin_heartbeats(&mut self, voter: &VoterLease) -> u64 {
         if voter.is_enabled() {
             let round = self.reads.next_round();
@@ -176,7 +176,7 @@ impl<X> Leadership<X> {
         self.reads.round()
     }
 
-    /// The commit index and round to send to each peer as a heartbeat now.
+    /// Begins heartbeats, and returns the commit index and the round to send to each peer.
     pub fn heartbeats(&mut self, node: &Node) -> Vec<(NodeId, Index, u64)> {
         let round = self.begin_heartbeats(&node.lease);
         self.peers.iter_mut().map(|(&to, peer)| (to, peer.heartbeat_commit(node.commit), round)).collect()
@@ -191,8 +191,9 @@ impl<X> Leadership<X> {
         membership.has_write_quorum(confirmed)
     }
 
-    /// Returns true if the leader may serve reads without a round of messages. `lease_ticks` is the protocol's rule for
-    /// how many ticks a lease lasts, given the election timeout and the greatest drift of clocks in percent.
+    /// Returns true if the leader may serve reads without a round of messages. `lease_ticks` is the
+    /// protocol's rule for how many ticks a lease lasts, given the election timeout and the greatest drift of
+    /// clocks in percent.
     pub fn has_lease(&self, node: &Node, membership: &Membership, lease_ticks: fn(u32, u8) -> u32) -> bool {
         let Some(drift) = node.config.lease_drift_percent else { return false };
         let ticks = lease_ticks(node.config.election_ticks, drift);
@@ -200,14 +201,16 @@ impl<X> Leadership<X> {
         self.lease.is_valid(node.lease.now(), ticks, confirmed)
     }
 
-    /// Queues a read for the next round. If there is no room, the leader's own reads fail and others time out.
+    /// Queues a read for the next round. If there is no room, the leader's own reads fail and others time
+    /// out.
     pub fn queue_read<M>(&mut self, leader: NodeId, read: PendingRead, out: &mut Effects<M>) {
         if !self.reads.queue(read) && read.0 == leader {
             out.push(Effect::ReadFailed(ReadId(read.1)));
         }
     }
 
-    /// The reads of the round in flight and their index, if the round is confirmed or need not be.
+    /// Returns the reads of the round in flight and their index, if the round is confirmed or needs no
+    /// confirmation.
     pub fn confirmed_reads(
         &mut self,
         node: &Node,
@@ -224,8 +227,8 @@ impl<X> Leadership<X> {
 
 /// Leadership transfer.
 impl<X> Leadership<X> {
-    /// Begins to transfer the leadership to `to`; to the leader itself means to keep it. Returns true if `to` must now
-    /// be brought up to date.
+    /// Begins to transfer the leadership to `to`. If `to` is the leader itself, it keeps the leadership.
+    /// Returns true if `to` must now be brought up to date.
     pub fn begin_transfer(&mut self, to: NodeId, leader: NodeId, membership: &Membership) -> bool {
         if to == leader {
             self.transfer.abort();
@@ -233,8 +236,9 @@ impl<X> Leadership<X> {
         to != leader && membership.is_voter(to) && self.transfer.begin(to)
     }
 
-    /// The target of the transfer, once, when it has the leader's log up to `last`: it is to campaign now.
-    /// `revoke_lease`: its campaign will not be refused by voters that hear the leader, so the lease ends here.
+    /// Returns the target of the transfer, only once, when it has the leader's log up to `last`: it must
+    /// campaign now. With `revoke_lease` the lease ends here, because voters that hear the leader will not
+    /// refuse the target's campaign.
     pub fn ready_transfer_target(&mut self, last: Index, revoke_lease: bool) -> Option<NodeId> {
         let peers = &self.peers;
         let is_ready = |id| peers.get(&id).is_some_and(|peer| peer.counts && peer.matched == last);
@@ -245,8 +249,8 @@ impl<X> Leadership<X> {
         Some(to)
     }
 
-    /// The voter of the highest priority above the leader's that could take over at once, if any; `is_able` may exclude
-    /// some.
+    /// Returns the voter of the highest priority above the leader's that could take over at once, if any;
+    /// `is_able` may exclude some.
     pub fn successor_by_priority(
         &self,
         config: &Config,
@@ -277,14 +281,14 @@ impl<X> Leadership<X> {
         }
     }
 
-    /// Removes and returns the peers that are no members.
+    /// Removes and returns the peers that are not members.
     pub fn remove_peers(&mut self, membership: &Membership) -> Vec<(NodeId, Peer<X>)> {
         self.peers.extract_if(.., |id, _| !membership.contains(*id)).collect()
     }
 }
 
-/// Everything except the writes under way, whose numbers mean something only beside the node's: see
-/// [`Leadership::hash_writing`].
+/// Hashes everything except the writes in progress, whose numbers are meaningful only relative to the node's:
+/// see [`Leadership::hash_writing`].
 impl<X: Hash> Hash for Leadership<X> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.peers, self.own, self.uncommitted_bytes, self.heartbeat_elapsed).hash(state);

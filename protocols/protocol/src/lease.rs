@@ -1,11 +1,11 @@
 //! Reads by lease (Raft §8; Ongaro's dissertation §6.4.1).
 //!
-//! A voter that answers a heartbeat promises to refuse other candidates for an election timeout. As long as the
-//! promises of a quorum last, no other node can have been elected, and the leader may serve reads at once. It counts
-//! from the tick in which the heartbeat *went out*.
+//! A voter that answers a heartbeat promises to refuse other candidates for an election timeout. As long as
+//! the promises of a quorum last, no other node can have been elected, and the leader may serve reads at
+//! once. It counts from the tick in which the heartbeat *went out*.
 //!
-//! A promise survives the leader's deposition, and the voter's own restart: after that it keeps the promises it may
-//! have given.
+//! A promise survives the leader's deposition, and the voter's own restart: after that it keeps the promises
+//! it may have given.
 //!
 //! The protocols decide how many ticks a lease lasts, and what a promise forbids.
 
@@ -15,19 +15,20 @@ use core::hash::{Hash, Hasher};
 use crate::contract::Config;
 use crate::ids::NodeId;
 
-/// Heartbeats remembered, at most; a lease that needs older ones has long expired.
+/// The most rounds of heartbeats that are remembered. A lease that depends on an older round has long
+/// expired.
 const MAX_ROUNDS: usize = 64;
 
-/// The leader's side.
+/// The leader's side of a lease.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Lease {
-    /// Heartbeats lately sent: round and tick.
+    /// The round and tick of each recently sent heartbeat.
     sent: VecDeque<(u64, u64)>,
     revoked: bool,
 }
 
 impl Lease {
-    /// A round of heartbeats went out.
+    /// Records that a round of heartbeats was sent.
     pub fn sent(&mut self, round: u64, tick: u64) {
         if self.sent.len() == MAX_ROUNDS {
             self.sent.pop_front();
@@ -35,13 +36,13 @@ impl Lease {
         self.sent.push_back((round, tick));
     }
 
-    /// This leadership has no lease any more.
+    /// Gives up the lease for the rest of this leadership.
     pub fn revoke(&mut self) {
         self.revoked = true;
     }
 
-    /// Returns true if the lease lasts at tick `now`: if a quorum has `confirmed` a round of heartbeats that went out
-    /// less than `ticks` ago.
+    /// Returns true if the lease lasts at tick `now`: if a quorum has `confirmed` a round of heartbeats that
+    /// went out less than `ticks` ago.
     pub fn is_valid(&self, now: u64, ticks: u32, confirmed: impl Fn(u64) -> bool) -> bool {
         let mut since = self.sent.iter().rev().take_while(|(_, tick)| now - tick < u64::from(ticks));
         !self.revoked && since.any(|(round, _)| confirmed(*round))
@@ -55,7 +56,7 @@ struct Promise {
     until: u64,
 }
 
-/// The voter's side, and the clock of both.
+/// The voter's side of a lease, and the clock that both sides use.
 #[derive(Clone, Debug)]
 pub struct VoterLease {
     enabled: bool,
@@ -67,7 +68,8 @@ pub struct VoterLease {
 }
 
 impl VoterLease {
-    /// `keeps_promises`: after a restart, refuse all candidates for as long as an earlier promise can last.
+    /// Creates the state of a voter that has just started. With `keeps_promises` it refuses all candidates
+    /// for as long as an earlier promise can last.
     pub fn new(config: &Config, keeps_promises: bool) -> Self {
         let promised_ticks = u64::from(config.election_ticks);
         let promise = match keeps_promises {
@@ -81,7 +83,7 @@ impl VoterLease {
         self.enabled
     }
 
-    /// Ticks since the start.
+    /// Returns the ticks since the node started.
     pub fn now(&self) -> u64 {
         self.clock
     }
@@ -90,14 +92,15 @@ impl VoterLease {
         self.clock += 1;
     }
 
-    /// A heartbeat of `leader` is answered, which promises to refuse all other candidates for an election timeout.
+    /// Promises to refuse all candidates but `leader` for an election timeout. Called when a heartbeat of
+    /// `leader` is answered.
     pub fn promise_to(&mut self, leader: NodeId) {
         if self.enabled {
             self.promise = Promise { to: Some(leader), until: self.clock + self.promised_ticks };
         }
     }
 
-    /// The ticks until nothing is promised.
+    /// Returns the ticks until the promise expires.
     pub fn remaining_ticks(&self) -> u32 {
         let ticks = if self.enabled { self.promise.until.saturating_sub(self.clock) } else { 0 };
         ticks.try_into().unwrap_or(u32::MAX)
@@ -109,7 +112,7 @@ impl VoterLease {
     }
 }
 
-/// The rest is configuration, or is the same wherever it matters.
+/// Hashes only the promise. The other fields are configuration, or are equal wherever it matters.
 impl Hash for VoterLease {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.promise.hash(state);

@@ -1,14 +1,16 @@
-//! The level: one number for everything that members exchange and store.
+//! The level: one number for everything that nodes exchange and store.
 //!
-//! Messages, commands, images, the log and the state have no versions of their own. What a release adds to any of them has the
-//! next level, and a release reads and writes a range of levels: its own, and at least the one before. So members are upgraded one
-//! by one, in any order: the cluster stays at the old level until all of them can do the next. Then its leader raises the level by
-//! one, with an entry that releases before cannot read, and from then on they cannot be members. The level never falls.
+//! Messages, commands, snapshots, the log and the state have no versions of their own. Anything that a
+//! release adds to them belongs to the next level, and a release reads and writes a range of levels: its own,
+//! and at least the one before. So nodes are upgraded one by one, in any order: the cluster stays at the old
+//! level until all of them support the next. Then its leader raises the level by one, with an entry that
+//! earlier releases cannot read, and from then on they cannot be members. The level never falls.
 //!
-//! A new cluster starts at the lowest level, since its founders may run different releases, and rises in the same steps.
+//! A new cluster starts at the lowest level, since its founders may run different releases, and rises in the
+//! same steps.
 //!
-//! An encoding never changes at a level that exists. What is new gets a tag of its own, so a reader need not be told the level;
-//! whoever encodes is given it, and refuses what is above.
+//! An encoding never changes at a level that exists. Each addition gets a tag of its own, so a decoder need
+//! not know the level. An encoder is given the level, and refuses anything above it.
 
 /// The levels that a release reads and writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,23 +20,23 @@ pub struct Levels {
 }
 
 impl Levels {
-    /// Those of this release.
+    /// The levels of this release.
     pub const OWN: Levels = Levels { min: 3, max: 6 };
 
-    /// Of a release that does not say them.
+    /// The levels assumed for a release that does not report its own.
     pub const UNSAID: Levels = Levels { min: 3, max: 3 };
 
     pub fn have(self, level: u32) -> bool {
         (self.min..=self.max).contains(&level)
     }
 
-    /// Returns true if members with these levels can be in one cluster.
+    /// Returns true if nodes with these levels can be in one cluster.
     pub fn meet(self, other: Levels) -> bool {
         self.min <= other.max && other.min <= self.max
     }
 }
 
-/// The first release that has a level.
+/// Returns the first release that supports a level.
 pub fn release(level: u32) -> &'static str {
     match level {
         ..=3 => "0.1",
@@ -47,9 +49,10 @@ pub fn release(level: u32) -> &'static str {
 
 crate::layout!(struct Levels { min, max });
 
-/// The level to which the cluster can be raised now, if any.
+/// Returns the level to which the cluster can be raised now, if any.
 ///
-/// `members`: what each member can do, learners included; `None` for one that does not answer, which may run any release.
+/// `members` has the levels that each member supports, learners included; `None` for one that does not
+/// answer, which may run any release.
 pub fn next(level: u32, members: impl IntoIterator<Item = Option<Levels>>) -> Option<u32> {
     let next = level + 1;
     let can = |levels: Option<Levels>| levels.is_some_and(|levels| levels.have(next));

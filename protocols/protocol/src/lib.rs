@@ -1,17 +1,17 @@
 //! The contract every consensus core keeps, and the parts they share.
 //!
-//! A protocol is a value: [`Event`]s go in, [`Effect`]s come out, and the host carries them out. That is why the same
-//! core runs in a server, in a seeded simulator, and anywhere else. Module [`contract`] has the contract and its rules
-//! for hosts.
+//! A protocol is a value: [`Event`]s go in, [`Effect`]s come out, and the host carries them out. That is why
+//! the same core runs in a server, in a seeded simulator, and anywhere else. Module [`contract`] has the
+//! contract and its rules for hosts.
 //!
 //! | module | for every core |
 //! |---|---|
 //! | [`node`] | its own node: election timer, numbered writes, pending reads, forwarded proposals |
 //! | [`forward`] | proposals on their way from a follower to the leader |
 //! | [`leadership`] | a leader's bookkeeping: peers, heartbeats, reads, lease, leadership transfer |
-//! | [`peer`] | how far a peer's log has come, and what to send next |
+//! | [`peer`] | a peer's replication progress, and what to send next |
 //! | [`Log`], [`Membership`] | the log in memory, the members and their quorums |
-//! | [`level`] | what releases of different age have in common |
+//! | [`level`] | compatibility between releases |
 //! | [`Outbox`] | enforces "durable before sent", at the host |
 //! | [`codec`] | byte layouts |
 //!

@@ -1,8 +1,8 @@
-//! The part of the log a core holds in memory: everything after the last purged entry, the memberships it brings, and
-//! what of it the disk has lost.
+//! The part of the log a core holds in memory: everything after the last purged entry, the memberships in
+//! those entries, and which entries the disk has lost.
 //!
-//! Lost entries come back by ordinary replication, with all that follow them. Fetching them one by one would save bytes,
-//! but take messages of its own, and a log with holes.
+//! Lost entries come back by ordinary replication, with all that follow them. Fetching them one by one would
+//! save bytes, but take messages of its own, and a log with holes.
 //!
 //! # Invariants
 //!
@@ -24,14 +24,15 @@ pub struct Log {
     base: LogId,
     run: Run,
     members: Memberships,
-    /// The last entry this log held before its disk lost some, until as much has come back; else nothing. (What the log
-    /// has now does not belong here: a leader may lawfully cut that off.)
+    /// The last entry that this log held before its disk lost entries, until the log is restored that far;
+    /// otherwise zero. (Entries that the log holds now are not counted here, because a leader may
+    /// legitimately truncate them.)
     lost: LogId,
     violation: Option<Violation>,
 }
 
 impl Log {
-    /// The log found on disk, and the writes that recovery requires.
+    /// Returns the log found on disk, and the writes that recovery requires.
     pub fn recover(config: &Config, found: Recovered) -> (Self, Vec<WriteOp>) {
         let applied = found.applied;
         assert!(applied.index >= found.base.index, "the state machine is behind the start of the log");
@@ -53,12 +54,12 @@ impl Log {
         (log, recovery)
     }
 
-    /// The entry before the first held.
+    /// Returns the entry just before the first one held.
     pub fn base(&self) -> LogId {
         self.base
     }
 
-    /// The last entry, or the base.
+    /// Returns the last entry, or the base if the log is empty.
     pub fn last(&self) -> LogId {
         self.run.entries().back().map_or(self.base, |entry| entry.id)
     }
@@ -68,12 +69,12 @@ impl Log {
         self.lost.recency() > self.last().recency()
     }
 
-    /// The last entry this log is known to have held, even if the disk has lost it.
+    /// Returns the last entry this log is known to have held, even if the disk has lost it.
     pub fn last_known_id(&self) -> LogId {
         if self.has_lost_entries() { self.lost } else { self.last() }
     }
 
-    /// The membership in force: the last that an entry brought, committed or not.
+    /// Returns the membership in force: that of the last entry which carries one, committed or not.
     pub fn membership(&self) -> &Membership {
         self.members.current()
     }
@@ -82,12 +83,12 @@ impl Log {
         &self.members
     }
 
-    /// An entry that changes the membership and cannot be read.
+    /// Returns a violation if an entry that changes the membership could not be decoded.
     pub fn violation(&self) -> Option<Violation> {
         self.violation
     }
 
-    /// The ballot of the entry at `index`, if it is known: held, or the base itself.
+    /// Returns the ballot of the entry at `index`, if that entry is held or is the base.
     pub fn ballot(&self, index: Index) -> Option<Ballot> {
         if index == self.base.index {
             return Some(self.base.ballot);
@@ -95,7 +96,7 @@ impl Log {
         self.get(index).map(|entry| entry.id.ballot)
     }
 
-    /// The round of the entry at `index`; 0 if it is not known.
+    /// Returns the round of the entry at `index`; 0 if it is not known.
     pub fn round(&self, index: Index) -> u64 {
         self.ballot(index).map_or(0, |ballot| ballot.round)
     }
@@ -104,13 +105,13 @@ impl Log {
         self.ballot(id.index) == Some(id.ballot)
     }
 
-    /// The entry at `index`, if held.
+    /// Returns the entry at `index`, if held.
     pub fn get(&self, index: Index) -> Option<&Entry> {
         let at = index.0.checked_sub(self.base.index.0 + 1)?;
         self.run.entries().get(usize::try_from(at).ok()?)
     }
 
-    /// The entries in `from..=upto`, clipped to what is held.
+    /// Returns the entries in `from..=upto`, clipped to those that are held.
     pub fn range(&self, from: Index, upto: Index) -> impl Iterator<Item = &Entry> {
         let end = upto.0.saturating_sub(self.base.index.0) as usize;
         let end = end.min(self.run.entries().len());
@@ -121,12 +122,13 @@ impl Log {
         index.0.saturating_sub(self.base.index.0 + 1) as usize
     }
 
-    /// How many entries from `from` on fit in one message of `max_bytes` (one always does), and whether they fill it.
+    /// Returns how many entries from `from` on fit in one message of `max_bytes` (one always does), and
+    /// whether they fill it.
     pub fn batch(&self, from: Index, max_bytes: usize) -> (usize, bool) {
         self.run.batch(self.position(from), max_bytes)
     }
 
-    /// Adds an entry at the end; a membership it brings is in force from now on.
+    /// Adds an entry at the end; a membership that it carries is in force from now on.
     pub fn push(&mut self, entry: Entry) {
         let last = self.last();
         assert_eq!(entry.id.index, last.index.next(), "entries are appended densely");
@@ -153,8 +155,8 @@ impl Log {
         self.members.truncate_from(index);
     }
 
-    /// Drops the entries up to and including `index`, which becomes the base. Returns the write that makes it durable,
-    /// if anything changed.
+    /// Drops the entries up to and including `index`, which becomes the base. Returns the write that makes it
+    /// durable, if anything changed.
     pub fn compact(&mut self, index: Index) -> Option<Vec<WriteOp>> {
         let id = self.get(index)?.id;
         self.run.purge((index - self.base.index) as usize);
@@ -169,8 +171,8 @@ impl Log {
         self.forget_restored();
     }
 
-    /// The largest index at or before `index` whose round is at most `round`: where two logs that disagree
-    /// can next agree. Never before the base.
+    /// Returns the largest index at or before `index` whose round is at most `round`: where two logs that
+    /// disagree can next agree. It is never before the base.
     pub fn last_at_or_below(&self, index: Index, round: u64) -> LogId {
         let mut at = index.min(self.last().index).max(self.base.index);
         while let Some(ballot) = self.ballot(at) {

@@ -2,12 +2,13 @@
 //!
 //! A [`Membership`] lists the voters and the learners. While it changes it is *joint*: the voters of the old
 //! and of the new configuration each form a quorum of their own, and nothing is decided without both (Raft
-//! §6; dissertation §4.3). One log entry enters a joint membership and another leaves it, and each takes effect
-//! when it is *appended*, committed or not; so truncating a log also takes back the membership. [`Memberships`] keeps
-//! track of that.
+//! §6; dissertation §4.3). One log entry enters a joint membership and another leaves it, and each takes
+//! effect when it is *appended*, committed or not; so truncating a log also takes back the membership.
+//! [`Memberships`] keeps track of that.
 //!
-//! In all protocols here one change happens at a time, and begins only when an entry of the present leadership is
-//! committed (etcd issue 12359 and the erratum to Raft's single-server changes show why both matter).
+//! In all protocols here one change happens at a time, and begins only when an entry of the present
+//! leadership is committed (etcd issue 12359 and the erratum to Raft's single-server changes show why both
+//! matter).
 //!
 //! # Invariants
 //!
@@ -30,32 +31,32 @@ pub struct Membership {
     /// The voters of the configuration being left; empty unless joint.
     outgoing: Voters,
     learners: BTreeSet<NodeId>,
-    /// How many voters accept a value; 0 for a majority. Raft and Zab support nothing else.
+    /// The number of voters that must accept a value; 0 for a majority. Raft and Zab support nothing else.
     write_quorum: u32,
-    /// The same of the configuration being left.
+    /// The write quorum of the configuration being left.
     outgoing_write_quorum: u32,
 }
 
 impl Membership {
-    /// A membership that is not joint. Learners that are voters too are left out.
+    /// Creates a membership that is not joint. Learners that are voters too are left out.
     pub fn new(voters: impl IntoIterator<Item = NodeId>, learners: impl IntoIterator<Item = NodeId>) -> Self {
         let voters = Voters::new(voters.into_iter().collect());
         let learners = learners.into_iter().filter(|node| !voters.contains(*node)).collect();
         Membership { voters, learners, ..Membership::default() }
     }
 
-    /// Flexible quorums: `write_quorum` voters accept a value, and as many elect a leader as are then needed; 0 for a
-    /// majority of both.
+    /// Sets flexible quorums: `write_quorum` voters must accept a value, and an election needs enough voters
+    /// to intersect every such quorum. With 0 both quorums are majorities.
     pub fn with_write_quorum(self, write_quorum: u32) -> Self {
         Membership { write_quorum, ..self }
     }
 
-    /// How many voters accept a value; 0 for a majority.
+    /// Returns the number of voters that must accept a value; 0 for a majority.
     pub fn write_quorum(&self) -> u32 {
         self.write_quorum
     }
 
-    /// The joint membership between this one and `target`.
+    /// Returns the joint membership between this one and `target`.
     pub fn enter_joint(&self, target: &Membership) -> Membership {
         Membership {
             outgoing: self.voters.clone(),
@@ -64,13 +65,14 @@ impl Membership {
         }
     }
 
-    /// The incoming configuration alone.
+    /// Returns the membership of the incoming configuration alone.
     pub fn leave_joint(&self) -> Membership {
         Membership { outgoing: Voters::default(), outgoing_write_quorum: 0, ..self.clone() }
     }
 
-    /// The membership to append next in order to get to `target`: a joint one if the quorums change. `None` if this one
-    /// is joint, or `target` is joint, without voters, or no change. `enter_joint` is the protocol's rule.
+    /// Returns the membership to append next in order to get to `target`: a joint one if the quorums change.
+    /// `None` if this one is joint, or `target` is joint, without voters, or no change. `enter_joint` is the
+    /// protocol's rule.
     pub fn next_towards(
         &self,
         target: &Membership,
@@ -87,17 +89,17 @@ impl Membership {
         !self.outgoing.is_empty()
     }
 
-    /// True for a node that has not yet learned the group's membership.
+    /// Returns true at a node that has not yet learned the group's membership.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty() && self.learners.is_empty()
     }
 
-    /// The voters of the incoming configuration.
+    /// Returns the voters of the incoming configuration.
     pub fn voters(&self) -> &Voters {
         &self.voters
     }
 
-    /// The voters of the outgoing configuration; empty unless joint.
+    /// Returns the voters of the outgoing configuration; empty unless joint.
     pub fn outgoing(&self) -> &Voters {
         &self.outgoing
     }
@@ -120,12 +122,12 @@ impl Membership {
         voters.copied().chain(self.learners.iter().copied()).collect()
     }
 
-    /// Every member but `own`, ascending.
+    /// Returns every member but `own`, ascending.
     pub fn others(&self, own: NodeId) -> Vec<NodeId> {
         self.nodes().into_iter().filter(|&node| node != own).collect()
     }
 
-    /// Every voter but `own`, of both configurations, ascending.
+    /// Returns every voter but `own`, of both configurations, ascending.
     pub fn other_voters(&self, own: NodeId) -> Vec<NodeId> {
         self.nodes().into_iter().filter(|&node| node != own && self.is_voter(node)).collect()
     }
@@ -142,15 +144,15 @@ impl Membership {
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
-    /// Returns true if the nodes for which `holds` may elect a leader: in each configuration they intersect every write
-    /// quorum.
+    /// Returns true if the nodes for which `holds` may elect a leader: in each configuration they intersect
+    /// every write quorum.
     pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         let enough = |voters: &Voters, write| voters.has_at_least(voters.election_quorum(write), &holds);
         enough(&self.voters, self.write_quorum)
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
-    /// The largest value that a majority of each configuration has reached; `None` without voters.
+    /// Returns the largest value that a majority of each configuration has reached; `None` without voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {
         let new = self.voters.reached(&value)?;
         match self.outgoing.reached(&value) {
@@ -159,15 +161,15 @@ impl Membership {
         }
     }
 
-    /// As the content of an entry of kind [`Config`](crate::EntryKind::Config).
+    /// Encodes the membership as the content of an entry of kind [`Config`](crate::EntryKind::Config).
     pub fn to_bytes(&self) -> Bytes {
         Writer::whole(self)
     }
 
-    /// The content of such an entry.
+    /// Decodes a membership from the content of a `Config` entry.
     ///
     /// # Errors
-    /// If it is none.
+    /// The bytes do not encode a membership.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, Malformed> {
         Reader::whole(bytes)
     }
@@ -197,42 +199,42 @@ impl Decode for Membership {
     }
 }
 
-/// The memberships along a log, whose slots may be filled in any order and filled anew (Paxos). In force is what the
-/// last slot brings that brings any, committed or not.
+/// The memberships along a log, whose slots may be filled in any order and filled anew (Paxos). The
+/// membership in force is that of the last slot which carries one, committed or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Memberships {
     /// The membership where the log begins.
     base: Membership,
-    /// The memberships that later entries bring, each from its index on.
+    /// The memberships that later entries carry, each in force from its index on.
     later: BTreeMap<Index, Membership>,
 }
 
 impl Memberships {
-    /// The memberships of a log without `Config` entries.
+    /// Creates the memberships of a log without `Config` entries.
     pub fn new(base: Membership) -> Self {
         Memberships { base, later: BTreeMap::new() }
     }
 
-    /// The one in force.
+    /// Returns the membership in force.
     pub fn current(&self) -> &Membership {
         self.later.last_key_value().map_or(&self.base, |(_, membership)| membership)
     }
 
-    /// The index of the entry that brought the one in force; 0 if the log holds none.
+    /// Returns the index of the entry that carries the membership in force; 0 if the log holds no such entry.
     pub fn since(&self) -> Index {
         self.later.last_key_value().map_or(Index(0), |(index, _)| *index)
     }
 
-    /// Returns true if `node` votes in the membership at `index` or in a later one: one that may still be in force
-    /// elsewhere.
+    /// Returns true if `node` votes in the membership at `index` or in a later one: one that may still be in
+    /// force elsewhere.
     pub fn has_voter_since(&self, index: Index, node: NodeId) -> bool {
         let at = self.later.range(..=index).next_back().map_or(&self.base, |(_, membership)| membership);
         let mut later = self.later.range(index.next()..);
         at.is_voter(node) || later.any(|(_, membership)| membership.is_voter(node))
     }
 
-    /// The one that would be in force if slots held these entries instead of what they hold, and the index of the entry
-    /// that brings it; 0 if none does.
+    /// Returns the membership that would be in force if these entries replaced the contents of their slots,
+    /// and the index of the entry that carries it; 0 if none does.
     pub fn with(&self, entries: &BTreeMap<Index, Entry>) -> (Membership, Index) {
         let new = entries.iter().rev().find_map(|(index, entry)| Some((*index, entry.membership()?)));
         let old = self.later.iter().rev().find(|(index, _)| !entries.contains_key(index));
@@ -244,7 +246,7 @@ impl Memberships {
         }
     }
 
-    /// A slot holds this entry now. Returns true if that changed a membership.
+    /// Records that a slot now holds this entry. Returns true if that changed a membership.
     pub fn put(&mut self, entry: &Entry) -> bool {
         match entry.membership() {
             Some(membership) => self.later.insert(entry.id.index, membership.clone()) != Some(membership),
@@ -253,12 +255,13 @@ impl Memberships {
         }
     }
 
-    /// The entries from `index` on are gone.
+    /// Drops the memberships of the entries from `index` on.
     pub fn truncate_from(&mut self, index: Index) {
         self.later.split_off(&index);
     }
 
-    /// The log now begins after `index`; what was committed up to there brought what holds there.
+    /// Records that the log now begins after `index`. The last membership committed up to there becomes the
+    /// base.
     pub fn purge(&mut self, index: Index) {
         let later = self.later.split_off(&index.next());
         if let Some((_, membership)) = core::mem::replace(&mut self.later, later).pop_last() {
@@ -266,7 +269,7 @@ impl Memberships {
         }
     }
 
-    /// The log now begins after `index`, where `base` is in force; later entries stay.
+    /// Records that the log now begins after `index`, where `base` is in force; later entries stay.
     pub fn install(&mut self, index: Index, base: Membership) {
         self.later = self.later.split_off(&index.next());
         self.base = base;
@@ -296,7 +299,8 @@ mod tests {
         assert_eq!(Membership::from_bytes(joint.to_bytes()), Ok(joint));
     }
 
-    /// Every election quorum intersects every write quorum, also across a change of the membership and of the quorums.
+    /// Every election quorum intersects every write quorum, also across a change of the membership and of the
+    /// quorums.
     #[test]
     fn election_quorums_intersect_write_quorums() {
         let group = nodes(&[1, 2, 3, 4, 5]);
@@ -352,7 +356,7 @@ mod tests {
         assert!(
             !members.has_voter_since(Index(6), NodeId(1)) && members.has_voter_since(Index(4), NodeId(1))
         );
-        // Slot 9 comes to hold something else.
+        // Slot 9 is overwritten with another entry.
         assert!(members.put(&entry(9, None)));
         assert_eq!((members.current(), members.since()), (&of(2), Index(5)));
         members.purge(Index(5));

@@ -1,5 +1,6 @@
-//! Every core's state of its own node, whether it leads or not: the election timer, the numbers of its writes, the
-//! state it last announced to its host, and the reads and proposals it has passed on to the leader.
+//! Every core's state of its own node, whether it leads or not: the election timer, the numbers of its
+//! writes, the state it last announced to its host, and the reads and proposals it has passed on to the
+//! leader.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -34,7 +35,7 @@ pub struct Node {
     pub unreachable: bool,
     /// This voter's promise to a leader that reads by lease.
     pub lease: VoterLease,
-    /// The last write requested.
+    /// The number of the last write requested.
     pub seq: Seq,
     /// The last write of [`WriteOp::Meta`]; messages that depend on a vote or promise wait for it.
     pub meta_seq: Seq,
@@ -50,8 +51,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// A follower in `round` that has applied everything up to `commit`. `first_read_token` and `lease` are the
-    /// protocol's rules for [`FollowerReads`] and [`VoterLease`].
+    /// Creates a follower in `round` that has applied everything up to `commit`. `first_read_token` and
+    /// `lease` are the protocol's rules for [`FollowerReads`] and [`VoterLease`].
     pub fn new(
         config: Config,
         mut random: Random,
@@ -114,7 +115,7 @@ impl Node {
 
 /// Writes.
 impl Node {
-    /// Returns the number of the write.
+    /// Requests a write from the host, and returns its number.
     pub fn write<M>(&mut self, ops: Vec<WriteOp>, out: &mut Effects<M>) -> Seq {
         self.seq.0 += 1;
         out.push(Effect::Write { seq: self.seq, ops });
@@ -125,7 +126,7 @@ impl Node {
         self.meta_seq = self.write(vec![WriteOp::Meta { promised, joined }], out);
     }
 
-    /// To be called before the first step.
+    /// Requests the writes that recovery requires. Must be called before the first step.
     pub fn write_recovery<M>(&mut self, out: &mut Effects<M>) {
         if !self.recovery.is_empty() {
             let ops = core::mem::take(&mut self.recovery);
@@ -138,7 +139,7 @@ impl Node {
         self.durable >= self.meta_seq
     }
 
-    /// How many writes were requested between the last durable one and `seq`.
+    /// Returns how many writes were requested between the last durable one and `seq`.
     pub fn writes_before(&self, seq: Seq) -> u64 {
         seq.0.saturating_sub(self.durable.0)
     }
@@ -164,8 +165,8 @@ impl Node {
         self.restart_timer(draw);
     }
 
-    /// Returns true if a follower must campaign. A campaign begins with a vote for oneself, which a promise to a leader
-    /// forbids like any other.
+    /// Returns true if a follower must campaign. A campaign begins with a vote for oneself, which a promise
+    /// to a leader forbids like any other.
     pub fn is_election_due(&self) -> bool {
         self.elapsed >= self.timeout && !self.lease.forbids(self.id())
     }
@@ -175,21 +176,21 @@ impl Node {
         self.elapsed < self.config.election_ticks && !self.unreachable
     }
 
-    /// Returns true if a campaign of `candidate` would only disturb a leader that is heard, or is forbidden by its
-    /// lease.
+    /// Returns true if a campaign of `candidate` would only disturb a leader that is heard, or is forbidden
+    /// by its lease.
     pub fn rejects_campaign(&self, candidate: NodeId) -> bool {
         self.has_recent_leader() && self.leader.is_some_and(|leader| leader != candidate)
             || self.lease.forbids(candidate)
     }
 
-    /// The connection to `peer` was lost, or made.
+    /// Brings the next campaign forward when the connection to `peer` is lost or established.
     ///
-    /// If `peer` led, its process may have ended, which this reveals at once while silence reveals it only after a timeout:
-    /// unless the leader is heard within two heartbeats, campaign. PreVote makes that harmless where only the connection is
-    /// gone, for voters that hear the leader refuse.
+    /// If `peer` was the leader, its process may have ended. A lost connection shows that at once, silence
+    /// only after a timeout. So the node campaigns unless it hears the leader within two heartbeats. PreVote
+    /// makes that harmless where only the connection is gone, because voters that hear the leader refuse.
     ///
-    /// A node that has just started waits for nobody either, once it is connected. If there is a leader, that one is
-    /// connected, too, and is heard first.
+    /// A node that has just started does not wait for its timeout either, once it is connected. If there is a
+    /// leader, it is connected too, and is heard first.
     pub fn on_connection_lost(&mut self, peer: NodeId, membership: &Membership) {
         if self.leader == Some(peer) && !self.unreachable {
             self.unreachable = true;
@@ -199,22 +200,24 @@ impl Node {
         }
     }
 
-    /// To be called with every tick of a follower. A leader that was silent for the shortest election timeout has lost the
-    /// protection of its voters, so there is nothing more to wait for.
+    /// Brings the next campaign forward once the leader has been silent for the shortest election timeout:
+    /// its voters no longer refuse other candidates, so there is no reason to wait. A follower calls this on
+    /// every tick.
     pub fn on_silence(&mut self, membership: &Membership) {
         if self.leader.is_some() && self.elapsed == self.config.election_ticks {
             self.campaign_in_turn(self.half_heartbeat(), membership);
         }
     }
 
-    /// The time in which all voters notice what one of them has noticed.
+    /// Returns the ticks within which all voters notice an event that one of them has noticed.
     fn half_heartbeat(&self) -> u32 {
         self.config.heartbeat_ticks.div_ceil(2)
     }
 
-    /// Campaigns `after` so many ticks at the latest, unless other voters come first: all notice at the same moment, so they
-    /// take turns, a heartbeat apart, instead of drawing timeouts. Two campaigns at once split the votes, and the second
-    /// draw costs more than all this gains.
+    /// Schedules a campaign in at most `after` ticks, plus a heartbeat interval for each voter whose turn
+    /// comes first. All voters notice a failure at the same moment, so they take turns instead of drawing
+    /// random timeouts. Two campaigns at once split the votes, and the second draw costs more time than
+    /// campaigning early saves.
     fn campaign_in_turn(&mut self, after: u32, membership: &Membership) {
         let (own, leader) = (self.id(), self.leader);
         let voters = membership.other_voters(own);
@@ -224,8 +227,8 @@ impl Node {
     }
 }
 
-/// Proposals on their way to the leader; see [`forward`](crate::forward). `stamp` is the term, ballot or epoch that the
-/// protocol's messages carry, and `round` its number.
+/// Proposals on their way to the leader; see [`forward`](crate::forward). `stamp` is the term, ballot or
+/// epoch that the protocol's messages carry, and `round` its number.
 impl Node {
     /// Sends proposals to the leader, or drops them if none is known.
     pub fn forward<S, M: From<(S, ClientMessage)>>(
@@ -243,8 +246,8 @@ impl Node {
         }
     }
 
-    /// A message about forwarded proposals has arrived. `can_take` is `None` if this node does not lead, and false if it
-    /// takes nothing now. Returns the proposals that are to be proposed now.
+    /// Handles a message about forwarded proposals. `can_take` is `None` if this node does not lead, and
+    /// false if it takes no proposals now. Returns the proposals that are to be proposed now.
     pub fn receive_forwarding<S, M: From<(S, ClientMessage)>>(
         &mut self,
         stamp: S,
@@ -265,7 +268,8 @@ impl Node {
         }
     }
 
-    /// To be called with every tick: sends again what may be lost, and acknowledges what was taken.
+    /// Resends forwarded proposals that may be lost, and acknowledges those that were taken. Must be called
+    /// on every tick.
     pub fn tick_forwards<S: Copy, M: From<(S, ClientMessage)>>(
         &mut self,
         (stamp, round): (S, u64),
@@ -280,7 +284,7 @@ impl Node {
         }
     }
 
-    /// The connection to `peer` was lost, or made again.
+    /// Resends forwarded proposals after the connection to `peer` was lost or re-established.
     pub fn resend_forwards<S: Copy, M: From<(S, ClientMessage)>>(
         &self,
         stamp: S,
@@ -298,7 +302,7 @@ fn send<S, M: From<(S, ClientMessage)>>(to: NodeId, message: (S, ClientMessage))
 
 /// Reads at a node that does not lead.
 impl Node {
-    /// Asks the leader for the index of a read; the read fails if none is known.
+    /// Asks the leader for the index of a read; the read fails if no leader is known.
     pub fn ask_read_index<S, M: From<(S, ClientMessage)>>(
         &mut self,
         stamp: S,
@@ -310,7 +314,7 @@ impl Node {
         out.push(Effect::Send { to: leader, message: (stamp, message).into(), after: Seq(0) });
     }
 
-    /// A leader's answer to a read of `node`, which may be itself.
+    /// Answers, as the leader, a read of `node`, which may be the leader itself.
     pub fn answer_read<S, M: From<(S, ClientMessage)>>(
         &self,
         stamp: S,
@@ -326,8 +330,9 @@ impl Node {
     }
 }
 
-/// The state that decides a node's further course, except chance, so that an exhaustive search recognises a state. Of writes only
-/// those under way matter, and how many they are: their numbers count what has been.
+/// Hashes the state that determines a node's future behaviour, randomness apart, so that an exhaustive search
+/// recognises a state. Only the writes in progress and their count matter: their absolute numbers only count
+/// past writes.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.commit, self.leader, self.elapsed, self.timeout, self.unreachable, &self.lease).hash(state);

@@ -1,8 +1,9 @@
 //! Messages that wait for a write.
 //!
-//! The one place where "durable before sent" is enforced: a host puts every [`Effect::Send`](crate::Effect::Send) in
-//! here and sends only what comes out. Messages to one receiver leave in the order they were put in, except that a
-//! message which waits for nothing may overtake others that wait.
+//! The one place where "durable before sent" is enforced: a host puts every
+//! [`Effect::Send`](crate::Effect::Send) in here and sends only what comes out. Messages to one receiver
+//! leave in the order they were put in, except that a message which waits for nothing may overtake others
+//! that wait.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -23,7 +24,7 @@ impl<M> Default for Outbox<M> {
 }
 
 impl<M> Outbox<M> {
-    /// Returns the message if its write is durable already.
+    /// Holds a message until the write `after` is durable, or returns it if that write is durable already.
     #[must_use = "a returned message must be sent now"]
     pub fn put(&mut self, to: NodeId, message: M, after: Seq) -> Option<(NodeId, M)> {
         if after <= self.durable {
@@ -33,13 +34,14 @@ impl<M> Outbox<M> {
         None
     }
 
-    /// Every write up to `seq` is durable. Returns the messages that waited for them.
+    /// Records that every write up to `seq` is durable. Returns the messages that waited for them.
     pub fn durable(&mut self, seq: Seq) -> Vec<(NodeId, M)> {
         assert!(seq >= self.durable, "durability is reported in order");
         self.durable = seq;
         let mut ready = Vec::new();
         let mut kept = VecDeque::new();
-        // A core's waits ascend, so this is a prefix in practice; nothing depends on it.
+        // A core's messages wait for ascending writes, so in practice the released ones are a prefix. Nothing
+        // depends on that.
         for (after, to, message) in self.waiting.drain(..) {
             match after <= seq {
                 true => ready.push((to, message)),

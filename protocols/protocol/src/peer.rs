@@ -1,29 +1,30 @@
-//! How far a peer's log has come, as its leader knows it, and what may be sent to it now.
+//! A peer's replication progress, as its leader knows it, and what may be sent to it now.
 //!
-//! A peer is *probed* with one message at a time until it is known where its log agrees with the leader's, then
-//! *replicated* to with several in flight, or brought up by a *snapshot* when what it needs is gone
-//! (the three states, and their names, are those of etcd's raft).
+//! A peer is *probed* with one message at a time until it is known where its log agrees with the leader's,
+//! then *replicated* to with several in flight, or sent a *snapshot* when the entries that it needs are
+//! compacted (the three states, and their names, are those of etcd's raft).
 //!
 //! # Batching on completion
 //!
-//! While a message is in flight to a replicating peer, what is proposed meanwhile waits and goes out as one
-//! message when the answer arrives; a second message is only put in flight when it is full. Measured, this
-//! beats a wide window wherever a round trip costs no more than an fsync (docs/raft.md), and when the link
-//! is long the full messages widen the window by themselves.
+//! While a message is in flight to a replicating peer, new proposals wait and go out as one message when the
+//! answer arrives; a second message is only put in flight when it is full. Measured, this beats a wide window
+//! wherever a round trip costs no more than an fsync (docs/raft.md), and when the link is long the full
+//! messages widen the window by themselves.
 //!
 //! # Invariants
 //!
 //! 1. `matched < next`.
-//! 2. `matched` never goes back within one leadership, except for a peer that reports that its disk has lost what it
-//!    had acknowledged.
+//! 2. `matched` never goes back within one leadership, except for a peer that reports that its disk has lost
+//!    what it had acknowledged.
 
 use alloc::collections::VecDeque;
 
 use crate::contract::{Effect, Effects};
 use crate::ids::{Index, NodeId};
 
-/// Heartbeat intervals without acknowledgement of what is in flight before it is taken to be lost, if the
-/// peer is heard otherwise. Intervals, and not heartbeats: rounds of reads send as many of those as they like.
+/// Heartbeat intervals without an acknowledgement after which the messages in flight count as lost, if the
+/// peer is otherwise heard. It counts intervals and not heartbeats, because read rounds may send any number
+/// of heartbeats.
 pub const STALLED_HEARTBEATS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -34,7 +35,7 @@ pub enum ProgressState {
     Replicate,
     /// Waiting for a snapshot to be made, sent and installed.
     Snapshot {
-        /// The last index it covers; `None` while it is being made.
+        /// The last index that the snapshot covers; `None` while it is being made.
         at: Option<Index>,
     },
 }
@@ -42,32 +43,32 @@ pub enum ProgressState {
 /// A peer, with `extra` for what a protocol adds.
 #[derive(Clone, Debug, Hash)]
 pub struct Peer<X = ()> {
-    /// Its log agrees with the leader's up to here, durably.
+    /// The peer's log durably agrees with the leader's up to this index.
     pub matched: Index,
     /// The next entry to send.
     pub next: Index,
     pub state: ProgressState,
-    /// It has been heard since the last CheckQuorum.
+    /// The leader has heard from the peer since the last CheckQuorum.
     pub active: bool,
-    /// The latest round of heartbeats it has confirmed.
+    /// The latest round of heartbeats that the peer has confirmed.
     pub round: u64,
     /// Last index of each message in flight.
     inflight: VecDeque<Index>,
-    /// Its [`Config::priority`](crate::Config::priority), once it has reported it.
+    /// The peer's [`Config::priority`](crate::Config::priority), once it has reported it.
     pub priority: u8,
-    /// `matched` counts towards quorums. Only Zab has peers of which it does not.
+    /// Whether `matched` counts towards quorums. Only Zab has peers for which it does not.
     pub counts: bool,
-    /// The last commit index sent to it.
+    /// The last commit index sent to the peer.
     told_commit: Index,
     /// Heartbeat intervals since something in flight was last acknowledged.
     pub stalled: u32,
-    /// The snapshot it waits for has been delivered whole.
+    /// The snapshot that the peer waits for has been delivered whole.
     snapshot_delivered: bool,
     pub extra: X,
 }
 
 impl<X: Default> Peer<X> {
-    /// A peer of which nothing is known except that the leader's log ends before `next`.
+    /// Creates a peer of which nothing is known except that the leader's log ends before `next`.
     pub fn new(next: Index) -> Self {
         Peer {
             matched: Index(0),
@@ -99,7 +100,7 @@ impl<X> Peer<X> {
         matches!(self.state, ProgressState::Snapshot { .. })
     }
 
-    /// Returns true if a message with entries may go out; `full` if it would be as large as they get.
+    /// Returns true if a message with entries may go out; `full` means that it would have the maximum size.
     pub fn may_send(&self, full: bool, max_inflight: usize) -> bool {
         match self.state {
             ProgressState::Probe { paused } => !paused,
@@ -110,7 +111,7 @@ impl<X> Peer<X> {
         }
     }
 
-    /// A message whose last entry is `last` (or with none: the entry before `next`) went out.
+    /// Records that a message was sent. `last` is its last entry, or the entry before `next` if it has none.
     pub fn sent(&mut self, last: Index) {
         match &mut self.state {
             ProgressState::Probe { paused } => *paused = true,
@@ -122,9 +123,9 @@ impl<X> Peer<X> {
         }
     }
 
-    /// Decides on the next message, where `count` entries from `next` on fit and are as many as fit if `full`. Returns
-    /// the last entry to send (if it is the one before `next`, the message only carries `commit`), and whether another
-    /// message may follow; `None` if there is nothing to send now.
+    /// Decides on the next message. `count` entries from `next` on fit in it, and `full` means that they fill
+    /// it. Returns the last entry to send (if it is the one before `next`, the message only carries
+    /// `commit`), and whether another message may follow; `None` if there is nothing to send now.
     pub fn next_append(
         &mut self,
         (count, full): (usize, bool),
@@ -143,14 +144,15 @@ impl<X> Peer<X> {
         Some((upto, send_entries && !probing))
     }
 
-    /// The commit index to put into a heartbeat: as far as the peer's log is known to agree.
+    /// Returns the commit index to put into a heartbeat, which goes only as far as the peer's log is known to
+    /// agree.
     pub fn heartbeat_commit(&mut self, commit: Index) -> Index {
         let commit = commit.min(self.matched);
         self.told_commit = self.told_commit.max(commit);
         commit
     }
 
-    /// The peer's log agrees up to `index`. Returns true if `matched` advanced.
+    /// Records that the peer's log agrees up to `index`. Returns true if `matched` advanced.
     pub fn acknowledged(&mut self, index: Index) -> bool {
         let advanced = index > self.matched;
         self.matched = self.matched.max(index);
@@ -166,13 +168,13 @@ impl<X> Peer<X> {
         advanced
     }
 
-    /// The peer does not have the entry before `rejected.next()`; the logs may agree at `hint`. Returns false if that
-    /// was known already.
+    /// Records that the peer does not have the entry at `rejected`, and that the logs may agree at `hint`.
+    /// Returns false if that was known already.
     pub fn rejected(&mut self, rejected: Index, hint: Index) -> bool {
         let stale = match self.state {
             ProgressState::Replicate => rejected <= self.matched,
-            // What was acknowledged as durable is not asked for again: a peer that lacks it has lost its
-            // disk, and sending it probe after probe would not bring that back.
+            // Entries that were acknowledged as durable are not probed for again: a peer that lacks them has
+            // lost its disk, and repeated probes would not restore it.
             ProgressState::Probe { .. } => rejected.next() != self.next || rejected <= self.matched,
             ProgressState::Snapshot { .. } => true,
         };
@@ -182,7 +184,8 @@ impl<X> Peer<X> {
         !stale
     }
 
-    /// The peer's disk has lost entries: its log agrees up to `index` at most. Returns true if `matched` went back.
+    /// Records that the peer's disk has lost entries, so that its log agrees up to `index` at most. Returns
+    /// true if `matched` went back.
     pub fn lost(&mut self, index: Index) -> bool {
         let went_back = index < self.matched;
         if went_back {
@@ -201,16 +204,16 @@ impl<X> Peer<X> {
         }
     }
 
-    /// Returns true if what is unanswered is to be taken for lost: a probe after one heartbeat interval, the rest after
-    /// several.
+    /// Returns true if the unanswered messages count as lost: a probe after one heartbeat interval, other
+    /// messages after several.
     pub fn is_stalled(&self) -> bool {
         let intervals = if self.is_probing() { 1 } else { STALLED_HEARTBEATS };
         self.awaits_answer() && self.stalled >= intervals
     }
 
-    /// What was in flight may be lost: ask again. A probe is repeated where it was, for nothing has been
-    /// learned that would move it; a stream starts again from what is known; a snapshot may have arrived
-    /// though its acknowledgement did not, which a probe behind it will show.
+    /// Probes the peer again, because the messages in flight may be lost. A probe is repeated at the same
+    /// index, because nothing new is known. Replication restarts after the last matched entry. A snapshot may
+    /// have arrived although its acknowledgement did not, which a probe just after it will show.
     pub fn probe(&mut self) {
         match self.state {
             ProgressState::Probe { .. } => self.state = ProgressState::Probe { paused: false },
@@ -236,8 +239,8 @@ impl<X> Peer<X> {
 
 /// Snapshots.
 impl<X> Peer<X> {
-    /// The peer needs entries that are gone: ask the host for a snapshot, unless the peer is not heard, for making one
-    /// is work.
+    /// Asks the host for a snapshot for a peer that needs compacted entries. Does not ask for a peer that is
+    /// not heard, because a snapshot is expensive to make.
     pub fn request_snapshot<M>(&mut self, id: NodeId, out: &mut Effects<M>) {
         if self.active && !self.awaits_snapshot() {
             self.inflight.clear();
@@ -247,7 +250,8 @@ impl<X> Peer<X> {
         }
     }
 
-    /// The snapshot is made, and covers everything up to `index`. Returns false if it is no longer needed.
+    /// Records that the snapshot is ready and covers everything up to `index`. Returns false if it is no
+    /// longer needed.
     pub fn snapshot_ready(&mut self, index: Index) -> bool {
         let needed = self.awaits_snapshot();
         if needed {
@@ -257,8 +261,9 @@ impl<X> Peer<X> {
         needed
     }
 
-    /// The snapshot was delivered, or could not be. One that was stays in flight until it is acknowledged or given up
-    /// as stalled; one that was not is started again when the peer is next heard, not at once.
+    /// Records whether the snapshot was delivered. A delivered snapshot stays in flight until it is
+    /// acknowledged or given up as stalled. A failed one is started again when the peer is next heard, not at
+    /// once.
     pub fn snapshot_sent(&mut self, delivered: bool) {
         self.snapshot_delivered = delivered;
         if !delivered {
@@ -320,7 +325,7 @@ mod tests {
         assert_eq!((peer.state, peer.next), (ProgressState::Probe { paused: true }, Index(1)));
     }
 
-    /// A peer whose disk was lost rejects what it once acknowledged: no storm of probes.
+    /// A peer whose disk was lost rejects what it once acknowledged: this must not cause a storm of probes.
     #[test]
     fn what_was_acknowledged_is_not_probed_for_again() {
         let mut peer = Peer::<()>::new(Index(1));

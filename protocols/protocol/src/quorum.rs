@@ -1,5 +1,5 @@
-//! Quorums of one configuration. A core uses [`Membership`](crate::Membership), which has two configurations while it
-//! changes.
+//! Quorums of one configuration. A core uses [`Membership`](crate::Membership), which has two configurations
+//! while it changes.
 
 use alloc::vec::Vec;
 
@@ -28,7 +28,7 @@ impl Voters {
         self.0.is_empty()
     }
 
-    /// The size of a majority.
+    /// Returns the size of a majority.
     pub fn quorum(&self) -> usize {
         self.0.len() / 2 + 1
     }
@@ -38,7 +38,7 @@ impl Voters {
         self.has_at_least(self.quorum(), holds)
     }
 
-    /// How many voters choose a value, if `write` is configured (0: a majority); at most all of them.
+    /// Returns how many voters choose a value if `write` is configured (0: a majority), at most all of them.
     pub fn write_quorum(&self, write: u32) -> usize {
         match write {
             0 => self.quorum(),
@@ -46,8 +46,9 @@ impl Voters {
         }
     }
 
-    /// How many voters elect a leader, so that they intersect every write quorum (Howard, Malkhi and Spiegelman,
-    /// "Flexible Paxos", 2016: two election quorums need not intersect). A majority if `write` is 0.
+    /// Returns how many voters elect a leader, so that they intersect every write quorum (Howard, Malkhi and
+    /// Spiegelman, "Flexible Paxos", 2016: two election quorums need not intersect). A majority if `write`
+    /// is 0.
     pub fn election_quorum(&self, write: u32) -> usize {
         match write {
             0 => self.quorum(),
@@ -60,7 +61,7 @@ impl Voters {
         self.0.iter().filter(|&&node| holds(node)).count() >= count
     }
 
-    /// The largest value that a majority has reached; `None` without voters.
+    /// Returns the largest value that a majority has reached; `None` without voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {
         let mut values: Vec<T> = self.0.iter().map(|&node| value(node)).collect();
         values.sort_unstable();
@@ -74,7 +75,7 @@ mod tests {
     use super::*;
     use crate::random::Random;
 
-    /// The obvious definition, against the clever one.
+    /// Compares the implementation with the naive definition.
     #[test]
     fn reached_is_what_a_quorum_has() {
         let mut random = Random::new(3);

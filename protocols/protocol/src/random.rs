@@ -7,12 +7,12 @@
 pub struct Random(u64);
 
 impl Random {
-    /// The source for a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Random(seed)
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 bits.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -21,22 +21,23 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number in `0..n`; `n` must not be 0.
+    /// Returns a number in `0..n`; `n` must not be 0.
     pub fn below(&mut self, n: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(n)) >> 64) as u64
     }
 
-    /// A number in `low..high`.
+    /// Returns a number in `low..high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low)
     }
 
-    /// True with probability `percent` in a hundred.
+    /// Returns true with a probability of `percent` in a hundred.
     pub fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// An independent generator for a part of the work, so that parts do not affect each other's numbers.
+    /// Returns an independent generator for a part of the work, so that parts do not affect each other's
+    /// numbers.
     pub fn fork(&mut self) -> Random {
         Random(self.next_u64())
     }

@@ -1,12 +1,12 @@
 //! Linearizable reads without writing to the log (ReadIndex; Raft §8; Ongaro's dissertation §6.4).
 //!
-//! A leader records its commit index, confirms by a round of heartbeats that it still leads, and may then serve
-//! every read that arrived before the round began, once its state machine has applied up to the recorded index.
-//! The leader numbers the rounds, and one is in flight at a time: reads that arrive meanwhile share the
-//! next. A follower asks its leader for the index and serves the read itself.
+//! A leader records its commit index, confirms by a round of heartbeats that it still leads, and may then
+//! serve every read that arrived before the round began, once its state machine has applied up to the
+//! recorded index. The leader numbers the rounds, and one is in flight at a time: reads that arrive meanwhile
+//! share the next. A follower asks its leader for the index and serves the read itself.
 //!
-//! A follower identifies its requests by a token, counted from a random start in each life: a reply to a
-//! request of an earlier life must not answer a later one (etcd issue 20418 is about such a mix-up).
+//! A follower identifies its requests by a token, counted from a random start in each incarnation: a reply to
+//! a request of an earlier incarnation must not answer a later one (etcd issue 20418 is about such a mix-up).
 //!
 //! The protocols decide when a round may begin.
 
@@ -16,15 +16,15 @@ use alloc::vec::Vec;
 use crate::contract::{Effect, Effects};
 use crate::ids::{Index, NodeId, ReadId};
 
-/// Reads waiting at a leader, at most. Further ones fail, and their hosts retry.
+/// The maximum number of reads that wait at a leader. Further ones fail, and their hosts retry.
 const MAX_WAITING: usize = 4096;
 
-/// A read: the member that requested it, and its token there.
+/// A read: the node that requested it, and its token there.
 pub type PendingRead = (NodeId, u64);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct LeaderReads {
-    /// Arrived since the last round began.
+    /// The reads that have arrived since the last round began.
     waiting: Vec<PendingRead>,
     /// Rounds begun so far.
     round: u64,
@@ -34,13 +34,13 @@ pub struct LeaderReads {
 #[derive(Clone, Debug, Hash)]
 struct Round {
     number: u64,
-    /// The commit index when it began.
+    /// The commit index when the round began.
     index: Index,
     reads: Vec<PendingRead>,
 }
 
 impl LeaderReads {
-    /// The number of the last round.
+    /// Returns the number of the last round.
     pub fn round(&self) -> u64 {
         self.round
     }
@@ -60,7 +60,8 @@ impl LeaderReads {
         has_room
     }
 
-    /// Begins a round with everything up to `commit` committed. Returns false if no reads wait or one is in flight.
+    /// Begins a round with everything up to `commit` committed. Returns false if no reads wait or a round is
+    /// in flight.
     pub fn begin(&mut self, commit: Index) -> bool {
         let begins = !self.waiting.is_empty() && self.in_flight.is_none();
         if begins {
@@ -71,17 +72,17 @@ impl LeaderReads {
         begins
     }
 
-    /// The number of the round in flight.
+    /// Returns the number of the round in flight.
     pub fn in_flight(&self) -> Option<u64> {
         self.in_flight.as_ref().map(|round| round.number)
     }
 
-    /// The index and the reads of the round in flight, which is confirmed.
+    /// Takes the index and the reads of the round in flight, once it is confirmed.
     pub fn take_in_flight(&mut self) -> Option<(Index, Vec<PendingRead>)> {
         self.in_flight.take().map(|round| (round.index, round.reads))
     }
 
-    /// Drops all reads. Those of `own` fail; other members will retry theirs.
+    /// Drops all reads. Those of `own` fail; other nodes will retry theirs.
     pub fn fail_all<M>(&mut self, own: NodeId, out: &mut Effects<M>) {
         let in_flight = self.in_flight.take().map(|round| round.reads).unwrap_or_default();
         let all = in_flight.into_iter().chain(core::mem::take(&mut self.waiting));
@@ -93,30 +94,30 @@ impl LeaderReads {
 #[derive(Clone, Debug, Hash)]
 pub struct FollowerReads {
     next_token: u64,
-    /// Token → read, and the ticks it has waited.
+    /// Each read and the ticks that it has waited, by token.
     asked: BTreeMap<u64, (ReadId, u32)>,
 }
 
 impl FollowerReads {
-    /// The first token comes after `first_token`.
+    /// Starts without reads. The first token comes after `first_token`.
     pub fn new(first_token: u64) -> Self {
         FollowerReads { next_token: first_token, asked: BTreeMap::new() }
     }
 
-    /// Returns the token of the request to send.
+    /// Registers a read, and returns the token of the request to send.
     pub fn ask(&mut self, id: ReadId) -> u64 {
         self.next_token = self.next_token.wrapping_add(1);
         self.asked.insert(self.next_token, (id, 0));
         self.next_token
     }
 
-    /// The leader has answered: the read, if it still waits, may be served from `index` on.
+    /// Handles the leader's answer: the read, if it still waits, may be served from `index` on.
     pub fn answered<M>(&mut self, token: u64, index: Index, out: &mut Effects<M>) {
         let read = self.asked.remove(&token);
         out.extend(read.map(|(id, _)| Effect::ReadReady { id, index }));
     }
 
-    /// Reads that have waited for `limit` ticks fail.
+    /// Advances time by one tick, and fails the reads that have waited for `limit` ticks.
     pub fn tick<M>(&mut self, limit: u32, out: &mut Effects<M>) {
         self.asked.retain(|_, (id, waited)| {
             *waited += 1;
@@ -138,7 +139,7 @@ mod tests {
 
     use super::*;
 
-    /// The effects of an operation: the reads that failed (`None`), and those that may be served.
+    /// Returns the effects of an operation: the reads that failed (`None`), and those that may be served.
     fn effects(act: impl FnOnce(&mut Effects<()>)) -> Vec<(u64, Option<u64>)> {
         let mut out = Effects::new();
         act(&mut out);

@@ -1,9 +1,9 @@
-//! A dense run of entries that knows the size of any stretch of it.
+//! A dense run of entries that knows the size of any range of them.
 //!
 //! # Invariant
 //!
-//! `ends[i]` is the size of everything that was ever pushed up to the entry at position i and not cut off again, so
-//! that the size of any stretch is a subtraction.
+//! `ends[i]` is the size of everything that was ever pushed up to the entry at position i and not truncated
+//! again, so that the size of any range is a subtraction.
 
 use alloc::collections::VecDeque;
 
@@ -16,7 +16,7 @@ const ENTRY_OVERHEAD_BYTES: u64 = 29;
 pub struct Run {
     entries: VecDeque<Entry>,
     ends: VecDeque<u64>,
-    /// Where the first entry's bytes begin.
+    /// The offset at which the first entry's bytes begin.
     start: u64,
 }
 
@@ -25,7 +25,7 @@ impl Run {
         &self.entries
     }
 
-    /// The size of an entry in a message, in bytes.
+    /// Returns the size of an entry in a message, in bytes.
     pub fn size(entry: &Entry) -> u64 {
         entry.data.len() as u64 + ENTRY_OVERHEAD_BYTES
     }
@@ -47,8 +47,8 @@ impl Run {
         }
     }
 
-    /// How many entries from position `at` on fit in one message of `max_bytes` (one always does), and whether they
-    /// fill it.
+    /// Returns how many entries from position `at` on fit in one message of `max_bytes` (one always does),
+    /// and whether they fill it.
     pub fn batch(&self, at: usize, max_bytes: usize) -> (usize, bool) {
         if at >= self.ends.len() {
             return (0, false);
@@ -93,7 +93,8 @@ mod tests {
         Entry { id: LogId::default(), kind: EntryKind::Command, data }
     }
 
-    /// The obvious definition, against the clever one, through pushes, replacements, cuts and purges.
+    /// Compares the implementation with the naive definition, across pushes, replacements, truncations and
+    /// purges.
     #[test]
     fn a_batch_is_what_fits() {
         let mut random = Random::new(5);

@@ -1,13 +1,13 @@
 //! Leadership transfer (Ongaro's dissertation §3.10, which works for the leader of any protocol).
 //!
-//! The leader takes no more proposals, brings the target up to its last entry, and then asks it, once, to campaign
-//! (TimeoutNow). If no other node leads within an election timeout, the leader goes on as before.
+//! The leader takes no more proposals, brings the target up to its last entry, and then asks it, once, to
+//! campaign (TimeoutNow). If no other node leads within an election timeout, the leader goes on as before.
 //!
 //! During a transfer the leader reports to its host that no leader is known: proposals and reads wait as
 //! they do between leaderships, and go on when a leader is known again.
 //!
-//! A leader transfers its leadership by itself to a voter of higher priority that has caught up, at most once in an
-//! election timeout.
+//! A leader transfers its leadership by itself to a voter of higher priority that has caught up, at most once
+//! in an election timeout.
 
 use crate::ids::NodeId;
 
@@ -32,8 +32,8 @@ impl Transfer {
         self.0.as_ref().is_some_and(|transfer| transfer.to == node)
     }
 
-    /// Begins a transfer to `to`, replacing one to another target. Returns false if it is active already; otherwise the
-    /// target must be brought up to date.
+    /// Begins a transfer to `to`, replacing one to another target. Returns false if it is active already;
+    /// otherwise the target must be brought up to date.
     #[must_use]
     pub fn begin(&mut self, to: NodeId) -> bool {
         let is_new = !self.is_to(to);
@@ -47,7 +47,7 @@ impl Transfer {
         self.0 = None;
     }
 
-    /// The target, once, when it is up to date: it must be asked to campaign now.
+    /// Returns the target, only once, when it is up to date: it must be asked to campaign now.
     #[must_use]
     pub fn take_ready_target(&mut self, is_up_to_date: impl FnOnce(NodeId) -> bool) -> Option<NodeId> {
         let transfer = self.0.as_mut().filter(|transfer| !transfer.sent && is_up_to_date(transfer.to))?;
@@ -55,7 +55,7 @@ impl Transfer {
         Some(transfer.to)
     }
 
-    /// After `election_ticks` the transfer is aborted.
+    /// Advances time by one tick, and aborts the transfer after `election_ticks`.
     pub fn tick(&mut self, election_ticks: u32) {
         if let Some(transfer) = &mut self.0 {
             transfer.ticks += 1;

@@ -51,7 +51,7 @@ impl Decode for String {
     }
 }
 
-/// An owner or a reference is encoded as its target.
+/// Encodes a smart pointer or a reference as its target.
 macro_rules! deref {
     ($(impl[$($generics:tt)*] $Type:ty;)*) => {$(
         impl<$($generics)*> Encode for $Type {
@@ -118,7 +118,7 @@ impl<K: Decode + Ord, V: Decode> Decode for BTreeMap<K, V> {
     }
 }
 
-/// Sets and maps are read in one order only, so that each has one encoding only.
+/// Collects the items of a set or map. They must ascend, so that each set or map has exactly one encoding.
 fn ascending<T, C: FromIterator<T>>(items: Vec<T>, is_less: fn(&T, &T) -> bool) -> Result<C, Malformed> {
     match items.is_sorted_by(is_less) {
         true => Ok(items.into_iter().collect()),
