@@ -1,4 +1,4 @@
-//! The replica, and its gateway.
+//! The replica, and the dispatch of incoming messages.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -17,7 +17,7 @@ use crate::rules::{Paper, Rules};
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum RoleState {
     Follower,
-    /// Asks whether it could win, without having begun a term.
+    /// Asks whether it could win an election, without having begun a term.
     PreCandidate {
         granted: BTreeSet<NodeId>,
     },
@@ -27,7 +27,7 @@ pub(crate) enum RoleState {
     Leader(Box<Leadership>),
 }
 
-/// One Raft replica. See the crate's text for its invariants.
+/// One Raft replica. See the crate's documentation for its invariants.
 #[derive(Clone, Debug)]
 pub struct Raft<R: Rules = Paper> {
     pub(crate) node: Node,
@@ -40,7 +40,7 @@ pub struct Raft<R: Rules = Paper> {
     rules: PhantomData<R>,
 }
 
-/// The events' destination while a step runs.
+/// The list that collects the effects while a step runs.
 pub(crate) type Out<'a> = &'a mut Effects<Message>;
 
 impl<R: Rules> Consensus for Raft<R> {
@@ -148,22 +148,22 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Term and vote as they are made durable.
+    /// Returns the term and the vote in the form in which they are persisted.
     pub(crate) fn promised(&self) -> Ballot {
         Ballot { round: self.term.0, node: self.vote.unwrap_or(NodeId(0)) }
     }
 
-    /// Returns false if the disk has lost entries of this log, which exclude it from campaigns.
+    /// Returns false if the disk has lost entries of this log, which bars the node from campaigning.
     pub(crate) fn has_complete_log(&self) -> bool {
         !self.log.has_lost_entries() || !R::counts_lost_entries()
     }
 
-    /// The entry that candidates are compared with.
+    /// Returns the entry that candidates' logs are compared with.
     pub(crate) fn last_known_id(&self) -> LogId {
         if R::counts_lost_entries() { self.log.last_known_id() } else { self.log.last() }
     }
 
-    /// The gateway: a message's term is judged before its content (§5.1).
+    /// Handles a message, checking its term before its content (§5.1).
     fn receive(&mut self, from: NodeId, message: Message, out: Out) {
         if from == self.node.id() || from == NodeId(0) {
             return;
@@ -205,11 +205,11 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// A message of a later term: enter the term, unless it is a PreVote or comes from a candidate while a leader is
-    /// heard. Returns false if the message is to be ignored.
+    /// Enters the later term of a message, unless the message is a PreVote or comes from a candidate while a
+    /// leader is heard. Returns false if the message is to be ignored.
     fn enter_later_term(&mut self, term: Term, from: NodeId, body: &Body, out: Out) -> bool {
         match body {
-            // Asks about a term that has not begun.
+            // These messages are about a term that has not begun.
             Body::PreVote { .. } | Body::PreVoteReply { granted: true } => true,
             Body::Vote { transfer: false, .. } if self.node.rejects_campaign(from) => false,
             Body::Append { .. } | Body::Heartbeat { .. } | Body::Snapshot { .. } => {
@@ -229,9 +229,9 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// A message of an earlier term: its sender must learn that the term is over, or a leader cut off from
-    /// the votes would send for ever, and a candidate behind a partition could never catch up
-    /// (etcd issues 8243 and 8501).
+    /// Answers a message of an earlier term. Its sender must learn that the term is over, or a leader cut off
+    /// from the votes would send for ever, and a candidate behind a partition could never catch up (etcd
+    /// issues 8243 and 8501).
     fn answer_stale(&mut self, from: NodeId, body: &Body, out: Out) {
         let reply = match body {
             Body::Append { .. } | Body::Heartbeat { .. } | Body::Snapshot { .. } => Body::Stale,
@@ -253,7 +253,8 @@ impl<R: Rules> Raft<R> {
     }
 }
 
-/// The state that decides a replica's further course, except chance, so that an exhaustive search recognises a state.
+/// Hashes the state that determines a replica's future behaviour, randomness apart, so that an exhaustive
+/// search recognises a state.
 impl<R: Rules> core::hash::Hash for Raft<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.term, self.vote, &self.log, self.matched).hash(state);

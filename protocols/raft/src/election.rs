@@ -1,8 +1,8 @@
-//! Terms, votes, and who leads (§5.2, §5.4.1; dissertation §9.6 for PreVote, §6.2 for CheckQuorum).
+//! Terms, votes and leader election (§5.2, §5.4.1; dissertation §9.6 for PreVote, §6.2 for CheckQuorum).
 //!
-//! A follower that has not heard a leader for its timeout first asks whether it *could* win, without
-//! touching its term; only when a quorum grants that does it begin a term and ask for votes. A voter that heard
-//! its leader within the shortest timeout ignores both questions, unless it is that leader who asks.
+//! A follower that has not heard a leader for its timeout first asks whether it *could* win, without touching
+//! its term; only when a quorum grants that does it begin a term and ask for votes. A voter that heard its
+//! leader within the shortest timeout ignores both requests, unless they come from that leader.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -29,7 +29,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// CheckQuorum each election timeout, heartbeats in between.
+    /// Advances the leader by one tick: runs CheckQuorum once per election timeout, and sends heartbeats in
+    /// between.
     fn tick_leader(&mut self, out: Out) {
         let RoleState::Leader(leader) = &mut self.state else { return };
         if self.node.elapsed >= self.node.config.election_ticks {
@@ -49,10 +50,10 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Returns true if this node may begin a term: it has everything it ever held, and its vote counts, or did in a
-    /// membership that may still be in force elsewhere. "A server that is not part of its own latest configuration
-    /// should still start new elections, as it might still be needed until the C_new entry is committed" (dissertation
-    /// §4.2.2): it may be the only one whose log is long enough.
+    /// Returns true if this node may begin a term: it has every entry that it ever held, and its vote counts,
+    /// or did in a membership that may still be in force elsewhere. "A server that is not part of its own
+    /// latest configuration should still start new elections, as it might still be needed until the C_new
+    /// entry is committed" (dissertation §4.2.2): it may be the only one whose log is long enough.
     pub(crate) fn may_campaign(&self) -> bool {
         self.log.members().has_voter_since(self.node.commit, self.node.id()) && self.has_complete_log()
     }
@@ -135,8 +136,9 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Leads if a quorum has voted for this node. Its own vote counts once it is on disk, like any other: a quorum of
-    /// one could else lead, crash, forget it and vote for another in the same term.
+    /// Becomes leader if a quorum has voted for this node. Its own vote counts once it is on disk, like any
+    /// other: otherwise a quorum of one could lead, crash, forget its vote and vote for another in the same
+    /// term.
     pub(crate) fn lead_if_elected(&mut self, out: Out) {
         if let RoleState::Candidate { granted } = &self.state
             && self.node.is_meta_durable()
@@ -151,8 +153,8 @@ impl<R: Rules> Raft<R> {
         assert!(term > self.term, "a term is entered once");
         self.term = term;
         self.vote = None;
-        // A term has one leader, so what was found equal to its log stays so however often it is lost and
-        // heard again; of the next one's log only what is committed is known.
+        // A term has one leader, so `matched` stays valid however often that leader is lost and heard again.
+        // Of the next leader's log only the committed entries are known.
         self.matched = self.node.commit;
         self.node.write_meta(self.promised(), Ballot::default(), out);
         self.follow(leader, out);
@@ -165,7 +167,8 @@ impl<R: Rules> Raft<R> {
         self.node.follow(leader, R::timeout);
     }
 
-    /// A message that only this term's leader sends has come from `from`. Returns false if that cannot be.
+    /// Records that `from` has sent a message that only this term's leader sends. Returns false if `from`
+    /// cannot be that leader.
     pub(crate) fn heard_leader(&mut self, from: NodeId, out: Out) -> bool {
         if let RoleState::Leader(_) = self.state {
             self.node.violate("ElectionSafety: two leaders in one term");
@@ -178,7 +181,8 @@ impl<R: Rules> Raft<R> {
         true
     }
 
-    /// Leads, and begins with an entry of its own term, for only that lets earlier ones commit (§8).
+    /// Becomes leader, and appends an entry of its own term, because only such an entry lets earlier ones
+    /// commit (§8).
     fn lead(&mut self, out: Out) {
         let (id, last) = (self.node.id(), self.log.last().index);
         self.node.leader = Some(id);

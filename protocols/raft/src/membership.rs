@@ -1,13 +1,14 @@
 //! Changing the membership (§6; dissertation chapter 4).
 //!
-//! A change of voters takes two entries: one that makes the membership joint, and, once that is committed, one that
-//! leaves the joint membership. Each is in force from the moment it is appended, on every node that appends it. A
-//! change of learners alone takes one entry, for no quorum changes. A leader that inherits a joint membership leaves it
-//! as soon as it is committed (etcd issue 12136), and a leader that the new membership excludes leads until that is
-//! committed, not counting itself, and then steps down (§6, etcd issue 11038).
+//! A change of voters takes two entries: one that makes the membership joint, and, once that is committed,
+//! one that leaves the joint membership. Each is in force from the moment it is appended, on every node that
+//! appends it. A change of learners alone takes one entry, because no quorum changes. A leader that inherits
+//! a joint membership leaves it as soon as it is committed (etcd issue 12136), and a leader that the new
+//! membership excludes leads until that is committed, not counting itself, and then steps down (§6, etcd
+//! issue 11038).
 //!
-//! A node that is asked for a vote answers, member or not: it may have been made a voter by an entry that it does
-//! not have yet (§6: "servers ... accept ... messages from servers not in the current configuration").
+//! A node that is asked for a vote answers, member or not: it may have been made a voter by an entry that it
+//! does not have yet (§6: "servers ... accept ... messages from servers not in the current configuration").
 
 use quorate_protocol::{EntryKind, Membership};
 
@@ -30,7 +31,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Something was committed: leave a joint membership, or remove the peers that a new one excludes.
+    /// Acts on a commit: leaves a joint membership, or removes the peers that a new membership excludes.
     pub(crate) fn on_membership_committed(&mut self, out: Out) {
         if self.log.members().since() > self.node.commit {
             return;
@@ -44,7 +45,7 @@ impl<R: Rules> Raft<R> {
         let (removed, round) = (leader.remove_peers(membership), leader.reads.round());
         let remains = membership.is_voter(self.node.id());
         for (id, peer) in removed {
-            // The last message to a removed member: that its removal is committed.
+            // The last message to a removed member tells it that its removal is committed.
             let commit = self.node.commit.min(peer.matched);
             self.send(id, Body::Heartbeat { commit, round }, self.node.meta_seq, out);
         }

@@ -6,12 +6,12 @@
 use alloc::vec::Vec;
 use quorate_protocol::{ClientMessage, Entry, Index, LogId, Membership, layout};
 
-/// Numbers the leaderships; at most one leader in each.
+/// A term numbers the leaderships; each term has at most one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
 
 impl Term {
-    /// `None` after the last one, which only a node that lies can have named.
+    /// Returns the next term; `None` after the greatest one, which only a lying node can have sent.
     pub fn next(self) -> Option<Term> {
         self.0.checked_add(1).map(Term)
     }
@@ -19,7 +19,7 @@ impl Term {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The sender's term; of a PreVote and its grant: the term campaigned for.
+    /// The sender's term. In a PreVote and its grant, the term that the candidate would campaign in.
     pub term: Term,
     pub body: Body,
 }
@@ -38,7 +38,8 @@ pub enum Body {
     Vote {
         /// The candidate's last entry.
         last: LogId,
-        /// The leader itself requested the campaign (dissertation §3.10), so voters that hear it do not refuse.
+        /// The leader itself requested the campaign (dissertation §3.10), so voters that hear it do not
+        /// refuse.
         transfer: bool,
     },
     VoteReply {
@@ -48,7 +49,7 @@ pub enum Body {
     Append {
         /// The entry before the first.
         prev: LogId,
-        /// Dense; empty in a probe, or if the message only carries the commit index.
+        /// The entries, without gaps. Empty in a probe, or if the message only carries the commit index.
         entries: Vec<Entry>,
         commit: Index,
     },
@@ -61,8 +62,8 @@ pub enum Body {
         prev: Index,
         /// The follower's last entry that might agree.
         hint: LogId,
-        /// The follower's disk has lost entries after `hint` that it had acknowledged: what it matched before counts
-        /// no more.
+        /// The follower's disk has lost entries after `hint` that it had acknowledged: its earlier
+        /// acknowledgements no longer count.
         lost: bool,
     },
     Heartbeat {
@@ -74,13 +75,13 @@ pub enum Body {
     HeartbeatReply {
         /// The round of the heartbeat.
         round: u64,
-        /// The log has not been compared up to the heartbeat's commit index: the follower has restarted since it
-        /// acknowledged that, and must be probed.
+        /// The log has not been compared up to the heartbeat's commit index: the follower has restarted since
+        /// it acknowledged that, and must be probed.
         unsure: bool,
         /// The follower's [`Config::priority`](quorate_protocol::Config::priority).
         priority: u8,
     },
-    /// InstallSnapshot, §7. The attached image of the state machine stands at `id`.
+    /// InstallSnapshot, §7. The attached snapshot of the state machine ends at `id`.
     Snapshot {
         id: LogId,
         membership: Membership,

@@ -1,12 +1,12 @@
-//! Linearizable reads without writing to the log (§8; dissertation §6.4), and reads by lease, without a round of
-//! messages (dissertation §6.4.1). The mechanisms are shared with the other protocols: [`quorate_protocol::reads`] and
-//! [`quorate_protocol::lease`]. Here:
+//! Linearizable reads without writing to the log (§8; dissertation §6.4), and reads by lease, without a round
+//! of messages (dissertation §6.4.1). The mechanisms are shared with the other protocols:
+//! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. Here:
 //!
-//! * [`Rules::lease_ticks`] makes room for the part of a tick that neither side sees and for clocks that differ
-//!   within the configured bound. Beyond the bound the reads are stale: the simulator shows it with the bound left out
-//!   (`lease-without-drift-bound`). That is why leases are off unless configured.
-//! * A voter's promise outlives the leader's deposition by a message of a later term. Only a campaign that the leader
-//!   itself requested is not refused, and that leader has revoked its lease.
+//! * [`Rules::lease_ticks`] allows for the part of a tick that neither side sees and for clocks that differ
+//!   within the configured bound. Beyond the bound the reads are stale: the simulator shows it with the bound
+//!   left out (`lease-without-drift-bound`). That is why leases are off unless configured.
+//! * A voter's promise outlives the leader's deposition by a message of a later term. Only a campaign that
+//!   the leader itself requested is not refused, and that leader has revoked its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 
@@ -30,7 +30,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// At the leader: a read of a member.
+    /// Handles a node's read at the leader.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };
@@ -41,7 +41,7 @@ impl<R: Rules> Raft<R> {
         self.start_read_round(out);
     }
 
-    /// Returns true if an entry of this term is committed: then the leader knows everything that is.
+    /// Returns true if an entry of this term is committed: then the leader knows all committed entries.
     fn knows_commit(&self) -> bool {
         R::may_read(Term(self.log.round(self.node.commit)), self.term)
     }

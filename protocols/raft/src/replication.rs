@@ -1,7 +1,7 @@
-//! Replicating the log from the leader to the followers, and what is committed (§5.3, §5.4.2, §7).
+//! Log replication from the leader to the followers, and commitment (§5.3, §5.4.2, §7).
 //!
-//! A leader sends entries before they are on its own disk (dissertation §10.2.1); its own copy counts
-//! towards a quorum only when the write that holds it is durable. The commit index goes out with the next entries, or
+//! A leader sends entries before they are on its own disk (dissertation §10.2.1); its own copy counts towards
+//! a quorum only when the write that holds it is durable. The commit index goes out with the next entries, or
 //! alone when there are none.
 
 use alloc::vec;
@@ -28,7 +28,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Proposals that a member has forwarded, or a leader's answer to that.
+    /// Handles proposals that another node has forwarded, or a leader's reply to forwarded proposals.
     pub(crate) fn receive_forwarding(&mut self, from: NodeId, term: Term, message: ClientMessage, out: Out) {
         let can_take = match &self.state {
             RoleState::Leader(leader) => Some(term == self.term && leader.can_admit(&self.node.config)),
@@ -84,8 +84,8 @@ impl<R: Rules> Raft<R> {
             peer.stalled = 0;
             return self.replicate(from, out);
         }
-        // Skip the terms that cannot agree: each rejection rules out at least one (§5.3), and always the entry
-        // rejected, or a probe that ends at the base of our log would be repeated for ever.
+        // Skip the terms that cannot agree: each rejection rules out at least one (§5.3), and always the
+        // entry rejected, or a probe that ends at the base of our log would be repeated for ever.
         let agree = self.log.last_at_or_below(hint.index.min(prev), hint.ballot.round);
         if peer.rejected(prev, agree.index.min(hint.index).min(prev.prev())) {
             peer.stalled = 0;
@@ -132,7 +132,8 @@ impl<R: Rules> Raft<R> {
         let Some(peer) = leader.peers.get_mut(&from) else { return };
         peer.priority = priority;
         peer.round = peer.round.max(round);
-        // A follower that has restarted does not know how far its log agrees, though we do: a probe settles it.
+        // A follower that has restarted does not know how far its log agrees, though the leader does: a probe
+        // settles it.
         let restarted = unsure && peer.state == ProgressState::Replicate && peer.inflight() == 0;
         if restarted || peer.is_stalled() {
             peer.stalled = 0;
@@ -163,12 +164,12 @@ impl<R: Rules> Raft<R> {
         leader.peer_ids().into_iter().for_each(|peer| self.replicate(peer, out));
     }
 
-    /// Sends a peer what it may be sent now.
+    /// Sends a peer the messages that it may be sent now.
     pub(crate) fn replicate(&mut self, to: NodeId, out: Out) {
         while self.send_append(to, out) {}
     }
 
-    /// Returns true if another message may follow.
+    /// Sends a peer its next message, if one is due. Returns true if another message may follow.
     fn send_append(&mut self, to: NodeId, out: Out) -> bool {
         let (config, commit) = (&self.node.config, self.node.commit);
         let RoleState::Leader(leader) = &mut self.state else { return false };
@@ -214,9 +215,9 @@ impl<R: Rules> Raft<R> {
         self.send(from, Body::Accepted { matched }, self.node.seq, out);
     }
 
-    /// Adds the entries that the log does not have. "If an existing entry conflicts with a new one (same index but
-    /// different terms), delete the existing entry and all that follow it" (figure 2), and only then: an
-    /// older, shorter append truncates nothing. Returns false if a committed entry was contradicted.
+    /// Adds the entries that the log does not have. "If an existing entry conflicts with a new one (same
+    /// index but different terms), delete the existing entry and all that follow it" (figure 2), and only
+    /// then: an older, shorter append truncates nothing. Returns false if a committed entry was contradicted.
     fn take(&mut self, entries: Vec<Entry>, out: Out) -> bool {
         let known = |entry: &Entry| match self.log.ballot(entry.id.index) {
             Some(ballot) => ballot == entry.id.ballot,
@@ -242,7 +243,7 @@ impl<R: Rules> Raft<R> {
         self.node.violate("LeaderCompleteness: a leader contradicts a committed entry");
     }
 
-    /// Takes over the leader's commit index, as far as the log is known to agree with the leader's.
+    /// Adopts the leader's commit index, as far as the log is known to agree with the leader's.
     fn take_commit(&mut self, commit: Index, out: Out) {
         let commit = R::follower_commit(commit, self.matched).min(self.log.last().index);
         self.node.commit_to(commit, out);
@@ -265,7 +266,7 @@ impl<R: Rules> Raft<R> {
         }
         if id.index > self.node.commit {
             if self.log.contains(id) {
-                // The log already leads there: no need for the image.
+                // The log already contains that entry, so the snapshot is not needed.
                 self.matched = self.matched.max(id.index);
                 self.node.commit_to(id.index, out);
             } else {

@@ -1,8 +1,8 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a simulator can
-//! run the same core with one rule broken, to prove that its checkers notice. Production runs [`Paper`], which
-//! overrides nothing.
+//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a
+//! simulator can run the same core with one rule broken, to prove that its checkers notice. Production runs
+//! [`Paper`], which overrides nothing.
 
 use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Random};
 
@@ -10,7 +10,8 @@ use crate::message::Term;
 
 /// The provided methods are the paper's rules; overriding one makes a known-bad variant.
 pub trait Rules {
-    /// "Each server will vote for at most one candidate in a given term, on a first-come-first-served basis" (§5.2).
+    /// "Each server will vote for at most one candidate in a given term, on a first-come-first-served basis"
+    /// (§5.2).
     fn can_vote_for(vote: Option<NodeId>, candidate: NodeId) -> bool {
         vote.is_none_or(|chosen| chosen == candidate)
     }
@@ -22,8 +23,8 @@ pub trait Rules {
         (candidate.ballot.round, candidate.index) >= (own.ballot.round, own.index)
     }
 
-    /// The consistency check: a follower appends only what follows an entry it has: "if the follower does not find an
-    /// entry in its log with the same index and term, then it refuses the new entries" (§5.3).
+    /// The consistency check: a follower appends only what follows an entry it has: "if the follower does not
+    /// find an entry in its log with the same index and term, then it refuses the new entries" (§5.3).
     fn is_consistent(known: Option<Ballot>, prev: Ballot) -> bool {
         known == Some(prev)
     }
@@ -34,14 +35,15 @@ pub trait Rules {
         entry == current
     }
 
-    /// How far a follower may take the leader's commit index: "min(leaderCommit, index of last new entry)"
-    /// (figure 2), and no further than its log has been found to agree with this leader's.
+    /// Returns how far a follower may take the leader's commit index: "min(leaderCommit, index of last new
+    /// entry)" (figure 2), and no further than its log has been found to agree with this leader's.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
 
-    /// Whether entries that the disk has lost still count in votes, and exclude their replica from campaigns: other
-    /// replicas may rely on them (Alagappan and others, "Protocol-Aware Recovery", FAST 2018).
+    /// Returns whether entries that the disk has lost still count in votes, and exclude their replica from
+    /// campaigns: other replicas may rely on them (Alagappan and others, "Protocol-Aware Recovery", FAST
+    /// 2018).
     fn counts_lost_entries() -> bool {
         true
     }
@@ -58,58 +60,61 @@ pub trait Rules {
         true
     }
 
-    /// The first token for reads, `drawn` anew in each life: else an answer to a request of an earlier life could match
-    /// a later one (etcd issue 20418).
+    /// Returns the first token for reads. It is `drawn` anew in each incarnation; otherwise an answer to a
+    /// request of an earlier incarnation could match a later request (etcd issue 20418).
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }
 
-    /// How many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out. A voter keeps its
-    /// promise for an election timeout of its own ticks, of which the first may be nearly over, and its clock may be
-    /// faster (§8; dissertation §6.4.1).
+    /// Returns how many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out. A
+    /// voter keeps its promise for an election timeout of its own ticks, of which the first may be nearly
+    /// over, and its clock may be faster (§8; dissertation §6.4.1).
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// A voter that has restarted does not know whether it promised anything: it refuses candidates for as long as
-    /// a promise from before the restart can last.
+    /// A voter that has restarted does not know whether it promised anything: it refuses candidates for as
+    /// long as a promise from before the restart can last.
     fn honors_lease_after_restart() -> bool {
         true
     }
 
-    /// A leader that transfers its leadership has no lease any more, for voters do not refuse the target's campaign.
+    /// A leader that transfers its leadership has no lease any more, because voters do not refuse the
+    /// target's campaign.
     fn revokes_lease_on_transfer() -> bool {
         true
     }
 
-    /// The membership between `current` and `target`: joint, so that "separate majorities from both the old and new
-    /// configurations" are needed (§6).
+    /// Returns the membership between `current` and `target`: joint, so that "separate majorities from both
+    /// the old and new configurations" are needed (§6).
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
         current.enter_joint(target)
     }
 
     /// A change may begin once an entry of the leader's own term is committed (Ongaro's correction of 2015 to
-    /// dissertation §4.1); `since` is where the membership in force was appended, which must be committed as well.
+    /// dissertation §4.1); `since` is where the membership in force was appended, which must be committed as
+    /// well.
     fn may_change(committed: (Index, Term), since: Index, current: Term) -> bool {
         committed.1 == current && since <= committed.0
     }
 
-    /// Whether a node sends a PreVote before it begins a term (dissertation §9.6). Safety does not depend on it; the
-    /// papers' figures are of Raft without.
+    /// Returns whether a node sends a PreVote before it begins a term (dissertation §9.6). Safety does not
+    /// depend on it; the papers' figures describe Raft without PreVote.
     fn pre_vote() -> bool {
         true
     }
 
-    /// Whether a node that refuses its vote in a later term restarts its election timer. The paper's does not: it waits
-    /// "without receiving AppendEntries RPC from current leader or granting vote to candidate" (figure 2). Safety does
-    /// not depend on it, and with PreVote a candidate that would be refused does not begin a term.
+    /// Returns whether a node that refuses its vote in a later term restarts its election timer. The paper's
+    /// does not: it waits "without receiving AppendEntries RPC from current leader or granting vote to
+    /// candidate" (figure 2). Safety does not depend on it, and with PreVote a candidate that would be
+    /// refused does not begin a term.
     fn resets_timeout_on_refusal() -> bool {
         true
     }
 
-    /// The ticks a node waits for a leader: "election timeouts are chosen randomly from a fixed interval" (§5.2).
-    /// Safety does not depend on it; the papers' figures are of several intervals, and an exhaustive search excludes
-    /// chance.
+    /// Returns the ticks that a node waits for a leader: "election timeouts are chosen randomly from a fixed
+    /// interval" (§5.2). Safety does not depend on it; the papers' figures use several intervals, and an
+    /// exhaustive search excludes randomness.
     fn timeout(election_ticks: u32, random: &mut Random) -> u32 {
         random.between(u64::from(election_ticks), 2 * u64::from(election_ticks)) as u32
     }

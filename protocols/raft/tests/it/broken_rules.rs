@@ -1,7 +1,7 @@
-//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught by random
-//! runs within a thousand seeds and, where a script has the scenario, by that script. The same scripts
-//! and seeds pass under the paper's rules (`scripts.rs`, `random.rs`). One rule is broken in `directed.rs`
-//! instead: a follower that applies what it has not matched does no harm as long as leaders
+//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught
+//! by random runs within a thousand seeds and, where a script has the scenario, by that script. The same
+//! scripts and seeds pass under the paper's rules (`scripts.rs`, `random.rs`). One rule is broken in
+//! `directed.rs` instead: a follower that applies what it has not matched does no harm as long as leaders
 //! send no commit index beyond what has been matched.
 
 use crate::common::Adapter;
@@ -24,7 +24,7 @@ broken_rules! {
         ReadsBeforeItKnows => true,
     }
     fn read_needs_quorum() -> bool {
-        /// A leader does not ask whether it still leads.
+        /// A leader does not check whether it still leads.
         ReadsAlone => false,
     }
     fn can_vote_for(vote: Option<NodeId>, candidate: NodeId) -> bool {
@@ -32,7 +32,7 @@ broken_rules! {
         VotesAgain => true,
     }
     fn is_consistent(known: Option<Ballot>, prev: Ballot) -> bool {
-        /// A log is extended without looking at what it is extended from.
+        /// A follower appends entries without checking the term of the preceding entry.
         ExtendsAnything => known.is_some(),
     }
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
@@ -40,7 +40,8 @@ broken_rules! {
         SkipsJoint => target.clone(),
     }
     fn may_change(committed: (Index, Term), since: Index, current: Term) -> bool {
-        /// A second change begins before the first is settled, and before the leader's own entry is committed.
+        /// A second change begins before the first is settled, and before the leader's own entry is
+        /// committed.
         ChangesTooSoon => true,
     }
     fn counts_lost_entries() -> bool {
@@ -52,7 +53,7 @@ broken_rules! {
         TrustsClocks => election_ticks,
     }
     fn revokes_lease_on_transfer() -> bool {
-        /// The lease outlives the word to the next leader.
+        /// The leader keeps its lease after it has asked the target of a transfer to campaign.
         LeadsTwice => false,
     }
     fn honors_lease_after_restart() -> bool {
@@ -71,7 +72,7 @@ fn votes_without_the_log_check_are_caught() {
 #[test]
 fn counting_old_entries_is_caught() {
     Bug::CountsOldEntries.fails_chaos(&["LeaderCompleteness", "StateMachineSafety"]);
-    // The script's own demand, that "old" is not committed, comes first; the property comes after it.
+    // The script's own expectation, that "old" is not committed, fails before the property does.
     Bug::CountsOldEntries.fails_script("figure8.txt", &["expected commit 1 0, but it is '2'"]);
     let input = read_script("figure8.txt");
     let undemanding = input.lines().map(|line| if line.starts_with("expect") { "(queue)" } else { line });
@@ -116,7 +117,7 @@ fn extending_without_the_consistency_check_is_caught() {
 fn changing_voters_without_the_joint_step_is_caught() {
     let properties = ["ElectionSafety", "LeaderCompleteness", "StateMachineSafety", "Durable commit"];
     Bug::SkipsJoint.fails_chaos(&properties);
-    // 1 and its new voters decide among themselves what the old ones know nothing of.
+    // Node 1 and its new voters commit entries that the old voters know nothing of.
     let demand = "expected members 1 1 4 5 from 1 2 3, but it is '1 4 5'";
     Bug::SkipsJoint.fails_script("joint_needs_both.txt", &[demand]);
 }

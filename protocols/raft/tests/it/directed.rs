@@ -19,7 +19,7 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { id: id(index, round), kind: EntryKind::Command, data: Bytes::from_static(b"x") }
 }
 
-/// Node 3 of three, with a log of entries of these terms.
+/// Creates node 3 of three, with a log of entries of these terms.
 fn follower<R: Rules>(terms: &[u64]) -> Raft<R> {
     let entries: Vec<Entry> = (1..).zip(terms).map(|(index, term)| entry(index, *term)).collect();
     let promised = Ballot { round: terms.last().copied().unwrap_or(0), node: NodeId(0) };
@@ -46,7 +46,8 @@ fn append(prev: LogId, entries: Vec<Entry>, commit: u64) -> Body {
     Body::Append { prev, entries, commit: Index(commit) }
 }
 
-/// The leader has committed indexes 2 and 3, which are other entries here.
+/// Tells a follower that the leader has committed indexes 2 and 3, where the follower holds other entries.
+/// Returns its commit index after a heartbeat and after an append.
 fn told_of_unmatched_commits<R: Rules>() -> (Index, Index) {
     let mut raft = follower::<R>(&[1, 1, 1]);
     receive(&mut raft, 1, 2, Body::Heartbeat { commit: Index(3), round: 0 });
@@ -87,7 +88,7 @@ fn an_acknowledgement_waits_for_all_that_was_written() {
     let mut raft = follower::<Paper>(&[1]);
     let effects = receive(&mut raft, 1, 2, append(id(1, 1), vec![entry(2, 2)], 0));
     assert_eq!(sent(&effects), [(Body::Accepted { matched: Index(2) }, Seq(2))], "term, then entries");
-    // The same append again writes nothing, and its acknowledgement waits all the same.
+    // A repeated append writes nothing, but its acknowledgement still waits for the earlier write.
     let effects = receive(&mut raft, 1, 2, append(id(1, 1), vec![entry(2, 2)], 0));
     assert_eq!(sent(&effects), [(Body::Accepted { matched: Index(2) }, Seq(2))]);
 }
@@ -109,7 +110,7 @@ fn malformed_appends_are_dropped() {
     assert_eq!(raft.check(), Ok(()));
 }
 
-/// Node 3 leads in term 1, node 1 having voted for it.
+/// Returns node 3 as the leader of term 1, elected with the vote of node 1.
 fn leader() -> Raft {
     let mut raft = follower::<Paper>(&[]);
     let mut effects = Vec::new();
@@ -123,8 +124,8 @@ fn leader() -> Raft {
     });
     let vote = writes.max().expect("the vote is written");
     receive(&mut raft, 1, 1, Body::VoteReply { granted: true });
-    // Its own vote counts once it is on disk (found by the exhaustive search: a node that is a quorum by itself could
-    // lead, crash, forget its vote, and vote for another in the same term).
+    // Its own vote counts once it is on disk (found by the exhaustive search: a node that is a quorum by
+    // itself could lead, crash, forget its vote, and vote for another in the same term).
     assert_eq!(raft.status().role, Role::Candidate);
     raft.step(Event::Durable(vote), &mut effects);
     assert_eq!(raft.status().role, Role::Leader);
