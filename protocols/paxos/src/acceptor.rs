@@ -1,10 +1,10 @@
 //! Accepting a leader's proposals (phase 2b), and learning what is chosen.
 //!
-//! Slots are accepted in any order; an acceptor reports which it has accepted, and up to where it has all. It learns
-//! what is chosen from the leader's commit index, and applies that only as far as its slots hold what *this* leader
-//! proposes: a slot may hold another value, accepted under a lesser ballot. A leader proposes what is chosen, and
-//! nothing else, where something is chosen; so it may send what was chosen long ago like any other proposal, and a
-//! follower that missed it accepts it.
+//! Slots are accepted in any order; an acceptor reports which it has accepted, and the index up to which it
+//! has all of them. It learns what is chosen from the leader's commit index, and applies that only as far as
+//! its slots hold what *this* leader proposes: a slot may hold another value, accepted under a lesser ballot.
+//! In a slot whose value is chosen, a leader proposes only that value. So it may send a value that was chosen
+//! long ago like any other proposal, and a follower that missed it accepts it.
 
 use alloc::vec::Vec;
 
@@ -38,7 +38,7 @@ impl<R: Rules> Paxos<R> {
             return;
         }
         self.take_commit(commit, out);
-        // Entries too far off were not taken, and a message may have had holes.
+        // Entries beyond the window were not taken, and a message may have had holes.
         let held = |index| index <= self.node.commit || self.slots.ballot(index) == Some(ballot);
         let taken = (first.0..=last.0).take_while(|index| held(Index(*index))).last();
         let (first, upto) = taken.map_or((Index(0), Index(0)), |upto| (first, Index(upto)));
@@ -46,7 +46,8 @@ impl<R: Rules> Paxos<R> {
         out.push(Effect::Send { to: from, message: Message { ballot, body }, after: self.node.seq });
     }
 
-    /// The entries that are not accepted yet under their ballot. `None` if one contradicts what is chosen.
+    /// Returns the entries that are not yet accepted under their ballot; `None` if one contradicts a chosen
+    /// value.
     fn unknown(&mut self, entries: Vec<Entry>) -> Option<Vec<Entry>> {
         let mut new = entries;
         let mut contradicted = false;
@@ -64,7 +65,7 @@ impl<R: Rules> Paxos<R> {
         Some(new)
     }
 
-    /// Takes over the leader's commit index, as far as the slots are known to hold what it proposes.
+    /// Adopts the leader's commit index, as far as the slots are known to hold that leader's proposals.
     fn take_commit(&mut self, commit: Index, out: Out) {
         let upto = R::follower_commit(commit, self.matched).min(self.slots.dense());
         self.commit_to(upto, out);
@@ -80,14 +81,15 @@ impl<R: Rules> Paxos<R> {
         self.send(from, body, self.node.meta_seq, out);
     }
 
-    /// Everything that a snapshot covers is chosen. Later accepted entries stay, for they may be chosen too.
+    /// Handles a snapshot. Every slot that it covers is chosen. Later accepted entries stay, because they may
+    /// be chosen too.
     pub(crate) fn snapshot(&mut self, from: NodeId, id: LogId, membership: Membership, out: Out) {
         if !id.can_end_snapshot(u64::MAX) {
             return;
         }
         self.heard_leader(from, out);
         if id.index > self.node.commit && id.index <= self.matched {
-            // The slots already lead there: no need for the image.
+            // The slots already reach that entry, so the snapshot is not needed.
             self.commit_to(id.index, out);
         } else if id.index > self.node.commit {
             self.slots.purge(id);
@@ -103,7 +105,7 @@ impl<R: Rules> Paxos<R> {
     }
 }
 
-/// Entries ascend, are all proposed under this ballot, and can be read.
+/// Returns true if the entries ascend, are all proposed under this ballot, and can be decoded.
 fn are_proposals(entries: &[Entry], ballot: Ballot) -> bool {
     let mut last = 0;
     entries.iter().all(|entry| {

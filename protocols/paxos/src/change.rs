@@ -1,21 +1,22 @@
 //! Changing the membership.
 //!
-//! As with the other protocols: a change of voters takes two entries, one that makes the membership joint, and, once
-//! that is chosen, one that leaves the joint membership; each is in force from the moment its slot is filled. A change
-//! of learners alone takes one.
+//! As with the other protocols: a change of voters takes two entries, one that makes the membership joint,
+//! and, once that is chosen, one that leaves the joint membership; each is in force from the moment its slot
+//! is filled. A change of learners alone takes one.
 //!
-//! Paxos needs more, for its slots are filled in any order and keep what was accepted in them for ever:
+//! Paxos needs more, because its slots are filled in any order and keep what was accepted in them for ever:
 //!
-//! * **A membership is proposed only when everything before it is chosen** ([`Rules::may_change`]); proposals that
-//!   arrive meanwhile are held back, for one round trip. Were it proposed among slots in flight, it might be accepted
-//!   somewhere, forgotten when a new leader found nothing there, and come back many changes later, when the log has
-//!   grown to that slot: an obsolete membership, whose quorums intersect none of the present ones. This way a slot that
-//!   holds a membership proves that all earlier ones were chosen when it was proposed, so the memberships found in a
-//!   log, chosen or not, are always successive ones. (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010,
-//!   §4, bounds the slots in flight after a change; here none are in flight before it.)
-//! * **A joint membership is left only when enough of the incoming voters have every slot up to it**, not only that
-//!   one: after it the outgoing ones are not asked any more, and the new ones must be able to report everything. (Raft
-//!   gets this from its consistency check.)
+//! * **A membership is proposed only when everything before it is chosen** ([`Rules::may_change`]); proposals
+//!   that arrive meanwhile are held back, for one round trip. Were it proposed among slots in flight, it
+//!   might be accepted somewhere, forgotten when a new leader found nothing there, and come back many changes
+//!   later, when the log has grown to that slot: an obsolete membership, whose quorums intersect none of the
+//!   present ones. This way a slot that holds a membership proves that all earlier ones were chosen when it
+//!   was proposed, so the memberships found in a log, chosen or not, are always successive ones. (Lamport,
+//!   Malkhi and Zhou, "Reconfiguring a State Machine", 2010, §4, bounds the slots in flight after a change;
+//!   here none are in flight before it.)
+//! * **A joint membership is left only when enough of the incoming voters have every slot up to it**, not
+//!   only that one: after it the outgoing ones are not asked any more, and the new ones must be able to
+//!   report everything. (Raft gets this from its consistency check.)
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -42,7 +43,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Proposes the membership that waits, if it may be, and after it the proposals that were held back.
+    /// Proposes the pending membership if that is allowed now, and then the proposals that were held back.
     pub(crate) fn advance_change(&mut self, out: Out) {
         let (own, last) = (self.node.id(), self.slots.last().index);
         let RoleState::Leader(leader) = &mut self.state else { return };
@@ -60,7 +61,7 @@ impl<R: Rules> Paxos<R> {
         self.put_own(entries, out);
     }
 
-    /// The leadership ends: proposals of its own host that were held back are returned to it.
+    /// Returns the held-back proposals of the leader's own host to that host, when the leadership ends.
     pub(crate) fn drop_held_back(&mut self, out: Out) {
         let RoleState::Leader(leader) = &mut self.state else { return };
         let own = core::mem::take(&mut leader.held_back).into_iter().filter(|(is_own, _)| *is_own);
@@ -78,7 +79,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Something was committed: leave a joint membership, or remove the peers that a new one excludes.
+    /// Acts on a commit: leaves a joint membership, or removes the peers that a new membership excludes.
     pub(crate) fn on_membership_committed(&mut self, out: Out) {
         if self.members.since() > self.node.commit {
             return;
@@ -92,7 +93,7 @@ impl<R: Rules> Paxos<R> {
         let (removed, round) = (leader.remove_peers(membership), leader.reads.round());
         let remains = membership.is_voter(self.node.id());
         for (id, peer) in removed {
-            // The last message to a removed member: that its removal is chosen.
+            // The last message to a removed member tells it that its removal is chosen.
             let commit = self.node.commit.min(peer.matched);
             self.send(id, Body::Heartbeat { commit, round }, self.node.meta_seq, out);
         }

@@ -1,4 +1,4 @@
-//! The replica, and what every part of it shares.
+//! The replica, and the helpers that all its parts share.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -29,12 +29,12 @@ pub(crate) enum RoleState {
         /// Voters that have compacted slots which this node would need, and up to where.
         compacted: BTreeMap<NodeId, Index>,
     },
-    /// In phase 1.
+    /// Runs phase 1.
     Preparing(Box<Preparing>),
     Leader(Box<Leader>),
 }
 
-/// One Multi-Paxos replica. See the crate's text for its invariants.
+/// One Multi-Paxos replica. See the crate's documentation for its invariants.
 #[derive(Clone, Debug)]
 pub struct Paxos<R: Rules = Paper> {
     pub(crate) node: Node,
@@ -46,13 +46,14 @@ pub struct Paxos<R: Rules = Paper> {
     pub(crate) members: Memberships,
     /// Every slot up to here is chosen or was accepted under the ballot promised.
     pub(crate) matched: Index,
-    /// The entries that the disk lost, until all are restored: until then every slot up to this index that is not
-    /// chosen must be accepted anew under this ballot or a greater one. Else nothing.
+    /// The greatest ballot and index of the entries that the disk has lost, until all are restored; otherwise
+    /// zero. Every slot up to this index that is not chosen must be accepted anew under this ballot or a
+    /// greater one.
     pub(crate) lost: LogId,
     rules: PhantomData<R>,
 }
 
-/// The events' destination while a step runs.
+/// The list that collects the effects while a step runs.
 pub(crate) type Out<'a> = &'a mut Effects<Message>;
 
 impl<R: Rules> Consensus for Paxos<R> {
@@ -93,7 +94,7 @@ impl<R: Rules> Consensus for Paxos<R> {
 
     fn step(&mut self, event: Event<Message>, out: &mut Effects<Message>) {
         self.node.write_recovery(out);
-        // Before the event, so that what a step commits is committed under the membership that it leaves.
+        // This runs before the event, so that a step commits entries under the membership that it ends with.
         self.advance_change(out);
         match event {
             Event::Tick => self.tick(out),
@@ -138,7 +139,7 @@ impl<R: Rules> Consensus for Paxos<R> {
             last,
             commit: self.node.commit,
             membership: self.members.current().clone(),
-            // While some are missing, at least one slot after the last held.
+            // While entries are lost, `held` is at least one slot after the last entry.
             held: match self.has_lost_entries() {
                 true => LogId { index: self.lost.index.max(last.index.next()), ..self.lost },
                 false => last,
@@ -198,7 +199,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// To be called when something was accepted or chosen: what the disk lost may be back.
+    /// Clears `lost` if all lost entries are restored. Must be called whenever a slot was accepted or chosen.
     pub(crate) fn on_entries_restored(&mut self) {
         let restored = |index| self.slots.ballot(index).is_some_and(|ballot| ballot >= self.lost.ballot);
         let mut at = self.node.commit;
@@ -220,7 +221,7 @@ impl<R: Rules> Paxos<R> {
         !self.has_lost_entries() || !R::counts_lost_entries()
     }
 
-    /// Sends under the ballot promised.
+    /// Sends a message under the promised ballot.
     pub(crate) fn send(&self, to: NodeId, body: Body, after: Seq, out: Out) {
         out.push(Effect::Send { to, message: Message { ballot: self.promised, body }, after });
     }
@@ -285,22 +286,23 @@ impl<R: Rules> Paxos<R> {
     }
 }
 
-/// The last slot that must be purged before the replica starts, if any must.
+/// Returns the last slot that must be purged before the replica starts, if any.
 ///
-/// The state may have been made durable before the slots that led to it, which then hold what was accepted earlier, or
-/// nothing. An entry is applied when it is accepted under the ballot then promised, so one that is held under the
-/// ballot of the last one applied, or a greater one, was proposed by a leader that knew what is chosen there: it is
-/// that. The others may be anything.
+/// The state may have been made durable before the slots that led to it, which then hold older accepted
+/// values, or nothing. An entry is applied when it is accepted under the ballot then promised. So an entry
+/// that is held under the ballot of the last applied entry, or a greater one, was proposed by a leader that
+/// knew the chosen value, and it is that value. The other slots may hold anything.
 fn unreliable_prefix(slots: &Slots, applied: LogId) -> Option<LogId> {
     let mut at = applied.index;
     while at > slots.base().index && slots.ballot(at).is_some_and(|ballot| ballot >= applied.ballot) {
         at = at.prev();
     }
-    // Under the ballot of the last one applied all of it was known to be chosen.
+    // The whole prefix was known to be chosen under the ballot of the last applied entry.
     (at > slots.base().index).then_some(LogId { index: at, ..applied })
 }
 
-/// The state that decides a replica's further course, except chance, so that an exhaustive search recognises a state.
+/// Hashes the state that determines a replica's future behaviour, randomness apart, so that an exhaustive
+/// search recognises a state.
 impl<R: Rules> core::hash::Hash for Paxos<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.promised, self.seen, &self.slots, &self.members).hash(state);

@@ -1,10 +1,10 @@
 //! Elections: waiting for a leader, asking whether a ballot would be promised, promising it.
 //!
-//! A follower that has not heard a leader for its timeout first asks whether it would be promised a ballot, without
-//! beginning it (PreVote); it begins the ballot only when enough acceptors grant that. An acceptor that heard its
-//! leader within the shortest timeout refuses both, unless it is that leader who asks: any number of proposers is safe,
-//! but each new ballot interrupts what is under way ("Paxos Made Simple" §2.4 leaves to the election of a distinguished
-//! proposer what is done here).
+//! A follower that has not heard a leader for its timeout first asks whether it would be promised a ballot,
+//! without beginning it (PreVote); it begins the ballot only when enough acceptors grant that. An acceptor
+//! that heard its leader within the shortest timeout refuses both, unless they come from that leader: any
+//! number of proposers is safe, but each new ballot interrupts the proposals in progress. (This is the
+//! election of a distinguished proposer, which "Paxos Made Simple" §2.4 leaves open.)
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -33,7 +33,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// CheckQuorum each election timeout, heartbeats in between.
+    /// Advances the leader by one tick: runs CheckQuorum once per election timeout, and sends heartbeats in
+    /// between.
     fn tick_leader(&mut self, out: Out) {
         let RoleState::Leader(leader) = &mut self.state else { return };
         if self.node.elapsed >= self.node.config.election_ticks {
@@ -56,17 +57,19 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Returns true if this node may begin a ballot: it has everything it ever accepted, and its promise counts.
+    /// Returns true if this node may begin a ballot: it has everything it ever accepted, and its promise
+    /// counts.
     pub(crate) fn may_campaign(&self) -> bool {
         self.has_vote() && self.has_complete_log()
     }
 
-    /// Returns true if this node's promise counts, or did in a membership that may still be in force elsewhere.
+    /// Returns true if this node's promise counts, or did in a membership that may still be in force
+    /// elsewhere.
     pub(crate) fn has_vote(&self) -> bool {
         self.members.has_voter_since(self.node.commit, self.node.id())
     }
 
-    /// The ballot to begin next; `None` if there are no more.
+    /// Returns the ballot to begin next; `None` if there are no more.
     fn next_ballot(&self) -> Option<Ballot> {
         let round = R::next_round(self.promised, self.seen)?;
         Some(Ballot { round, node: self.node.id() })
@@ -87,8 +90,9 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// An acceptor that has compacted entries which the candidate would need refuses: others must lead that know more.
-    /// It says so, unless its disk has lost some and it may not lead either.
+    /// Answers a PreVote. An acceptor refuses if it has compacted entries that the candidate would need,
+    /// because a node that knows more must lead. It reports the compaction, unless its disk has lost entries,
+    /// so that it may not lead either.
     pub(crate) fn pre_vote(&mut self, from: NodeId, ballot: Ballot, commit: Index, out: Out) {
         if self.node.rejects_campaign(from) {
             return;
@@ -129,13 +133,14 @@ impl<R: Rules> Paxos<R> {
         self.begin_preparing(transfer, out);
     }
 
-    /// Phase 1b.
+    /// Answers a prepare with a promise (phase 1b), if the ballot may be promised.
     pub(crate) fn prepare(&mut self, from: NodeId, ballot: Ballot, start: Index, transfer: bool, out: Out) {
         let known = ballot == self.promised;
         if !known && !R::may_promise(self.promised, ballot) {
             return self.answer_stale(from, out);
         }
-        // Also for a promise that was given: half of what it reports may have been lost since.
+        // This also applies to a ballot that is already promised: part of the report may have been lost
+        // since.
         if !self.has_complete_log() {
             return;
         }
@@ -149,14 +154,14 @@ impl<R: Rules> Paxos<R> {
             self.enter(ballot, None, out);
         }
         if self.node.leader.is_none() {
-            // A long report takes its time.
+            // A long report takes time, so each part restarts the election timer.
             self.node.elapsed = 0;
             self.report(from, start, out);
         }
     }
 
-    /// Reports to a candidate, whose ballot is promised, what was accepted from a slot on, as much as a message may
-    /// hold.
+    /// Reports the entries accepted from slot `start` on, as many as fit in a message, to the candidate whose
+    /// ballot is promised.
     fn report(&mut self, to: NodeId, start: Index, out: Out) {
         let (mut bytes, mut more) = (0, false);
         let mut entries: Vec<Entry> = Vec::new();
@@ -170,7 +175,7 @@ impl<R: Rules> Paxos<R> {
                 entries.push(entry.clone());
             }
         }
-        // It reports what was accepted, so it waits until all of that is durable.
+        // The promise reports accepted entries, so it waits until all of them are durable.
         let body = Body::Promise { from: start, entries, more, commit: self.node.commit };
         self.send(to, body, self.node.seq, out);
     }
@@ -183,7 +188,7 @@ impl<R: Rules> Paxos<R> {
         self.node.follow(leader, R::timeout);
     }
 
-    /// The leader of the ballot promised is heard.
+    /// Records that the leader of the promised ballot was heard.
     pub(crate) fn heard_leader(&mut self, from: NodeId, out: Out) {
         if self.node.leader != Some(from) || self.node.unreachable {
             self.follow(Some(from), out);

@@ -1,8 +1,8 @@
-//! The gateway: a message's ballot is judged before its content.
+//! The dispatch of incoming messages: a message's ballot is checked before its content.
 //!
-//! A leader's message is taken unless something greater was promised, and raises the promise if it is greater. A
-//! prepare is judged where promises are given. Answers count only if they are about the ballot that is sought or held
-//! now. A message that its sender cannot have sent is dropped.
+//! A leader's message is taken unless a greater ballot was promised, and raises the promise if its ballot is
+//! greater. A prepare is checked by the code that gives promises. Answers count only if they are about the
+//! ballot that is sought or held now. A message that its sender cannot have sent is dropped.
 
 use quorate_protocol::{Ballot, ClientMessage, NodeId};
 
@@ -56,8 +56,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Returns true if `from` can have sent this under this ballot: candidates and leaders send under their own, and
-    /// are answered under theirs.
+    /// Returns true if `from` can have sent this message under this ballot: candidates and leaders send under
+    /// their own ballot, and are answered under it.
     fn is_plausible(&self, from: NodeId, ballot: Ballot, body: &Body) -> bool {
         match body {
             Body::PreVote { .. }
@@ -88,13 +88,14 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// A message of a lesser ballot: its sender must learn of the greater one, or a leader cut off from the promises
-    /// would send for ever.
+    /// Answers a message of a lesser ballot. Its sender must learn of the greater one, or a leader cut off
+    /// from the promises would send for ever.
     pub(crate) fn answer_stale(&mut self, to: NodeId, out: Out) {
         self.send(to, Body::Stale, self.node.meta_seq, out);
     }
 
-    /// Another node has promised a greater ballot than the one this node seeks or holds.
+    /// Handles the news that another node has promised a greater ballot than the one this node seeks or
+    /// holds.
     pub(crate) fn preempted(&mut self, ballot: Ballot, out: Out) {
         if ballot > self.promised && matches!(self.state, RoleState::Leader(_) | RoleState::Preparing(_)) {
             self.follow(None, out);

@@ -1,33 +1,37 @@
 //! Multi-Paxos as a pure value.
 //!
-//! Sources: Lamport, "The Part-Time Parliament" (1998) and "Paxos Made Simple" (2001), cited as PMS §n; van Renesse and
-//! Altinbuken, "Paxos Made Moderately Complex" (2015); Chandra, Griesemer and Redstone, "Paxos Made Live" (2007);
-//! Howard, Malkhi and Spiegelman, "Flexible Paxos" (2016). Single-decree Paxos, small enough for an exhaustive search,
-//! is in `protocols/synod`.
+//! Sources: Lamport, "The Part-Time Parliament" (1998) and "Paxos Made Simple" (2001), cited as PMS §n; van
+//! Renesse and Altinbuken, "Paxos Made Moderately Complex" (2015); Chandra, Griesemer and Redstone, "Paxos
+//! Made Live" (2007); Howard, Malkhi and Spiegelman, "Flexible Paxos" (2016). Single-decree Paxos, small
+//! enough for an exhaustive search, is in `protocols/synod`.
 //!
-//! Each slot of the log is one instance of Paxos. One leader runs phase 1 for all slots from the first that it does not
-//! know to be chosen, and then phase 2 slot by slot, until a greater ballot preempts it.
+//! Each slot of the log is one instance of Paxos. One leader runs phase 1 for all slots from the first that
+//! it does not know to be chosen, and then phase 2 slot by slot, until a greater ballot preempts it.
 //!
-//! `docs/paxos.md` maps the papers' terms to types and lists all messages. The rules on which safety depends are the
-//! methods of [`Rules`].
+//! `docs/paxos.md` maps the papers' terms to types and lists all messages. The rules on which safety depends
+//! are the methods of [`Rules`].
 //!
 //! # What is added to the papers
 //!
-//! * **PreVote**: a node that would not be promised a ballot begins none, so that it does not disturb a leader.
-//! * **CheckQuorum**: a leader that hears too few acceptors to choose anything within an election timeout steps down.
-//! * **Reads by quorum round**, also through followers; **leases**; **parallel fsync**; forwarding; learners; joint
-//!   membership; leadership transfer; priority. To a host all of these are as in `protocols/raft`, and a leader's
-//!   bookkeeping is the same: [`quorate_protocol::leadership`].
+//! * **PreVote**: a node that would not be promised a ballot begins none, so that it does not disturb a
+//!   leader.
+//! * **CheckQuorum**: a leader that hears too few acceptors to choose anything within an election timeout
+//!   steps down.
+//! * **Reads by quorum round**, also through followers; **leases**; **parallel fsync**; forwarding; learners;
+//!   joint membership; leadership transfer; priority. To a host all of these are as in `protocols/raft`, and
+//!   a leader's bookkeeping is the same: [`quorate_protocol::leadership`].
 //! * **Flexible quorums**, per membership.
 //! * **CampaignInstead**: a candidate that lacks slots which others have compacted asks one of them to lead.
-//! * **Damaged logs**: an acceptor that has lost what it accepted promises nothing until it has it anew.
+//! * **Damaged logs**: an acceptor that has lost what it accepted promises nothing until it has accepted
+//!   those slots anew.
 //!
 //! # Invariants
 //!
 //! 1. The promised ballot never decreases; no slot is accepted under a lesser ballot than was promised.
 //! 2. Under one ballot a slot is proposed one value, and by the ballot's node.
-//! 3. Slots up to `commit` are held and hold what is chosen, each under a ballot no less than that under which any slot
-//!    up to it was first chosen: so the ballot of the last one applied, or compacted, vouches for all before it.
+//! 3. Slots up to `commit` are held and hold what is chosen, each under a ballot no less than that under
+//!    which any slot up to it was first chosen: so the ballot of the last applied or compacted slot vouches
+//!    for all before it.
 //! 4. Every slot up to `matched` holds what the leader of the promised ballot proposes there.
 //! 5. A leader's slots are filled without a hole, those after `commit` under its own ballot.
 //! 6. Nothing is acknowledged before everything written so far is durable.

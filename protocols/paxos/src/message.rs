@@ -1,16 +1,16 @@
 //! The messages and their encoding.
 //!
-//! One variant per message with exactly its own fields. Every message carries a ballot: that of the leadership, sought
-//! or held, which it is about, or, in a refusal, the one its sender has promised. `docs/paxos.md` has a table of all
-//! messages.
+//! One variant per message with exactly its own fields. Every message carries a ballot: that of the
+//! leadership, sought or held, which it is about, or, in a refusal, the one its sender has promised.
+//! `docs/paxos.md` has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, layout};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The ballot it is about; of a PreVote and its grant, the one that would be begun; of a refusal, the one that its
-    /// sender has promised.
+    /// The ballot that the message is about. In a PreVote and its grant, the ballot that would be begun; in a
+    /// refusal, the ballot that the sender has promised.
     pub ballot: Ballot,
     pub body: Body,
 }
@@ -25,7 +25,7 @@ pub enum Body {
     PreVoteReply {
         granted: bool,
     },
-    /// Phase 1a, for all slots from one on.
+    /// Phase 1a, for all slots from a given slot on.
     Prepare {
         from: Index,
         /// The leader itself requested the campaign, so acceptors that hear it do not refuse.
@@ -36,22 +36,22 @@ pub enum Body {
         from: Index,
         /// The entries accepted, ascending.
         entries: Vec<Entry>,
-        /// There are more, to be requested by another prepare.
+        /// There are more entries, to be requested by another prepare.
         more: bool,
-        /// The acceptor's commit index: the entries up to here are what is chosen.
+        /// The acceptor's commit index: the entries up to here are chosen.
         commit: Index,
     },
     /// Phase 2a, for any number of slots.
     Accept {
-        /// Ascending; empty in a probe, or if the message only carries the commit index.
+        /// The proposals, ascending. Empty in a probe, or if the message only carries the commit index.
         entries: Vec<Entry>,
         commit: Index,
     },
-    /// Phase 2b, durably.
+    /// Phase 2b: the acceptor has durably accepted these slots.
     Accepted {
         /// The first slot accepted just now; 0 for none.
         from: Index,
-        /// The last, with all in between.
+        /// The last slot accepted just now; all slots in between were accepted too.
         upto: Index,
         /// Every slot up to here holds what this ballot's leader proposes there.
         matched: Index,
@@ -67,15 +67,15 @@ pub enum Body {
         round: u64,
         /// Every slot up to here holds what this ballot's leader proposes there.
         matched: Index,
-        /// The follower cannot confirm what it had acknowledged: it has restarted and no longer knows it to be chosen,
-        /// or its disk has lost it.
+        /// The follower cannot confirm what it had acknowledged: it has restarted and no longer knows it to
+        /// be chosen, or its disk has lost it.
         unsure: bool,
-        /// Up to here the follower's disk has lost entries; 0 for none.
+        /// The follower's disk has lost entries up to this index; 0 for none.
         lost_upto: Index,
         /// The follower's [`Config::priority`](quorate_protocol::Config::priority).
         priority: u8,
     },
-    /// The attached image of the state machine stands at `id`.
+    /// The attached snapshot of the state machine ends at `id`.
     Snapshot {
         id: LogId,
         membership: Membership,
@@ -85,15 +85,17 @@ pub enum Body {
     Client(ClientMessage),
     /// The leader requests a campaign at once.
     TimeoutNow,
-    /// The slots that a candidate asks for are compacted up to `base`, and cannot be reported. All of them are chosen.
+    /// The slots that a candidate asks for are compacted up to `base`, and cannot be reported. All of them
+    /// are chosen.
     Compacted {
-        /// The last of them, with a ballot under which all were known to be chosen.
+        /// The last compacted slot, with a ballot under which all were known to be chosen.
         base: LogId,
     },
-    /// Asks an acceptor to begin a ballot greater than this, because it has compacted slots that the sender would need
-    /// to lead.
+    /// Asks an acceptor to begin a ballot greater than this, because it has compacted slots that the sender
+    /// would need to lead.
     CampaignInstead {
-        /// The slot that brought the membership in which the acceptor is a voter; 0 if the sender has compacted it.
+        /// The slot that brought the membership in which the acceptor is a voter; 0 if the sender has
+        /// compacted it.
         since: Index,
     },
 }

@@ -1,23 +1,25 @@
-//! Phase 1, the candidate's side: gathering promises, and what to propose when there are enough.
+//! Phase 1, the candidate's side: gathering promises, and choosing the values to propose when there are
+//! enough.
 //!
-//! One prepare covers every slot from the first that the candidate does not know to be chosen. A promise reports what
-//! its sender has accepted there; a long report comes in parts, each requested by a prepare that begins where the last
-//! part ended. The candidate takes over at once what an acceptor knows to be chosen; of the rest it keeps, for each
-//! slot, the value of the greatest ballot.
+//! One prepare covers every slot from the first that the candidate does not know to be chosen. A promise
+//! reports what its sender has accepted there; a long report comes in parts, each requested by a prepare that
+//! begins where the last part ended. The candidate immediately adopts the values that an acceptor knows to be
+//! chosen; of the rest it keeps, for each slot, the value of the greatest ballot.
 //!
-//! An acceptor that has compacted slots which the candidate needs does not promise, for its report would lack what is
-//! chosen. It answers [`Body::Compacted`], and the candidate may find that it holds all of that itself. If not, and if
-//! only the promises of such acceptors are missing, the candidate asks the one of them that has compacted most to
-//! campaign instead ([`Body::CampaignInstead`]). That one knows everything that any of them has compacted, so they can
-//! report whatever it asks for; it may not even have learned yet that it is a voter.
+//! An acceptor that has compacted slots which the candidate needs does not promise, because its report would
+//! lack chosen values. It answers [`Body::Compacted`], and the candidate may find that it holds all of that
+//! itself. If not, and if only the promises of such acceptors are missing, the candidate asks the one of them
+//! that has compacted most to campaign instead ([`Body::CampaignInstead`]). That acceptor knows everything
+//! that any of them has compacted, so they can report whatever it asks for; it may not even have learned yet
+//! that it is a voter.
 //!
-//! Which promises suffice depends on the membership, and the values reported may bring a later one. So this is checked
-//! again with each promise, and new voters of a later membership are asked too.
+//! Which promises suffice depends on the membership, and the values reported may bring a later one. So this
+//! is checked again with each promise, and new voters of a later membership are asked too.
 //!
 //! # Invariants
 //!
-//! 1. `values` holds only slots after the commit index, and only where they outrank what the candidate itself has
-//!    accepted.
+//! 1. `values` holds only slots after the commit index, and only where they outrank what the candidate itself
+//!    has accepted.
 //! 2. A report is taken in order, without gaps.
 
 use alloc::boxed::Box;
@@ -41,7 +43,7 @@ pub(crate) struct Preparing {
     asked: BTreeMap<NodeId, Asked>,
     /// Reported values that outrank the candidate's own slots.
     values: BTreeMap<Index, Entry>,
-    /// Ticks since it last asked.
+    /// Ticks since the candidate last sent prepares.
     waited: u32,
 }
 
@@ -50,15 +52,16 @@ pub(crate) struct Preparing {
 struct Asked {
     /// The first slot of the next part of its report.
     next: Index,
-    /// It has promised, and its whole report has arrived.
+    /// The acceptor has promised, and its whole report has arrived.
     promised: bool,
     commit: Index,
-    /// It has compacted what it was asked for, and everything up to here; 0 if not.
+    /// The index up to which the acceptor has compacted, if that includes slots that it was asked for;
+    /// otherwise 0.
     compacted: Index,
 }
 
 impl<R: Rules> Paxos<R> {
-    /// The node has promised the ballot to itself, and asks the others.
+    /// Begins phase 1: the node has promised the ballot to itself, and now asks the others.
     pub(crate) fn begin_preparing(&mut self, transfer: bool, out: Out) {
         let preparing = Preparing { transfer, asked: BTreeMap::new(), values: BTreeMap::new(), waited: 0 };
         self.state = RoleState::Preparing(Box::new(preparing));
@@ -86,7 +89,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// A tick has passed: repeat unanswered prepares, which may be lost, each heartbeat interval.
+    /// Repeats unanswered prepares, which may be lost, once per heartbeat interval. Called on every tick.
     pub(crate) fn prepare_again(&mut self, out: Out) {
         let RoleState::Preparing(preparing) = &mut self.state else { return };
         preparing.waited += 1;
@@ -98,7 +101,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// A promise, or a part of one.
+    /// Handles a promise, or a part of one.
     pub(crate) fn promise(
         &mut self,
         from: NodeId,
@@ -128,7 +131,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Takes over what an acceptor knows to be chosen, and keeps what else it has accepted.
+    /// Adopts the entries that an acceptor knows to be chosen, and keeps the other entries that it has
+    /// accepted.
     fn learn(&mut self, entries: Vec<Entry>, chosen: Index, out: Out) {
         let mut learned = Vec::new();
         let mut upto = self.node.commit;
@@ -139,7 +143,8 @@ impl<R: Rules> Paxos<R> {
                     return self.node.violate("ChosenSafe: another value was accepted after one was chosen");
                 }
                 upto = entry.id.index;
-                // The only value that this ballot can propose here: it is accepted as that.
+                // This is the only value that this ballot can propose in the slot, so it is accepted under
+                // this ballot.
                 entry.id.ballot = self.promised;
                 learned.push(entry);
                 continue;
@@ -158,10 +163,11 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Another node has compacted everything up to `base`. What this node holds there under the ballot of `base`, or a
-    /// greater one, was proposed by a leader that knew what was chosen (as in recovery, see `unreliable_prefix`): it is
-    /// that, and it is now known to be. Without this a node that has restarted would hold what the others have
-    /// compacted and could never learn that it is chosen, if no other node can lead.
+    /// Handles the reply that another node has compacted everything up to `base`. An entry that this node
+    /// holds there under the ballot of `base`, or a greater one, was proposed by a leader that knew the
+    /// chosen value (as in recovery, see `unreliable_prefix`), so it is now known to be chosen. Without this,
+    /// a restarted node could hold the entries that the others have compacted and never learn that they are
+    /// chosen, if no other node can lead.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
         while upto < base.index && self.slots.ballot(upto.next()).is_some_and(|ballot| ballot >= base.ballot)
@@ -194,12 +200,13 @@ impl<R: Rules> Paxos<R> {
         self.delegate_campaign(out);
     }
 
-    /// If only acceptors that have compacted slots prevent this node's election, asks the one that has compacted most
-    /// to campaign instead. It knows at least as much to be chosen as any of them has compacted, so all can report what
-    /// it asks for.
+    /// If only acceptors that have compacted slots prevent this node's election, asks the one that has
+    /// compacted most to campaign instead. It knows at least as much to be chosen as any of them has
+    /// compacted, so all can report what it asks for.
     ///
-    /// Not all of them are asked, for each new ballot interrupts the others. And it is asked rather than left to find
-    /// out, for it may not have learned that it is a voter: it may lack the very slot that says so.
+    /// Not all of them are asked, because each new ballot interrupts the others. And that acceptor is asked
+    /// rather than left to find out, because it may not have learned that it is a voter: it may lack the very
+    /// slot that says so.
     pub(crate) fn delegate_campaign(&self, out: Out) {
         let own = self.node.id();
         let (ballot, elected, since, most) = match &self.state {
@@ -226,13 +233,15 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// `from` cannot lead, under this ballot, because this node has compacted slots that it needs: campaign in its
-    /// place. `from` is asked for a promise too, though this node may not have learned that it is a voter.
+    /// Campaigns in place of `from`, which cannot lead under this ballot because this node has compacted
+    /// slots that it needs. `from` is asked for a promise too, though this node may not have learned that it
+    /// is a voter.
     ///
-    /// It declines if it knows that it was removed: everything up to `since`, where `from` read that it votes, is chosen,
-    /// and since then it has no vote. A removed server is needed only "until the C_new entry is committed" (Ongaro's
-    /// dissertation §4.2.2). After that enough of the others hold the membership without it, and campaign by
-    /// themselves; they may turn this node away, so that its ballots would only preempt theirs.
+    /// This node declines if it knows that it was removed: everything up to `since`, where `from` read that
+    /// it votes, is chosen, and since then it has no vote. A removed server is needed only "until the C_new
+    /// entry is committed" (Ongaro's dissertation §4.2.2). After that enough of the others hold the
+    /// membership without it, and campaign by themselves; they may refuse this node, so that its ballots
+    /// would only preempt theirs.
     pub(crate) fn campaign_instead(&mut self, from: NodeId, ballot: Ballot, since: Index, out: Out) {
         if ballot < self.promised {
             return self.answer_stale(from, out);
@@ -248,8 +257,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Leads if enough have promised: enough of the membership that their reports bring. The node's own promise counts
-    /// once it is on disk, like any other.
+    /// Becomes leader if an election quorum has promised, counted in the membership that their reports bring.
+    /// The node's own promise counts once it is on disk, like any other.
     pub(crate) fn lead_if_elected(&mut self, out: Out) {
         let RoleState::Preparing(preparing) = &self.state else { return };
         if !self.node.is_meta_durable() {
@@ -264,8 +273,8 @@ impl<R: Rules> Paxos<R> {
         self.ask_for_promises(membership.other_voters(own), out);
     }
 
-    /// Phase 1 is done: proposes what was found, under its own ballot, and a no-op after it. Once that is chosen,
-    /// everything that was chosen before is known to be.
+    /// Becomes leader after phase 1: proposes the values found, under its own ballot, and a no-op after them.
+    /// Once that no-op is chosen, the leader knows every value that was chosen before.
     fn lead(&mut self, membership: &Membership, out: Out) {
         let RoleState::Preparing(preparing) = core::mem::replace(&mut self.state, RoleState::Follower) else {
             return;
@@ -285,8 +294,8 @@ impl<R: Rules> Paxos<R> {
         self.put_own(entries, out);
     }
 
-    /// The values that phase 1 found, slot by slot, under this node's ballot. `None` if there are more holes than
-    /// possible.
+    /// Returns the values that phase 1 found, slot by slot, under this node's ballot. `None` if there are
+    /// more holes than possible.
     fn to_propose(&self, values: &BTreeMap<Index, Entry>) -> Option<Vec<Entry>> {
         let last = values.last_key_value().map_or(Index(0), |(index, _)| *index).max(self.slots.last().index);
         let held = self.slots.range(self.node.commit.next(), last).count() as u64 + values.len() as u64;
@@ -310,8 +319,9 @@ impl<R: Rules> Paxos<R> {
     }
 }
 
-/// Returns true if an acceptor can have accepted these from slot `start` on before it promised this ballot: ascending,
-/// under lesser ballots or this one, with no more holes than an acceptor leaves, and readable.
+/// Returns true if an acceptor can have accepted these entries from slot `start` on before it promised this
+/// ballot: ascending, under lesser ballots or this one, with no more holes than an acceptor leaves, and
+/// readable.
 fn is_report(start: Index, entries: &[Entry], promised: Ballot) -> bool {
     let mut next = start.0;
     entries.iter().all(|entry| {

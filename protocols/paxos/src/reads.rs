@@ -1,13 +1,14 @@
-//! Linearizable reads without writing to the log, and reads by lease, without a round of messages ("Paxos Made Live",
-//! §5.2: master leases). The mechanisms are shared with the other protocols: [`quorate_protocol::reads`] and
-//! [`quorate_protocol::lease`]. Here:
+//! Linearizable reads without writing to the log, and reads by lease, without a round of messages ("Paxos
+//! Made Live", §5.2: master leases). The mechanisms are shared with the other protocols:
+//! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. Here:
 //!
-//! * A round is confirmed by a write quorum. Each of its acceptors had promised nothing to anybody else when it
-//!   answered, and every later leader needs a promise of one of them: so nothing was chosen elsewhere before the round
-//!   began.
-//! * An acceptor that answers a heartbeat refuses every other candidate for an election timeout. [`Rules::lease_ticks`]
-//!   makes room for the part of a tick that neither side sees and for clocks that differ within the configured bound.
-//!   Only a campaign that the leader itself requested is not refused, and that leader has revoked its lease.
+//! * A round is confirmed by a write quorum. Each of its acceptors had promised nothing to anybody else when
+//!   it answered, and every later leader needs a promise of one of them: so nothing was chosen elsewhere
+//!   before the round began.
+//! * An acceptor that answers a heartbeat refuses every other candidate for an election timeout.
+//!   [`Rules::lease_ticks`] allows for the part of a tick that neither side sees and for clocks that differ
+//!   within the configured bound. Only a campaign that the leader itself requested is not refused, and that
+//!   leader has revoked its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 
@@ -30,7 +31,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// At the leader: a read of a member.
+    /// Handles a node's read at the leader.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };

@@ -1,12 +1,12 @@
 //! Phase 2, the leader's side: sending proposals to the acceptors, and finding out what is chosen.
 //!
-//! A leader sends proposals before they are on its own disk, and counts its own acceptance once they are. It counts
-//! slot by slot: a slot is chosen when enough have accepted it under this ballot, whatever became of those before it.
-//! What is chosen is applied in order, so the commit index is the end of the chosen prefix. It goes out with the next
-//! proposals, or alone when there are none.
+//! A leader sends proposals before they are on its own disk, and counts its own acceptance once they are. It
+//! counts slot by slot: a slot is chosen when a write quorum has accepted it under this ballot, whatever
+//! became of those before it. What is chosen is applied in order, so the commit index is the end of the
+//! chosen prefix. It goes out with the next proposals, or alone when there are none.
 //!
-//! An acceptor that is behind is sent what is chosen like any other proposal, restamped with this leader's ballot; what
-//! is no longer held, as a snapshot.
+//! An acceptor that is behind is sent chosen values like any other proposal, restamped with this leader's
+//! ballot. Slots that the leader no longer holds are sent as a snapshot.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -21,16 +21,19 @@ use crate::core::{Out, Paxos, RoleState};
 use crate::message::Body;
 use crate::rules::Rules;
 
-/// Stretches of slots accepted out of order that are remembered of a peer; what is beyond is as good as not accepted.
+/// The most ranges of slots accepted out of order that are remembered for a peer. Further ranges count as not
+/// accepted.
 const MAX_AHEAD: usize = 64;
 
-/// No-ops proposed at a time for a peer whose disk has lost slots that this leader has not proposed anything for.
+/// The most no-ops proposed at a time for a peer whose disk has lost slots in which this leader has proposed
+/// nothing.
 const MAX_FILLED: u64 = 1024;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     base: Leadership<Acceptor>,
-    /// The index of the leader's first no-op: once it is chosen, everything that was chosen before is known to be.
+    /// The index of the leader's first no-op: once it is chosen, the leader knows every value that was chosen
+    /// before.
     pub caught_up: Index,
     /// A membership to be proposed once everything before it is chosen.
     pub change: Option<Membership>,
@@ -54,9 +57,9 @@ impl DerefMut for Leader {
 /// Paxos's own state of a peer.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Acceptor {
-    /// Its disk has lost slots, and it promises nothing until it has them anew.
+    /// The peer's disk has lost slots, and it promises nothing until it has accepted them anew.
     pub has_lost_slots: bool,
-    /// The slots it has accepted beyond the first that it has not, as ranges, ascending and disjoint.
+    /// The slots that the peer has accepted beyond its first gap, as ascending, disjoint ranges.
     ahead: Vec<(Index, Index)>,
 }
 
@@ -65,8 +68,8 @@ impl Acceptor {
         self.ahead.iter().any(|(from, upto)| (*from..=*upto).contains(&index))
     }
 
-    /// It has accepted these too, and everything up to `matched`. Returns true if that is new and leaves a gap after
-    /// `matched`.
+    /// Records that the peer has accepted the slots `from..=upto`, and all up to `matched`. Returns true if
+    /// the range is new and leaves a gap after `matched`.
     fn add(&mut self, matched: Index, from: Index, upto: Index) -> bool {
         let known = self.ahead.iter().any(|(first, last)| *first <= from && upto <= *last);
         let is_new = from > matched.next() && !known;
@@ -88,7 +91,7 @@ impl Acceptor {
 }
 
 impl Leader {
-    /// `others`: the members, with the commit index of those that have promised.
+    /// Starts a leadership. `others` are the other members, each with its commit index if it has promised.
     pub fn new(
         others: impl Iterator<Item = (NodeId, Option<Index>)>,
         commit: Index,
@@ -107,10 +110,11 @@ impl Leader {
         Leader { base, caught_up, change: None, held_back: Vec::new() }
     }
 
-    /// The end of the prefix of slots that enough have accepted for each to be chosen; `commit` is known to be in it.
+    /// Returns the end of the prefix of slots that are each accepted by a write quorum. `commit` is known to
+    /// be in that prefix.
     fn chosen(&self, membership: &Membership, own: NodeId, commit: Index, last: Index) -> Index {
-        // As a rule all have accepted some prefix: the greatest that enough have. Nobody can have accepted more than is
-        // sent.
+        // Usually each acceptor has accepted a prefix: take the greatest that a write quorum has. No acceptor
+        // can have accepted more than was sent.
         let ends = self.peers.keys().chain([&own]).map(|id| self.durable_at(own, *id));
         let enough = |index: &Index| membership.has_write_quorum(|id| self.durable_at(own, id) >= *index);
         let mut chosen = ends.filter(|end| *end > commit).filter(enough).max().unwrap_or(commit);
@@ -135,7 +139,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Proposals that a member has forwarded, or a leader's answer to that.
+    /// Handles proposals that another node has forwarded, or a leader's reply to forwarded proposals.
     pub(crate) fn receive_forwarding(
         &mut self,
         from: NodeId,
@@ -192,19 +196,20 @@ impl<R: Rules> Paxos<R> {
         if matched > last || upto > last || first > upto {
             return;
         }
-        // A probe is answered by what it was about, not by what was sent before it and lies further on. An old answer,
-        // or that of a peer that has restarted and does not know yet what it had acknowledged, does not decide what to
-        // send.
+        // Only an acceptance of the probed slots answers a probe, not one of later slots that were sent
+        // before it. An old answer, or that of a restarted peer that does not yet know what it had
+        // acknowledged, does not decide what to send.
         let probing = peer.is_probing();
         let elsewhere = peer.state == ProgressState::Probe { paused: true } && first > peer.next;
         let answers = matched > peer.matched || matched == peer.matched && !elsewhere;
         let advanced = answers && (peer.acknowledged(matched) || probing);
-        // Missing slots were lost on the way, or are still on their way; as a rule links keep their order.
+        // Missing slots were lost, or are still in flight; links usually keep messages in order.
         let gap = peer.extra.add(peer.matched, first, upto);
         if gap && peer.state == ProgressState::Replicate && peer.next > peer.matched.next() {
             peer.probe();
         }
-        // An answer that changes nothing triggers nothing, or messages that arrive twice would multiply without end.
+        // An answer that changes nothing triggers nothing, or messages that arrive twice would multiply
+        // without end.
         if advanced || gap {
             peer.stalled = 0;
             self.advance_commit(out);
@@ -225,7 +230,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Commits what is chosen.
+    /// Advances the commit index to the end of the chosen prefix.
     fn advance_commit(&mut self, out: Out) {
         let (commit, last) = (self.node.commit, self.slots.last().index);
         let RoleState::Leader(leader) = &mut self.state else { return };
@@ -246,7 +251,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// `unsure`: the peer no longer has what it had acknowledged. `lost_upto`: its disk has lost slots up to here.
+    /// Handles the reply to a heartbeat. With `unsure` the peer no longer has what it had acknowledged. Its
+    /// disk has lost slots up to `lost_upto`.
     pub(crate) fn heartbeat_reply(
         &mut self,
         from: NodeId,
@@ -273,8 +279,8 @@ impl<R: Rules> Paxos<R> {
         self.confirm_read_round(out);
     }
 
-    /// An acceptor's disk has lost slots up to `upto`: it promises nothing until it has accepted something there, so
-    /// slots for which nothing has been proposed yet are filled with no-ops.
+    /// Fills the slots up to `upto` that have no proposal yet with no-ops. An acceptor whose disk has lost
+    /// those slots promises nothing until it has accepted something in them.
     fn fill_slots(&mut self, upto: Index, out: Out) {
         let last = self.slots.last().index;
         let RoleState::Leader(leader) = &self.state else { return };
@@ -306,12 +312,12 @@ impl<R: Rules> Paxos<R> {
         leader.peer_ids().into_iter().for_each(|peer| self.replicate(peer, out));
     }
 
-    /// Sends a peer what it may be sent now.
+    /// Sends a peer the messages that it may be sent now.
     pub(crate) fn replicate(&mut self, to: NodeId, out: Out) {
         while self.send_accept(to, out) {}
     }
 
-    /// Returns true if another message may follow.
+    /// Sends a peer its next message, if one is due. Returns true if another message may follow.
     fn send_accept(&mut self, to: NodeId, out: Out) -> bool {
         let (config, commit, ballot) = (&self.node.config, self.node.commit, self.promised);
         let RoleState::Leader(leader) = &mut self.state else { return false };
@@ -322,7 +328,7 @@ impl<R: Rules> Paxos<R> {
             return false;
         }
         let (mut count, full) = self.slots.batch(next, config.max_message_bytes);
-        // Up to the next slots that it has accepted.
+        // Stop before the next slots that the peer has already accepted.
         let mut ahead = peer.extra.ahead.iter().map(|(from, _)| *from);
         if let Some(end) = ahead.find(|from| *from > next) {
             count = count.min((end - next) as usize);

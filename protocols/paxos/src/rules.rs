@@ -1,135 +1,143 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a simulator can
-//! run the same core with one rule broken, to prove that its checkers notice. Production runs [`Paper`], which
-//! overrides nothing.
+//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a
+//! simulator can run the same core with one rule broken, to prove that its checkers notice. Production runs
+//! [`Paper`], which overrides nothing.
 //!
-//! PMS is Lamport's "Paxos Made Simple" (2001), PMMC is van Renesse and Altinbuken's "Paxos Made Moderately Complex"
-//! (2015).
+//! PMS is Lamport's "Paxos Made Simple" (2001), PMMC is van Renesse and Altinbuken's "Paxos Made Moderately
+//! Complex" (2015).
 
 use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId, Random};
 
-/// The rounds that a proposer leaves out, at most: more than others begin within an election timeout, and far too few to
-/// ever use up all rounds.
+/// The most rounds that a proposer skips: more than other nodes begin within an election timeout, and far too
+/// few to ever use up all rounds.
 const MAX_ROUNDS_LEFT_OUT: u64 = 64;
 
 /// The provided methods are the papers' rules; overriding one makes a known-bad variant.
 pub trait Rules {
-    /// "If an acceptor receives a prepare request with number n greater than that of any prepare request to which it
-    /// has already responded, then it responds to the request with a promise" (PMS §2.2, phase 1b).
+    /// "If an acceptor receives a prepare request with number n greater than that of any prepare request to
+    /// which it has already responded, then it responds to the request with a promise" (PMS §2.2, phase 1b).
     fn may_promise(promised: Ballot, asked: Ballot) -> bool {
         asked > promised
     }
 
-    /// "If an acceptor receives an accept request for a proposal numbered n, it accepts the proposal unless it has
-    /// already responded to a prepare request having a number greater than n" (PMS §2.2, phase 2b).
+    /// "If an acceptor receives an accept request for a proposal numbered n, it accepts the proposal unless
+    /// it has already responded to a prepare request having a number greater than n" (PMS §2.2, phase 2b).
     fn may_accept(promised: Ballot, proposed: Ballot) -> bool {
         proposed >= promised
     }
 
-    /// A promise also reports what the acceptor has accepted: "the highest-numbered proposal (if any) that it has
-    /// accepted" (PMS §2.2, phase 1b), and not only what it has promised.
+    /// A promise also reports what the acceptor has accepted: "the highest-numbered proposal (if any) that it
+    /// has accepted" (PMS §2.2, phase 1b), and not only what it has promised.
     fn reports_accepted() -> bool {
         true
     }
 
-    /// Of the values reported for a slot, "the value of the highest-numbered proposal among the responses" is proposed
-    /// (PMS §2.2, phase 2a). Returns true if that of `other` replaces `known`.
+    /// Of the values reported for a slot, "the value of the highest-numbered proposal among the responses" is
+    /// proposed (PMS §2.2, phase 2a). Returns true if that of `other` replaces `known`.
     fn outranks(other: &Entry, known: &Entry) -> bool {
         other.id.ballot > known.id.ballot
     }
 
-    /// A slot for which no acceptor reports anything is filled with a no-op (PMS §3), not by moving up later slots,
-    /// which may be chosen where they are.
+    /// A slot for which no acceptor reports anything is filled with a no-op (PMS §3), not by moving up later
+    /// slots, which may be chosen where they are.
     fn closes_gaps() -> bool {
         false
     }
 
-    /// The round of a ballot to begin: "different proposers choose their numbers from disjoint sets" and each
-    /// "remembers (in stable storage) the highest-numbered proposal it has tried to issue" (PMS §2.5). `promised` is on
-    /// disk, and so is every ballot begun, for its proposer promises it to itself first; `seen` is only remembered.
+    /// Returns the round of a ballot to begin: "different proposers choose their numbers from disjoint sets"
+    /// and each "remembers (in stable storage) the highest-numbered proposal it has tried to issue" (PMS
+    /// §2.5). `promised` is on disk, and so is every ballot begun, because its proposer promises it to itself
+    /// first; `seen` is only in memory.
     ///
-    /// A node that has seen many rounds which it was not asked to promise leaves some out. Whoever begins those may begin
-    /// more before this node asks again, and would otherwise always be ahead of it.
+    /// A node that has seen many rounds which it was not asked to promise skips some. The proposer of those
+    /// rounds may begin more before this node asks again, and would otherwise always be ahead of it.
     fn next_round(promised: Ballot, seen: u64) -> Option<u64> {
         let missed = seen.saturating_sub(promised.round);
         promised.round.max(seen).checked_add(1 + (missed / 4).min(MAX_ROUNDS_LEFT_OUT))
     }
 
-    /// Whether the promises of the nodes for which `promised` holds elect a leader: they must intersect every quorum
-    /// that can have chosen anything (PMS §2.1; Howard and others, "Flexible Paxos", 2016).
+    /// Returns whether the promises of the nodes for which `promised` holds elect a leader: they must
+    /// intersect every quorum that can have chosen anything (PMS §2.1; Howard and others, "Flexible Paxos",
+    /// 2016).
     fn has_election_quorum(membership: &Membership, promised: impl Fn(NodeId) -> bool) -> bool {
         membership.has_election_quorum(promised)
     }
 
-    /// How far a follower may take the leader's commit index: no further than its slots are known to hold what this
-    /// ballot's leader proposes (it may have accepted other values there under a lesser ballot).
+    /// Returns how far a follower may take the leader's commit index: no further than its slots are known to
+    /// hold what this ballot's leader proposes (it may have accepted other values there under a lesser
+    /// ballot).
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
 
-    /// Whether entries that the disk has lost count: until all of them are chosen or accepted anew their acceptor
-    /// promises nothing, for a promise reports what was accepted, and that is not known any more ("Paxos Made Live",
-    /// 2007, §5.1: such a replica "participates in Paxos as a non-voting member" until then).
+    /// Returns whether entries that the disk has lost count: until all of them are chosen or accepted anew
+    /// their acceptor promises nothing, because a promise reports what was accepted, and that is not known
+    /// any more ("Paxos Made Live", 2007, §5.1: such a replica "participates in Paxos as a non-voting member"
+    /// until then).
     fn counts_lost_entries() -> bool {
         true
     }
 
-    /// A new leader knows everything that is chosen once all that it found in phase 1 is chosen anew, and with it the
-    /// no-op that follows at `caught_up`.
+    /// A new leader knows everything that is chosen once all that it found in phase 1 is chosen anew, and
+    /// with it the no-op that follows at `caught_up`.
     fn may_read(commit: Index, caught_up: Index) -> bool {
         commit >= caught_up
     }
 
-    /// Before it answers a read a leader confirms that no other node leads, by a round of messages with a write quorum:
-    /// a leader elected meanwhile would have needed a promise of one of them.
+    /// Before it answers a read a leader confirms that no other node leads, by a round of messages with a
+    /// write quorum: a leader elected meanwhile would have needed a promise of one of them.
     fn read_needs_quorum() -> bool {
         true
     }
 
-    /// The first token for reads, `drawn` anew in each life: else an answer to a request of an earlier life could match
-    /// a later one (etcd issue 20418).
+    /// Returns the first token for reads. It is `drawn` anew in each incarnation; otherwise an answer to a
+    /// request of an earlier incarnation could match a later request (etcd issue 20418).
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }
 
-    /// How many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out. Acceptors that
-    /// answered promise nothing to others for an election timeout of their own ticks, of which the first may be nearly
-    /// over, and their clocks may be faster ("Paxos Made Live", §5.2; Ongaro's dissertation §6.4.1).
+    /// Returns how many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out.
+    /// Acceptors that answered promise nothing to others for an election timeout of their own ticks, of which
+    /// the first may be nearly over, and their clocks may be faster ("Paxos Made Live", §5.2; Ongaro's
+    /// dissertation §6.4.1).
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// An acceptor that has restarted does not know whether it answered a heartbeat: it refuses candidates for as long
-    /// as an answer from before the restart can count.
+    /// An acceptor that has restarted does not know whether it answered a heartbeat: it refuses candidates
+    /// for as long as an answer from before the restart can count.
     fn honors_lease_after_restart() -> bool {
         true
     }
 
-    /// A leader that transfers its leadership has no lease any more, for acceptors do not refuse the target's campaign.
+    /// A leader that transfers its leadership has no lease any more, because acceptors do not refuse the
+    /// target's campaign.
     fn revokes_lease_on_transfer() -> bool {
         true
     }
 
-    /// The membership between `current` and `target`: joint, so that both the old and the new configuration must agree.
+    /// Returns the membership between `current` and `target`: joint, so that both the old and the new
+    /// configuration must agree.
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
         current.enter_joint(target)
     }
 
-    /// A membership is proposed only when everything before it is chosen: `last` is the last slot proposed, `caught_up`
-    /// the leader's own no-op. So a membership in a slot proves that every earlier slot was chosen when it was
-    /// proposed, and no forgotten proposal from far up the log can bring an old membership back (module `change`).
+    /// A membership is proposed only when everything before it is chosen: `last` is the last slot proposed,
+    /// `caught_up` the leader's own no-op. So a membership in a slot proves that every earlier slot was
+    /// chosen when it was proposed, and no forgotten proposal from far up the log can bring an old membership
+    /// back (module `change`).
     fn may_change(commit: Index, last: Index, caught_up: Index) -> bool {
         commit == last && commit >= caught_up
     }
 
-    /// Whether a node sends a PreVote before it begins a ballot. Safety does not depend on it.
+    /// Returns whether a node sends a PreVote before it begins a ballot. Safety does not depend on it.
     fn pre_vote() -> bool {
         true
     }
 
-    /// The ticks a node waits for a leader: random, so that two competing candidates do not preempt each other for
-    /// ever. Safety does not depend on it.
+    /// Returns the ticks that a node waits for a leader: random, so that two competing candidates do not
+    /// preempt each other for ever. Safety does not depend on it.
     fn timeout(election_ticks: u32, random: &mut Random) -> u32 {
         random.between(u64::from(election_ticks), 2 * u64::from(election_ticks)) as u32
     }

@@ -1,8 +1,8 @@
-//! The accepted entries: at most one a slot, with the ballot it was last accepted under.
+//! The accepted entries: at most one per slot, with the ballot it was last accepted under.
 //!
-//! Slots are filled in any order. Almost always the order is that of their indexes, so the entries that follow the base
-//! without a hole are a [`Run`], as in [`quorate_protocol::Log`]; what lies beyond the first hole waits in a map and
-//! moves over when the hole is filled.
+//! Slots are filled in any order. Almost always the order is that of their indexes, so the entries that
+//! follow the base without a hole are a [`Run`], as in [`quorate_protocol::Log`]; entries beyond the first
+//! hole wait in a map and move to the run when the hole is filled.
 //!
 //! # Invariants
 //!
@@ -26,24 +26,24 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    /// The slots after `base`; entries before it, or too far after it, are left out.
+    /// Creates the slots after `base`. Entries before it, or too far after it, are left out.
     pub fn new(base: LogId, entries: Vec<Entry>) -> Self {
         let mut slots = Slots { base, ..Slots::default() };
         entries.into_iter().for_each(|entry| _ = slots.put(entry));
         slots
     }
 
-    /// The entry before the first slot.
+    /// Returns the entry before the first slot.
     pub fn base(&self) -> LogId {
         self.base
     }
 
-    /// The last slot that follows the base without a hole.
+    /// Returns the last slot that follows the base without a hole.
     pub fn dense(&self) -> Index {
         self.base.index + self.run.entries().len() as u64
     }
 
-    /// The last entry held, or the base.
+    /// Returns the last entry held, or the base.
     pub fn last(&self) -> LogId {
         let beyond = self.beyond.last_key_value().map(|(_, entry)| entry);
         beyond.or(self.run.entries().back()).map_or(self.base, |entry| entry.id)
@@ -57,7 +57,7 @@ impl Slots {
         }
     }
 
-    /// The ballot under which a slot was last accepted.
+    /// Returns the ballot under which a slot was last accepted.
     pub fn ballot(&self, index: Index) -> Option<Ballot> {
         self.get(index).map(|entry| entry.id.ballot)
     }
@@ -67,7 +67,7 @@ impl Slots {
         index > self.base.index && index.0 - self.base.index.0 <= self.run.entries().len() as u64 + WINDOW
     }
 
-    /// Fills a slot, whatever it held. Returns false if it is purged or too far off.
+    /// Fills a slot, whatever it held. Returns false if it is purged or beyond the window.
     pub fn put(&mut self, entry: Entry) -> bool {
         let index = entry.id.index;
         if !self.within(index) {
@@ -87,7 +87,7 @@ impl Slots {
         true
     }
 
-    /// The entries held in `from..=upto`, ascending.
+    /// Returns the entries held in `from..=upto`, ascending.
     pub fn range(&self, from: Index, upto: Index) -> impl Iterator<Item = &Entry> {
         let start =
             from.0.saturating_sub(self.base.index.0 + 1).min(self.run.entries().len() as u64) as usize;
@@ -99,8 +99,8 @@ impl Slots {
             .chain(beyond.into_iter().flatten().map(|(_, entry)| entry))
     }
 
-    /// How many entries of the run from `from` on fit in one message of `max_bytes` (one always does), and whether they
-    /// fill it.
+    /// Returns how many entries of the run from `from` on fit in one message of `max_bytes` (one always
+    /// does), and whether they fill it.
     pub fn batch(&self, from: Index, max_bytes: usize) -> (usize, bool) {
         self.run.batch(from.0.saturating_sub(self.base.index.0 + 1) as usize, max_bytes)
     }
@@ -139,7 +139,7 @@ mod tests {
         Entry { id, kind: EntryKind::Command, data: alloc::vec![7; len].into() }
     }
 
-    /// Against a plain map, through puts in any order and purges.
+    /// Compares the slots with a plain map, across puts in any order and purges.
     #[test]
     fn slots_are_a_map_after_a_base() {
         let mut random = Random::new(5);

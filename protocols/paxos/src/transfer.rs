@@ -1,6 +1,6 @@
-//! Leadership transfer. The mechanism is shared with the other protocols: [`quorate_protocol::transfer`]. The target
-//! begins the next ballot, and its prepare carries `transfer`, so that acceptors do not refuse because they hear a
-//! leader.
+//! Leadership transfer. The mechanism is shared with the other protocols: [`quorate_protocol::transfer`]. The
+//! target begins the next ballot, and its prepare carries `transfer`, so that acceptors do not refuse because
+//! they hear a leader.
 
 use quorate_protocol::NodeId;
 
@@ -22,7 +22,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Asks the target of a transfer to campaign, once it has everything.
+    /// Asks the target of a transfer to campaign, once it has the whole log.
     pub(crate) fn send_timeout_now(&mut self, out: Out) {
         if let RoleState::Leader(leader) = &mut self.state
             && let Some(to) =

@@ -1,6 +1,6 @@
-//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught by random
-//! runs within a thousand seeds, or by a script. The same scripts and seeds pass under the papers' rules (`scripts.rs`,
-//! `random.rs`).
+//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught
+//! by random runs within a thousand seeds, or by a script. The same scripts and seeds pass under the papers'
+//! rules (`scripts.rs`, `random.rs`).
 
 use crate::common::Adapter;
 use quorate_golden::broken::assert_chaos_fails;
@@ -32,7 +32,7 @@ broken_rules! {
         BeginsAgain => Some(promised.round.max(1)),
     }
     fn has_election_quorum(membership: &Membership, promised: impl Fn(NodeId) -> bool) -> bool {
-        /// One promise less than it takes.
+        /// A leader is elected with one promise too few.
         ElectsTooEarly => {
     let voters = membership.voters();
                 voters.has_at_least(voters.election_quorum(membership.write_quorum()) - 1, promised)
@@ -51,7 +51,7 @@ broken_rules! {
         ReadsBeforeItKnows => true,
     }
     fn read_needs_quorum() -> bool {
-        /// A leader does not ask whether it still leads.
+        /// A leader does not check whether it still leads.
         ReadsAlone => false,
     }
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
@@ -63,11 +63,12 @@ broken_rules! {
         ChangesAtOnce => true,
     }
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
-        /// The lease lasts as long as the acceptors' promise, as if clocks were equal and ticks began together.
+        /// The lease lasts as long as the acceptors' promise, as if clocks were equal and ticks began
+        /// together.
         TrustsClocks => election_ticks,
     }
     fn revokes_lease_on_transfer() -> bool {
-        /// The lease outlives the word to the next leader.
+        /// The leader keeps its lease after it has asked the target of a transfer to campaign.
         LeadsTwice => false,
     }
     fn honors_lease_after_restart() -> bool {
@@ -120,7 +121,8 @@ fn leading_with_too_few_promises_is_caught() {
     Bug::ElectsTooEarly.fails_chaos(&UNSAFE);
 }
 
-/// Node 3 has accepted x in slot 1 under ballot 1, and hears from the leader of ballot 2 that slot 1 is chosen.
+/// Returns the commit index of node 3, which has accepted x in slot 1 under ballot 1, and hears from the
+/// leader of ballot 2 that slot 1 is chosen.
 fn told_of_unmatched_commit(bug: Bug) -> Index {
     BUG.set(bug);
     let mut paxos: Paxos<Broken> = Paxos::recover(

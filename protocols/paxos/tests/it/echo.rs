@@ -1,6 +1,6 @@
-//! Answers that change nothing trigger nothing: a follower that has restarted, and no longer knows what it had
-//! acknowledged, accepts repeatedly what it is sent, and reports each time that it has matched nothing. Between two
-//! heartbeats this must end (found by the simulator: `sim --protocol paxos --seed 589`).
+//! Answers that change nothing trigger nothing: a follower that has restarted, and no longer knows what it
+//! had acknowledged, accepts repeatedly what it is sent, and reports each time that it has matched nothing.
+//! Between two heartbeats this must end (found by the simulator: `sim --protocol paxos --seed 589`).
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paxos};
@@ -8,7 +8,7 @@ use quorate_protocol::{Config, Consensus, Effect, Event, Index, NodeId, Random, 
 
 const FOLLOWER: NodeId = NodeId(2);
 
-/// A step, everything durable at once; what it sends to the follower.
+/// Steps the leader, with every write durable at once. Returns the messages that it sends to the follower.
 fn step(leader: &mut Paxos, event: Event<Message>) -> Vec<Message> {
     let mut effects = Vec::new();
     leader.step(event, &mut effects);
@@ -44,7 +44,7 @@ fn a_restarted_follower_is_not_sent_the_same_endlessly() {
 
     says(&mut leader, ballot, Body::Accepted { from: Index(1), upto: Index(1), matched: Index(1) });
     let mut under_way = step(&mut leader, Event::Propose(vec![Bytes::from_static(b"x"); 6]));
-    // It restarts, and answers what it is sent; each answer arrives twice.
+    // The follower restarts, and answers what it is sent; each answer arrives twice.
     for _ in 0..200 {
         let Some(message) = under_way.pop() else { return };
         let Body::Accept { entries, .. } = message.body else { continue };

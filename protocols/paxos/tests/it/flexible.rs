@@ -1,5 +1,5 @@
-//! Flexible quorums: how many choose and how many elect is agreed on with the membership (Howard and others, "Flexible
-//! Paxos", 2016).
+//! Flexible quorums: the sizes of the write quorum and the election quorum are part of the membership (Howard
+//! and others, "Flexible Paxos", 2016).
 
 use crate::common::Adapter;
 use quorate_golden::{Cluster, Detail, ReadState, Settings};
@@ -7,7 +7,7 @@ use quorate_protocol::{Event, Membership, NodeId, ReadId};
 
 const ONE: NodeId = NodeId(1);
 
-/// Five nodes of which node 1 leads, where so many choose.
+/// Returns a cluster of five nodes with this write quorum, led by node 1.
 fn five(write_quorum: u32) -> Cluster<Adapter> {
     let mut cluster = Cluster::new(Settings::new(5, 1, Detail::Silent));
     let all = cluster.ids();
@@ -31,7 +31,7 @@ fn pass(cluster: &mut Cluster<Adapter>, ticks: usize) {
     assert_eq!(cluster.violation, None);
 }
 
-/// Returns true if a command proposed at node 1 is applied there soon.
+/// Returns true if a command proposed at `leader` is applied there soon.
 fn serves(cluster: &mut Cluster<Adapter>, leader: NodeId) -> bool {
     let before = cluster.nodes[&leader].state.entries.len();
     cluster.propose(leader, vec!["x".into()]);
@@ -61,7 +61,7 @@ fn two_of_five_choose_with_three_down_and_four_elect_with_one_down() {
     assert!(matches!(cluster.nodes[&ONE].reads[&ReadId(1)], ReadState::Served(_)), "a read needs no more");
     crash(&mut cluster, &[2]);
     assert!(!serves(&mut cluster, ONE), "one is not two");
-    // Elections: of the five, four.
+    // An election needs four of the five.
     let mut cluster = five(2);
     crash(&mut cluster, &[1, 2]);
     pass(&mut cluster, 200);
@@ -105,8 +105,9 @@ fn quorums_change_as_voters_do() {
     assert_eq!(cluster.leaders().len(), 1, "three of five elect again");
 }
 
-/// Node 1 leads until its removal is chosen, by node 2 alone. The others have not heard of it, and lack what both have
-/// compacted, so they ask node 1 to campaign. It must not: node 2 may turn it away, and would be preempted for ever.
+/// Node 1 leads until its removal is chosen, by node 2 alone. The others have not heard of it, and lack what
+/// both have compacted, so they ask node 1 to campaign. It must not: node 2 may refuse it, and would be
+/// preempted for ever.
 #[test]
 fn a_removed_node_does_not_campaign_in_place_of_others() {
     let mut cluster = five(1);
@@ -126,8 +127,8 @@ fn a_removed_node_does_not_campaign_in_place_of_others() {
     assert_eq!(cluster.leaders(), [NodeId(2)]);
 }
 
-/// Node 1 has not heard of its removal, and node 2, the only one that knows of it, turns it away. The others ask node 1
-/// to campaign, as above, so its rounds rise: node 2 must come to ask about a greater one.
+/// Node 1 has not heard of its removal, and node 2, the only one that knows of it, refuses it. The others ask
+/// node 1 to campaign, as above, so its rounds rise: node 2 must eventually ask for a greater round.
 #[test]
 fn a_removed_node_that_is_turned_away_does_not_prevent_elections() {
     let mut cluster = five(1);

@@ -1,5 +1,5 @@
-//! Whatever can be decoded is survived: messages of every kind, with numbers that are small, huge and in between,
-//! thrown at a group that goes on working.
+//! A replica survives every message that can be decoded: messages of every kind, with small, huge and
+//! intermediate numbers, are sent to a group that keeps working.
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paper, Paxos};
@@ -36,7 +36,7 @@ fn entry(random: &mut Random, ballot_of_message: Ballot) -> Entry {
     Entry { id: LogId { ballot, index: index(random) }, kind, data }
 }
 
-/// Often about the ballot that its receiver has promised.
+/// Returns a random message, often under the ballot that its receiver has promised.
 fn message(random: &mut Random, promised: Ballot) -> Message {
     let ballot = if random.percent(95) { promised } else { ballot(random) };
     let yes = random.percent(50);
@@ -77,7 +77,7 @@ fn message(random: &mut Random, promised: Ballot) -> Message {
     Message { ballot, body }
 }
 
-/// Elect node 1.
+/// Elects node 1.
 fn lead(paxos: &mut Paxos) {
     let mut effects = Vec::new();
     (0..20).for_each(|_| paxos.step(Event::Tick, &mut effects));
@@ -90,7 +90,8 @@ fn lead(paxos: &mut Paxos) {
     assert_eq!(paxos.status().role, Role::Leader);
 }
 
-/// Node 1 of three, for a while. Nothing panics; what the node itself rules out ends it, as it would end a host's.
+/// Feeds random events to node 1 of three. Nothing may panic; a violation that the node itself detects ends
+/// the run, as a host would stop the replica.
 fn bombarded(seed: u64) -> (usize, bool) {
     let mut random = Random::new(seed);
     let config = Config { election_ticks: 10, ..Config::new(NodeId(1), (1..=3).map(NodeId).collect()) };

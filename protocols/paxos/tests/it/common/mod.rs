@@ -6,7 +6,7 @@ use quorate_golden::{Claims, CoreAdapter, show_client_message, show_data, show_m
 use quorate_paxos::{Body, Message, Paper, Paxos, Rules};
 use quorate_protocol::{Ballot, Entry, LogId, NodeId};
 
-/// Paxos under some rules.
+/// Adapts Paxos, under the rules `R`, to the shared scripts.
 pub struct Adapter<R = Paper>(PhantomData<R>);
 
 fn show_ballot(ballot: Ballot) -> String {
@@ -17,7 +17,7 @@ fn show_id(id: LogId) -> String {
     format!("{}:{}", id.index, show_ballot(id.ballot))
 }
 
-/// Entries under the message's own ballot, or with theirs.
+/// Formats entries: by index alone if they have the message's `own` ballot, otherwise with their ballots.
 fn show_entries(entries: &[Entry], own: bool) -> String {
     let name = |entry: &Entry| if own { entry.id.index.to_string() } else { show_id(entry.id) };
     let shown: Vec<String> =
