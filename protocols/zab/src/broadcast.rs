@@ -1,7 +1,7 @@
 //! Phase 3: proposals in the order of their zxids, acknowledged when durable, committed by a quorum.
 //!
-//! A leader sends entries before they are on its own disk; its own copy counts only when the write that holds it is
-//! durable. While a message is in flight to a follower, what is proposed meanwhile waits and goes out as one message
+//! A leader sends entries before they are on its own disk; its own copy counts only when the write that holds
+//! it is durable. While a message is in flight to a follower, new proposals wait and go out as one message
 //! when the answer arrives. The commit index goes out with the next proposal, or alone when there is none.
 
 use alloc::vec;
@@ -31,7 +31,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Proposals that a member has forwarded, or a leader's answer to that.
+    /// Handles proposals that another node has forwarded, or a leader's reply to forwarded proposals.
     pub(crate) fn receive_forwarding(&mut self, from: NodeId, epoch: u64, message: ClientMessage, out: Out) {
         let can_take = match &self.state {
             RoleState::Leading(leader) if leader.established => {
@@ -66,7 +66,8 @@ impl<R: Rules> Zab<R> {
         if session != peer.extra.number || matched > last {
             return;
         }
-        // What follows NEWLEADER does not show that its acknowledgement is on the way. If that is lost, the peer would never count.
+        // An acknowledgement of entries after NEWLEADER does not show that ACK-LD is on its way. If ACK-LD is
+        // lost, the peer would never count.
         if peer.counts || matched <= peer.extra.goal {
             peer.stalled = 0;
         }
@@ -105,7 +106,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// CheckQuorum each election timeout, heartbeats in between.
+    /// Advances the leader by one tick: runs CheckQuorum once per election timeout, and sends heartbeats in
+    /// between.
     pub(crate) fn tick_leader(&mut self, out: Out) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         if self.node.elapsed >= self.node.config.election_ticks {
@@ -153,8 +155,9 @@ impl<R: Rules> Zab<R> {
         self.confirm_read_round(out);
     }
 
-    /// An unanswered message is lost, or its answer is. A snapshot is requested again; the rest resumes in the session,
-    /// after what is acknowledged: a new session would invalidate answers that are only late.
+    /// Resumes sending after a message or its answer was lost. A snapshot is requested again. Other messages
+    /// resume within the session, after the last acknowledged entry, because a new session would invalidate
+    /// answers that are only late.
     fn resume(&mut self, to: NodeId, out: Out) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };
@@ -179,13 +182,13 @@ impl<R: Rules> Zab<R> {
         leader.peer_ids().into_iter().for_each(|peer| self.replicate(peer, out));
     }
 
-    /// Sends a peer what it may be sent now.
+    /// Sends a peer the messages that it may be sent now.
     pub(crate) fn replicate(&mut self, to: NodeId, out: Out) {
         while self.send_propose(to, out) {}
         self.send_new_leader(to, out);
     }
 
-    /// Returns true if another message may follow.
+    /// Sends a peer its next message, if one is due. Returns true if another message may follow.
     fn send_propose(&mut self, to: NodeId, out: Out) -> bool {
         let (config, commit) = (&self.node.config, self.node.commit);
         let RoleState::Leading(leader) = &mut self.state else { return false };
@@ -240,7 +243,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Takes what was held back if it is next now, and acknowledges what there is of the session.
+    /// Takes the held-back messages that are now next in order, and acknowledges the session's entries so
+    /// far.
     pub(crate) fn take_early(&mut self, from: NodeId, out: Out) {
         loop {
             let last = self.log.last().index;
@@ -265,7 +269,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Adds what the log does not have. Returns false if the rest differs from the log, which has it from this leader.
+    /// Appends the entries that the log does not have. Returns false if the other entries differ from those
+    /// in the log, which came from the same leader.
     fn take(&mut self, mut entries: Vec<Entry>, out: Out) -> bool {
         let end = self.log.last();
         let last = end.index;
@@ -305,7 +310,7 @@ impl<R: Rules> Zab<R> {
         self.commit_to(R::follower_commit(following.commit, matched).min(last), out);
     }
 
-    /// A heartbeat, which carries how far the session has come.
+    /// Handles a heartbeat, which carries the progress of the session.
     pub(crate) fn pinged(
         &mut self,
         from: NodeId,
@@ -332,7 +337,7 @@ fn is_dense(prev: Index, entries: &[Entry], accepted: u64) -> bool {
     !entries.is_empty() && Entry::are_dense(prev, entries, accepted)
 }
 
-/// The entry at another place in the log; only a broken [`Rules::place`] moves one.
+/// Returns the entry with another index. Only a broken [`Rules::place`] moves an entry.
 fn moved(entry: Entry, at: u64) -> Entry {
     Entry { id: LogId { index: Index(at), ..entry.id }, ..entry }
 }

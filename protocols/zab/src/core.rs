@@ -1,4 +1,4 @@
-//! The replica, its gateway, and what every part of it shares.
+//! The replica, the dispatch of incoming messages, and the helpers that all its parts share.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -19,9 +19,9 @@ use crate::rules::{Paper, Rules};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum RoleState {
-    /// Has not heard a leader yet.
+    /// The node has not heard a leader yet.
     Waiting,
-    /// Phase 0.
+    /// Phase 0: leader election.
     Looking(Looking),
     /// Phases 1 to 3, as a follower.
     Following(Following),
@@ -31,7 +31,8 @@ pub(crate) enum RoleState {
     Leading(Box<Leader>),
 }
 
-/// One Zab replica. See the crate's text for its invariants. [`Node::leader`] is the leader of an established epoch.
+/// One Zab replica. See the crate's documentation for its invariants. [`Node::leader`] is the leader of an
+/// established epoch.
 #[derive(Clone, Debug)]
 pub struct Zab<R: Rules = Paper> {
     pub(crate) node: Node,
@@ -46,7 +47,7 @@ pub struct Zab<R: Rules = Paper> {
     rules: PhantomData<R>,
 }
 
-/// The events' destination while a step runs.
+/// The list that collects the effects while a step runs.
 pub(crate) type Out<'a> = &'a mut Effects<Message>;
 
 impl<R: Rules> Consensus for Zab<R> {
@@ -166,12 +167,12 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns false if the disk has lost entries of this log, which exclude it from campaigns.
+    /// Returns false if the disk has lost entries of this log, which bars the node from campaigning.
     pub(crate) fn has_complete_log(&self) -> bool {
         !self.log.has_lost_entries() || !R::counts_lost_entries()
     }
 
-    /// The entry that candidates are compared with.
+    /// Returns the entry that candidates' logs are compared with.
     fn last_known_id(&self) -> LogId {
         if R::counts_lost_entries() { self.log.last_known_id() } else { self.log.last() }
     }
@@ -216,7 +217,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// A follower's message, for the epoch that this node leads.
+    /// Handles a follower's message for the epoch that this node leads.
     fn receive_as_leader(&mut self, from: NodeId, epoch: u64, body: Body, out: Out) {
         if epoch != self.promised.round || self.promised.node != self.node.id() {
             return;
@@ -238,7 +239,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// A message that a leader sends once a quorum has accepted its epoch.
+    /// Handles a message that a leader sends once a quorum has accepted its epoch.
     fn receive_as_follower(&mut self, from: NodeId, epoch: u64, body: Body, out: Out) {
         let established = matches!(body, Body::Ping { established: true, .. });
         if !self.heard_leader(from, epoch, established, out) {
@@ -296,7 +297,8 @@ impl<R: Rules> Zab<R> {
     }
 }
 
-/// The state that decides a replica's further course, except chance, so that an exhaustive search recognises a state.
+/// Hashes the state that determines a replica's future behaviour, randomness apart, so that an exhaustive
+/// search recognises a state.
 impl<R: Rules> core::hash::Hash for Zab<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.promised, self.joined, &self.log, self.round).hash(state);

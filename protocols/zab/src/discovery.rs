@@ -1,12 +1,14 @@
 //! Phase 1: a quorum accepts a new epoch, and none of its members has a better history than the leader.
 //!
-//! The elected node collects the epochs that its followers have accepted (CEPOCH), picks one above all of a quorum's,
-//! accepts it itself, durably, and asks the others to (NEWEPOCH). Their acknowledgements (ACK-E) promise to follow no
-//! earlier leader, and report their histories. The paper's leader then takes over the best of these histories; this
-//! one, like ZooKeeper's, gives up if any is better than its own: the election made that unlikely.
+//! The elected node collects the epochs that its followers have accepted (CEPOCH), picks one above all of a
+//! quorum's, accepts it itself, durably, and asks the others to (NEWEPOCH). Their acknowledgements (ACK-E)
+//! promise to follow no earlier leader, and report their histories. The paper's leader then takes over the
+//! best of these histories; this one, like ZooKeeper's, gives up if any is better than its own: the election
+//! made that unlikely.
 //!
-//! Two nodes that are elected at once may pick the same epoch. A follower accepts it from one of them only, and records
-//! which; so at most one of them gets a quorum, and ⟨epoch, node⟩ identifies one attempt of one leader.
+//! Two nodes that are elected at once may pick the same epoch. A follower accepts it from one of them only,
+//! and records which; so at most one of them gets a quorum, and ⟨epoch, node⟩ identifies one attempt of one
+//! leader.
 //!
 //! Followers that arrive when the epoch is already established do the same with the present leader.
 
@@ -26,13 +28,13 @@ pub(crate) struct Discovery {
     pub picked: bool,
     /// Followers that have accepted the epoch, with the last entry that may agree with this node's log.
     pub acknowledged: BTreeMap<NodeId, LogId>,
-    /// Followers that have accepted it and have a better history.
+    /// Followers that have accepted the epoch and have a better history.
     pub better: BTreeMap<NodeId, History>,
 }
 
 // The elected node's side.
 impl<R: Rules> Zab<R> {
-    /// This node was elected.
+    /// Begins phase 1, after this node was elected.
     pub(crate) fn discover(&mut self, out: Out) {
         let votes = match &self.state {
             RoleState::Looking(looking) => looking.votes.clone(),
@@ -52,7 +54,7 @@ impl<R: Rules> Zab<R> {
         self.hear(own, self.promised.round, out);
     }
 
-    /// CEPOCH.
+    /// Handles CEPOCH: the epoch that a follower has accepted.
     pub(crate) fn follower_info(&mut self, from: NodeId, accepted: Ballot, out: Out) {
         let own = Ballot { round: self.promised.round, node: self.node.id() };
         let above = accepted.round > own.round || (accepted.round == own.round && accepted.node != own.node);
@@ -67,14 +69,14 @@ impl<R: Rules> Zab<R> {
             }
             RoleState::Discovering(discovery) => {
                 if discovery.picked && above {
-                    // The epoch picked cannot be accepted by this one: pick another.
+                    // This follower cannot accept the picked epoch, so pick another.
                     *discovery =
                         Discovery { heard: core::mem::take(&mut discovery.heard), ..Discovery::default() };
                 }
                 self.hear(from, accepted.round, out);
             }
             RoleState::Looking(looking) => {
-                // To follow is to vote, and the vote itself may have been lost.
+                // Following this node counts as a vote for it, because the vote itself may have been lost.
                 looking.votes.insert(from, self.node.id());
                 self.elect(out);
                 if let RoleState::Discovering(_) = self.state {
@@ -96,7 +98,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Records the epoch that a follower has accepted. With those of a quorum, picks a greater one.
+    /// Records the epoch that a follower has accepted. Once it has the epochs of a quorum, picks a greater
+    /// one.
     fn hear(&mut self, from: NodeId, accepted: u64, out: Out) {
         let id = self.node.id();
         let RoleState::Discovering(discovery) = &mut self.state else { return };
@@ -118,7 +121,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// ACK-E.
+    /// Handles ACK-E: a follower has accepted the epoch.
     pub(crate) fn epoch_acknowledged(
         &mut self,
         from: NodeId,
@@ -146,7 +149,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Leads if a quorum has accepted the epoch. The node's own acceptance counts once it is on disk, like any other.
+    /// Becomes leader if a quorum has accepted the epoch. The node's own acceptance counts once it is on
+    /// disk, like any other.
     pub(crate) fn lead_if_acknowledged(&mut self, out: Out) {
         let id = self.node.id();
         let RoleState::Discovering(discovery) = &self.state else { return };
@@ -159,7 +163,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Another node has accepted this epoch from another leader, or a later epoch.
+    /// Handles the reply that another node has accepted this epoch from another leader, or a later epoch.
     pub(crate) fn stale(&mut self, from: NodeId, accepted: Ballot, out: Out) {
         let leads = match &self.state {
             RoleState::Leading(leader) => leader.peers.contains_key(&from),
@@ -174,7 +178,7 @@ impl<R: Rules> Zab<R> {
 
 // The follower's side.
 impl<R: Rules> Zab<R> {
-    /// NEWEPOCH.
+    /// Handles NEWEPOCH: a leader asks this node to accept its epoch.
     pub(crate) fn new_epoch(&mut self, from: NodeId, epoch: u64, chosen: bool, out: Out) {
         let new = Ballot { round: epoch, node: from };
         let RoleState::Following(following) = &self.state else { return };
@@ -212,7 +216,7 @@ impl<R: Rules> Zab<R> {
         self.acknowledge_epoch(self.log.last(), out);
     }
 
-    /// ACK-E, with the last entry that may agree with the leader's.
+    /// Sends ACK-E, with the last entry that may agree with the leader's.
     pub(crate) fn acknowledge_epoch(&mut self, end: LogId, out: Out) {
         let history = self.history();
         let RoleState::Following(following) = &mut self.state else { return };

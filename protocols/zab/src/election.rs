@@ -1,13 +1,15 @@
 //! Phase 0: fast leader election (Medeiros §3.4).
 //!
-//! A node that has not heard a leader for its timeout looks for one: it votes for itself and notifies all voters. A
-//! node that hears no leader either joins the election, and a node that sees a better history (by currentEpoch, then
-//! last zxid, then node) changes its vote and notifies all voters. The node on which a quorum agrees is elected. Three
-//! things differ from ZooKeeper's: a node that is drawn into an election keeps the vote it received if its own history
-//! is no better, instead of voting for itself, so that most elections have one candidate; the election ends as soon as
-//! a quorum agrees; and followers stay silent: the elected node answers itself.
+//! A node that has not heard a leader for its timeout looks for one: it votes for itself and notifies all
+//! voters. A node that hears no leader either joins the election, and a node that sees a better history (by
+//! currentEpoch, then last zxid, then node) changes its vote and notifies all voters. The node on which a
+//! quorum agrees is elected. Three things differ from ZooKeeper's: a node that is drawn into an election
+//! keeps the vote it received if its own history is no better, instead of voting for itself, so that most
+//! elections have one candidate; the election ends as soon as a quorum agrees; and followers stay silent: the
+//! elected node answers itself.
 //!
-//! All this is an oracle. It may elect two nodes, or one whose history is not the best; the next phases find out.
+//! All this is an oracle. It may elect two nodes, or one whose history is not the best; the next phases find
+//! out.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -62,8 +64,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns true if this node may lead: it has everything it ever held, and its vote counts, or did in a membership
-    /// that may still be in force elsewhere.
+    /// Returns true if this node may lead: it has every entry that it ever held, and its vote counts, or did
+    /// in a membership that may still be in force elsewhere.
     pub(crate) fn may_campaign(&self) -> bool {
         self.log.members().has_voter_since(self.node.commit, self.node.id()) && self.has_complete_log()
     }
@@ -120,7 +122,8 @@ impl<R: Rules> Zab<R> {
     ) {
         if transfer && vote.node == from && self.yields_to(from, vote.history) {
             self.leave(out);
-            // A target that has restarted counts from the beginning: it learns this node's count with its vote.
+            // A target that has restarted counts rounds from the beginning: it learns this node's round from
+            // its vote.
             let vote = (round < self.round).then_some(vote);
             self.round = self.round.max(round);
             self.state = RoleState::Looking(Looking { vote, transfer: true, ..Looking::default() });
@@ -146,21 +149,21 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns true if this follower takes no part in an election of `asker`. That includes a follower of an elected
-    /// node that has not been heard since, unless a later round has begun: if followers reported that node, they would
-    /// keep each other believing in one that has crashed.
+    /// Returns true if this follower takes no part in an election of `asker`. That includes a follower of an
+    /// elected node that has not been heard since, unless a later round has begun: if followers reported that
+    /// node, they would keep each other believing in one that has crashed.
     fn ignores_election(&self, asker: NodeId, round: u64, vote: Vote) -> bool {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {
-            // It has not learned yet that it was elected.
+            // The asker has not learned yet that it was elected.
             return vote.node == asker && !following.accepted;
         }
         let unheard = following.vote.is_some() && !following.accepted;
         self.node.has_recent_leader() && !(unheard && round > self.round)
     }
 
-    /// Returns true if this node leaves its leader, though it is heard, because that transfers its leadership to
-    /// `from`.
+    /// Returns true if this node leaves its leader, though the leader is heard, because the leader transfers
+    /// its leadership to `from`.
     fn yields_to(&self, from: NodeId, history: History) -> bool {
         let knows = R::may_lead(history, self.history());
         match &self.state {
@@ -233,7 +236,8 @@ impl<R: Rules> Zab<R> {
             |candidate: &&NodeId| self.log.membership().has_quorum(|node| votes_for(node, **candidate));
         let Some(&node) = candidates.iter().find(agreed) else { return };
         if node != own {
-            // Its history matters only for this node's answers; that of the vote suffices.
+            // The elected node's history matters only for this node's answers, so the history in the vote
+            // suffices.
             let history = looking.vote.map(|vote| vote.history).unwrap_or_default();
             return self.follow_elected(Vote { node, history }, out);
         }

@@ -1,15 +1,16 @@
 //! A follower's view of its leader and of the session, and the messages that arrived early.
 //!
-//! A session's messages are taken in their order, but hosts need not deliver them in order. Early messages are held
-//! back until their turn: as many as a leader has in flight at most, and no more bytes than it may have uncommitted; if
-//! there is no room, those furthest from their turn are dropped. The dense indexes order the entries, and the only
-//! other message whose place matters is NEWLEADER, of which a session has one; a commit index is a fact of the epoch,
-//! valid in whatever order it arrives.
+//! A session's messages are taken in their order, but hosts need not deliver them in order. Early messages
+//! are held back until their turn: as many as a leader has in flight at most, and no more bytes than it may
+//! have uncommitted; if there is no room, those furthest from their turn are dropped. The dense indexes order
+//! the entries, and the only other message whose place matters is NEWLEADER, of which a session has one; a
+//! commit index is a fact of the epoch, valid in whatever order it arrives.
 //!
-//! Early messages and heartbeats, which carry how far the session has come, reveal that something is missing. Only if
-//! nothing arrives in its turn for a heartbeat interval does the follower ask to be synchronised again. The request
-//! names the last session it has heard of: if the leader has begun a later one since, the answer is on its way, and the
-//! request is ignored. So a request begins one session, however often it is repeated and however long answers take.
+//! Early messages and heartbeats, which carry the progress of the session, reveal that something is missing.
+//! Only if nothing arrives in order for a heartbeat interval does the follower ask to be synchronised again.
+//! The request names the last session it has heard of: if the leader has begun a later one since, the answer
+//! is on its way, and the request is ignored. So a request begins one session, however often it is repeated
+//! and however long answers take.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,13 +25,13 @@ const NEVER: u32 = u32::MAX / 2;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Following {
     pub leader: NodeId,
-    /// The vote that elected it, if this node took part in the election.
+    /// The vote that elected the leader, if this node took part in the election.
     pub vote: Option<Vote>,
-    /// It was elected because its predecessor transferred the leadership.
+    /// The leader was elected because its predecessor transferred the leadership.
     pub transfer: bool,
-    /// This node has accepted its present epoch.
+    /// This node has accepted the leader's current epoch.
     pub accepted: bool,
-    /// The log is a prefix of its history.
+    /// The log is a prefix of the leader's history.
     pub synced: bool,
     /// The last session whose beginning has arrived; 0 before the first.
     pub session: u64,
@@ -46,7 +47,8 @@ pub(crate) struct Following {
     pub early: Early,
     /// The leader's commit index, as last received.
     pub commit: Index,
-    /// Ticks since something was last asked for, arrived in its turn, or was first missing.
+    /// Ticks since the last request to the leader, the last message that arrived in order, or the moment when
+    /// a message was first missing.
     pub asked: u32,
 }
 
@@ -69,7 +71,7 @@ impl Following {
         }
     }
 
-    /// The same leader in another epoch: its sessions have ended.
+    /// Returns the state for the same leader in another epoch, in which the earlier sessions have ended.
     pub fn in_new_epoch(&self) -> Self {
         Following::new(self.leader, self.vote, self.transfer)
     }
@@ -78,22 +80,22 @@ impl Following {
         (self.synced, self.session, self.led, self.asked) = (true, session, false, 0);
     }
 
-    /// Counts up to `heartbeat_ticks`; what is longer makes no difference.
+    /// Counts a tick in `asked`, up to `heartbeat_ticks`: a longer wait makes no difference.
     pub fn tick(&mut self, heartbeat_ticks: u32) {
         if self.asked < heartbeat_ticks {
             self.asked += 1;
         }
     }
 
-    /// Returns true if something of the session has not arrived, where this node's log ends with `last`.
+    /// Returns true if a message of the session has not arrived, where this node's log ends with `last`.
     pub fn is_missing_any(&self, last: Index) -> bool {
         let behind = self.sent > last || (self.sent_led && !self.led);
         self.session == 0 || self.session < self.heard || behind
     }
 
-    /// A message has arrived: `session` has come as far as `sent`, and NEWLEADER was sent if `led`. Returns false if a
-    /// later session is known. What is missing may be on its way; it has a heartbeat interval from when it is first
-    /// missing.
+    /// Records what a message reveals: the leader has sent entries up to `sent` in `session`, and NEWLEADER
+    /// too if `led`. Returns false if a later session is known. A missing message may be on its way, so it
+    /// gets a heartbeat interval from when it is first missing.
     pub fn observe(&mut self, session: u64, sent: Index, led: bool, last: Index) -> bool {
         let was_complete = !self.is_missing_any(last);
         let newer = session > self.heard;
@@ -134,7 +136,7 @@ impl Early {
         }
     }
 
-    /// The first of the entries held back, if their turn has come in a log that ends with `last`.
+    /// Takes the first held-back entries, if they are next in a log that ends with `last`.
     pub fn take_next(&mut self, last: Index) -> Option<(Index, Vec<Entry>)> {
         self.proposals.first_key_value().filter(|(prev, _)| **prev <= last)?;
         let first = self.proposals.pop_first();

@@ -11,11 +11,12 @@ use quorate_protocol::{Entry, Index, Leadership, NodeId, Peer, ProgressState, Se
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     base: Leadership<Session>,
-    /// Where its history ended when it began to lead: what NEWLEADER's quorum commits.
+    /// The end of the leader's history when it began to lead. A quorum's acknowledgement of NEWLEADER commits
+    /// up to here.
     pub initial: Index,
     /// A quorum has acknowledged NEWLEADER.
     pub established: bool,
-    /// The write that holds its currentEpoch, and with it its history.
+    /// The write that holds the leader's currentEpoch, and with it its history.
     joins: Seq,
     pub has_joined: bool,
     /// Sessions begun in this epoch.
@@ -25,15 +26,15 @@ pub(crate) struct Leader {
 /// Zab's own state of a peer. [`Peer::counts`] is true once it has acknowledged NEWLEADER.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Session {
-    /// 0 if there is no session, and the peer must ask to be synchronised.
+    /// The session's number; 0 if there is no session, and the peer must ask to be synchronised.
     pub number: u64,
-    /// Where the history ended when the session began: NEWLEADER follows that.
+    /// The last index of the history when the session began: NEWLEADER follows that.
     pub goal: Index,
     /// NEWLEADER was sent in this session.
     pub led: bool,
 }
 
-/// Without the number of the write, which means something only beside the node's.
+/// Leaves out the number of the write, which is meaningful only relative to the node's.
 impl Hash for Leader {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.base, self.initial, self.established, self.has_joined, self.sessions).hash(state);
@@ -53,7 +54,7 @@ impl DerefMut for Leader {
     }
 }
 
-/// A peer that has not acknowledged NEWLEADER.
+/// Creates a peer that has not acknowledged NEWLEADER.
 pub(crate) fn new_peer() -> Peer<Session> {
     let mut peer = Peer::new(Index(1));
     peer.counts = false;
@@ -68,7 +69,7 @@ pub(crate) fn begin_session(peer: &mut Peer<Session>, number: u64, prev: Index, 
     *peer = new;
 }
 
-/// The peer's acknowledgements still count, until it reports otherwise.
+/// Ends the peer's session. Its acknowledgements still count, until it reports otherwise.
 pub(crate) fn end_session(peer: &mut Peer<Session>) {
     peer.extra.number = 0;
     peer.stalled = 0;
@@ -85,20 +86,22 @@ pub(crate) fn is_stalled(peer: &Peer<Session>) -> bool {
     awaits_answer(peer) && peer.stalled >= STALLED_HEARTBEATS
 }
 
-/// Resumes the session after what is acknowledged: what arrived will be recognised, and acknowledged again.
+/// Resumes the session after the last acknowledged entry. The peer recognises entries that did arrive, and
+/// acknowledges them again.
 pub(crate) fn rewind(peer: &mut Peer<Session>) {
     peer.probe();
     peer.state = ProgressState::Replicate;
     (peer.extra.led, peer.stalled) = (peer.counts, 0);
 }
 
-/// The last entry sent in the session.
+/// Returns the last entry sent in the session.
 pub(crate) fn sent_upto(peer: &Peer<Session>) -> Index {
     if peer.state == ProgressState::Replicate { peer.next.prev() } else { Index(0) }
 }
 
 impl Leader {
-    /// `joins`: the write that holds the leader's currentEpoch. `uncommitted`: its entries after the commit index.
+    /// Starts a leadership. `joins` is the write that holds the leader's currentEpoch, and `uncommitted` are
+    /// its entries after the commit index.
     pub fn new<'a>(
         others: Vec<NodeId>,
         initial: Index,

@@ -1,21 +1,21 @@
 //! Zab as a pure value.
 //!
-//! Source: Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup systems" (DSN 2011), cited
-//! as §n; Medeiros, "ZooKeeper's atomic broadcast protocol: theory and practice" (2012), for fast leader election
-//! and for differences of the implementation; Hunt and others, "ZooKeeper: wait-free coordination for internet-scale
-//! systems" (2010). Incidents are cited by the number of ZooKeeper's issue.
+//! Source: Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup systems" (DSN
+//! 2011), cited as §n; Medeiros, "ZooKeeper's atomic broadcast protocol: theory and practice" (2012), for
+//! fast leader election and for differences of the implementation; Hunt and others, "ZooKeeper: wait-free
+//! coordination for internet-scale systems" (2010). Incidents are cited by the number of ZooKeeper's issue.
 //!
-//! `docs/zab.md` maps the papers' terms to types and lists all messages. The rules on which safety depends are the
-//! methods of [`Rules`].
+//! `docs/zab.md` maps the papers' terms to types and lists all messages. The rules on which safety depends
+//! are the methods of [`Rules`].
 //!
 //! # Sessions
 //!
-//! Zab's broadcast does not check the preceding entry: it requires channels that lose, repeat and reorder nothing.
-//! Hosts need not provide such channels here. A leader numbers its synchronisations with each follower; what it then
-//! sends belongs to that session, and within it the dense indexes number the entries. A follower takes only what comes
-//! next in its session, and holds back early messages (module `following`). If something stays missing, it asks to be
-//! synchronised again, which begins a new session from where its log ends. A heartbeat carries how far the session has
-//! come, so that a loss at its end is found too.
+//! Zab's broadcast does not check the preceding entry: it requires channels that lose, repeat and reorder
+//! nothing. Hosts need not provide such channels here. A leader numbers its synchronisations with each
+//! follower; what it then sends belongs to that session, and within it the dense indexes number the entries.
+//! A follower takes only what comes next in its session, and holds back early messages (module `following`).
+//! If something stays missing, it asks to be synchronised again, which begins a new session from where its
+//! log ends. A heartbeat carries the progress of the session, so that a loss at its end is found too.
 //!
 //! A leader's bookkeeping is shared with the other protocols: [`quorate_protocol::leadership`].
 //!
@@ -23,12 +23,12 @@
 //!
 //! 1. The accepted epoch never decreases, one leader is accepted in each, and currentEpoch <= acceptedEpoch.
 //! 2. `base <= commit <= last`; an entry at or before `commit` never changes.
-//! 3. currentEpoch becomes e only when the log is the history of e's leader up to NEWLEADER: its write follows those of
-//!    the entries.
-//! 4. Having begun a session with the leader of an epoch, a follower's log is a prefix of that leader's history, and it
-//!    is not truncated again in that epoch.
-//! 5. A leader never truncates its log, and proposes nothing before its epoch is established: its own and a quorum's
-//!    currentEpoch is e, durably.
+//! 3. currentEpoch becomes e only when the log is the history of e's leader up to NEWLEADER: its write
+//!    follows those of the entries.
+//! 4. Having begun a session with the leader of an epoch, a follower's log is a prefix of that leader's
+//!    history, and it is not truncated again in that epoch.
+//! 5. A leader never truncates its log, and proposes nothing before its epoch is established: its own and a
+//!    quorum's currentEpoch is e, durably.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -1,13 +1,14 @@
 //! Changing the membership: joint memberships, as in the other protocols here.
 //!
-//! A change of voters takes two entries: one that makes the membership joint, and, once that is committed, one that
-//! leaves the joint membership. Each is in force from the moment it is appended, on every node that appends it: a
-//! candidate counts the quorums of the last membership in its own history, and where that is not the group's, every
-//! quorum it can get contains a better history. (ZooKeeper's own reconfiguration, of 2012, makes the new
-//! configuration's quorum acknowledge the old one's history; joint memberships are what all three protocols here
-//! share.) A change of learners, which the papers call observers, takes one entry. A leader that inherits a joint
-//! membership leaves it as soon as an entry of its own is committed, and a leader that the new membership excludes
-//! leads until that is committed, not counting itself, and then steps down.
+//! A change of voters takes two entries: one that makes the membership joint, and, once that is committed,
+//! one that leaves the joint membership. Each is in force from the moment it is appended, on every node that
+//! appends it: a candidate counts the quorums of the last membership in its own history, and where that is
+//! not the group's, every quorum it can get contains a better history. (ZooKeeper's own reconfiguration, of
+//! 2012, makes the new configuration's quorum acknowledge the old one's history; joint memberships are what
+//! all three protocols here share.) A change of learners, which the papers call observers, takes one entry. A
+//! leader that inherits a joint membership leaves it as soon as an entry of its own is committed, and a
+//! leader that the new membership excludes leads until that is committed, not counting itself, and then steps
+//! down.
 
 use quorate_protocol::{EntryKind, Membership};
 
@@ -29,7 +30,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Something was committed: leave a joint membership, or remove the peers that a new one excludes.
+    /// Acts on a commit: leaves a joint membership, or removes the peers that a new membership excludes.
     pub(crate) fn on_membership_committed(&mut self, out: Out) {
         if self.log.members().since() > self.node.commit {
             return;
@@ -43,7 +44,7 @@ impl<R: Rules> Zab<R> {
         let removed = leader.remove_peers(membership);
         let remains = membership.is_voter(self.node.id());
         for (id, peer) in removed {
-            // The last message to a removed member: that its removal is committed.
+            // The last message to a removed member tells it that its removal is committed.
             let (session, commit) = (peer.extra.number, self.node.commit.min(peer.matched));
             self.send(id, Body::Commit { session, commit }, self.node.meta_seq, out);
         }

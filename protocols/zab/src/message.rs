@@ -1,12 +1,12 @@
 //! Zab's messages and their encoding.
 //!
-//! One variant per message with exactly its own fields. Every message carries an epoch: the one its sender leads or
-//! follows in, or the last one it has accepted. `docs/zab.md` has a table of all messages.
+//! One variant per message with exactly its own fields. Every message carries an epoch: the one its sender
+//! leads or follows in, or the last one it has accepted. `docs/zab.md` has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, NodeId, layout};
 
-/// Decides which node may lead.
+/// The summary of a node's history, which decides which node may lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     pub current: u64,
@@ -14,7 +14,7 @@ pub struct History {
 }
 
 impl History {
-    /// Orders histories: by currentEpoch first, then by the last zxid.
+    /// Returns a key that orders histories: by currentEpoch first, then by the last zxid.
     pub fn rank(&self) -> (u64, u64, Index) {
         (self.current, self.last.ballot.round, self.last.index)
     }
@@ -57,7 +57,7 @@ pub enum Body {
     },
     /// NEWEPOCH: asks a follower to accept the message's epoch.
     NewEpoch {
-        /// A quorum has accepted it already.
+        /// A quorum has accepted the epoch already.
         chosen: bool,
     },
     /// ACK-E: the epoch is accepted. Also requests to be synchronised again.
@@ -68,13 +68,13 @@ pub enum Body {
         /// The last session the follower has heard of in this epoch; 0 for none.
         heard: u64,
     },
-    /// Begins a session: the logs agree up to `prev`. The follower truncates what is after it (TRUNC); missing entries
-    /// follow (DIFF).
+    /// Begins a session: the logs agree up to `prev`. The follower truncates what is after it (TRUNC);
+    /// missing entries follow (DIFF).
     Sync {
         session: u64,
         prev: LogId,
     },
-    /// Begins a session with the attached image of the state machine (SNAP).
+    /// Begins a session with the attached snapshot of the state machine (SNAP).
     Snapshot {
         session: u64,
         id: LogId,
@@ -115,11 +115,11 @@ pub enum Body {
     },
     /// A leader's heartbeat.
     Ping {
-        /// 0 if there is none.
+        /// The follower's session; 0 if there is none.
         session: u64,
         /// The last entry sent in the session.
         sent: Index,
-        /// NEWLEADER was sent in it.
+        /// NEWLEADER was sent in the session.
         led: bool,
         /// The epoch is established.
         established: bool,
@@ -127,7 +127,7 @@ pub enum Body {
         /// The leader's latest read round.
         round: u64,
     },
-    /// The follower has accepted no later epoch.
+    /// Answers a heartbeat: the follower has accepted no later epoch.
     Pong {
         /// The round of the heartbeat.
         round: u64,

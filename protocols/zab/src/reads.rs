@@ -1,15 +1,17 @@
-//! Linearizable reads without writing to the log, and reads by lease, without a round of messages. The mechanisms are
-//! shared with the other protocols: [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. Here:
+//! Linearizable reads without writing to the log, and reads by lease, without a round of messages. The
+//! mechanisms are shared with the other protocols: [`quorate_protocol::reads`] and
+//! [`quorate_protocol::lease`]. Here:
 //!
-//! * The paper's reads are local and may be stale. A round of heartbeats that began after the read arrived is answered
-//!   by a quorum of voters that have accepted the epoch, and no later one: an epoch established before that would have
-//!   had one of them in its quorum.
-//! * A voter that answers a heartbeat promises to accept no other node's epoch, and to elect no other node, for an
-//!   election timeout. [`Rules::lease_ticks`] makes room for the part of a tick that neither side sees and for clocks
-//!   that differ within the configured bound. Beyond the bound the reads are stale. That is why leases are off unless
-//!   configured.
-//! * Two things are not refused: an election that the leader itself requested, for that leader has revoked its lease;
-//!   and an epoch that a quorum has accepted already, for then that quorum was free to.
+//! * The paper's reads are local and may be stale. A round of heartbeats that began after the read arrived is
+//!   answered by a quorum of voters that have accepted the epoch, and no later one: an epoch established
+//!   before that would have had one of them in its quorum.
+//! * A voter that answers a heartbeat promises to accept no other node's epoch, and to elect no other node,
+//!   for an election timeout. [`Rules::lease_ticks`] allows for the part of a tick that neither side sees and
+//!   for clocks that differ within the configured bound. Beyond the bound the reads are stale. That is why
+//!   leases are off unless configured.
+//! * Two things are not refused: an election that the leader itself requested, because that leader has
+//!   revoked its lease; and an epoch that a quorum has accepted already, because that quorum was then free to
+//!   accept it.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 
@@ -17,7 +19,7 @@ use crate::core::{Out, RoleState, Zab};
 use crate::rules::Rules;
 
 impl<R: Rules> Zab<R> {
-    /// Reads of members, at the leader.
+    /// Handles, at the leader, another node's request for a read index.
     pub(crate) fn client_message(&mut self, from: NodeId, message: ClientMessage, out: Out) {
         match message {
             ClientMessage::ReadIndex { token } => self.read_for((from, token), out),
@@ -34,7 +36,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// At the leader: a read of a member.
+    /// Handles a node's read at the leader.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -45,7 +47,7 @@ impl<R: Rules> Zab<R> {
         self.start_read_round(out);
     }
 
-    /// Returns true if an entry of this epoch is committed: then the leader knows everything that is.
+    /// Returns true if an entry of this epoch is committed: then the leader knows all committed entries.
     fn knows_commit(&self) -> bool {
         R::may_read(self.log.round(self.node.commit), self.promised.round)
     }

@@ -1,8 +1,8 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a simulator can
-//! run the same core with one rule broken, to prove that its checkers notice. Production runs [`Paper`], which
-//! overrides nothing. Rules that were once broken in ZooKeeper cite its issue.
+//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a
+//! simulator can run the same core with one rule broken, to prove that its checkers notice. Production runs
+//! [`Paper`], which overrides nothing. Rules that were once broken in ZooKeeper cite its issue.
 
 use quorate_protocol::{Ballot, Index, Membership, Random};
 
@@ -10,9 +10,10 @@ use crate::message::History;
 
 /// The provided methods are the paper's rules; overriding one makes a known-bad variant.
 pub trait Rules {
-    /// Whether a server may lead one that has this history: the leader's is chosen such that "either f'.a < f.a, or
-    /// f'.a = f.a and f'.zxid <= f.zxid" for every other in its quorum (§V-A, phase 1). Asked when votes are given,
-    /// where it may err, and when histories are acknowledged, where it must not.
+    /// Returns whether a server may lead one that has this history: the leader's is chosen such that "either
+    /// f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for every other in its quorum (§V-A, phase 1). The
+    /// rule is checked when votes are given, where an error is harmless, and when histories are acknowledged,
+    /// where it is not.
     fn may_lead(leader: History, own: History) -> bool {
         leader.rank() >= own.rank()
     }
@@ -23,82 +24,84 @@ pub trait Rules {
         true
     }
 
-    /// A follower takes entries after one it has: the history it is brought to follows from the last entry that is the
-    /// same in both. An entry of its own that the leader does not have, an orphan, is cut off, wherever in the
-    /// range it lies (ZOOKEEPER-1154).
+    /// A follower takes entries only after an entry that it has: its history is synchronised from the last
+    /// entry that it shares with the leader. An entry of its own that the leader does not have, an orphan, is
+    /// truncated, wherever in the range it lies (ZOOKEEPER-1154).
     fn may_extend(known: Option<Ballot>, prev: Ballot) -> bool {
         known == Some(prev)
     }
 
-    /// currentEpoch is set after the history is, not before (§V-A, phase 2; ZOOKEEPER-4643): a server that crashes in
-    /// between could else win the next election with a history that it does not have.
+    /// currentEpoch is set after the history is, not before (§V-A, phase 2; ZOOKEEPER-4643): a server that
+    /// crashes in between could otherwise win the next election with a history that it does not have.
     fn history_before_epoch() -> bool {
         true
     }
 
-    /// NEWLEADER is acknowledged when history and currentEpoch are on disk (ZOOKEEPER-4646, 4785): a quorum of these
-    /// acknowledgements commits the history.
+    /// NEWLEADER is acknowledged when history and currentEpoch are on disk (ZOOKEEPER-4646, 4785): a quorum
+    /// of these acknowledgements commits the history.
     fn acknowledges_when_durable() -> bool {
         true
     }
 
-    /// The initial history is committed, and the leader begins to propose, when a quorum has acknowledged NEWLEADER
-    /// (§V-A, phase 2).
+    /// The initial history is committed, and the leader begins to propose, when a quorum has acknowledged
+    /// NEWLEADER (§V-A, phase 2).
     fn may_establish(acknowledged: bool) -> bool {
         acknowledged
     }
 
-    /// The index at which to take a proposal whose first entry has index `told`, when the log's next one is `next`:
-    /// `None` if entries are missing before it. A channel is "prefix-preserving": if m' follows m and m' is delivered,
-    /// so was m (§III; ZOOKEEPER-4925, a hole that was passed on).
+    /// Returns the index at which to take a proposal whose first entry has index `told`, when the log's next
+    /// one is `next`: `None` if entries are missing before it. A channel is "prefix-preserving": if m'
+    /// follows m and m' is delivered, so was m (§III; ZOOKEEPER-4925, a hole that was passed on).
     fn place(next: Index, told: Index) -> Option<Index> {
         (told <= next).then_some(told)
     }
 
-    /// The commit index of a leader whose own log is durable up to `own`, and a quorum's up to `quorum`: "upon
-    /// receiving acknowledgements from a quorum" (§V-A, phase 3).
+    /// Returns the commit index of a leader whose own log is durable up to `own`, and a quorum's up to
+    /// `quorum`: "upon receiving acknowledgements from a quorum" (§V-A, phase 3).
     fn may_commit(quorum: Index, _own: Index) -> Index {
         quorum
     }
 
-    /// How far a follower may take the leader's commit index: no further than its log agrees with the leader's.
+    /// Returns how far a follower may take the leader's commit index: no further than its log agrees with the
+    /// leader's.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
 
-    /// Whether entries that the disk has lost still count in votes, and exclude their replica from campaigns: other
-    /// replicas may rely on them (Alagappan and others, "Protocol-Aware Recovery", FAST 2018).
+    /// Returns whether entries that the disk has lost still count in votes, and exclude their replica from
+    /// campaigns: other replicas may rely on them (Alagappan and others, "Protocol-Aware Recovery", FAST
+    /// 2018).
     fn counts_lost_entries() -> bool {
         true
     }
 
-    /// A leader serves reads once an entry of its own epoch is committed. (It would know what is committed when its
-    /// epoch is established; the entry makes it the same in all protocols here.)
+    /// A leader serves reads once an entry of its own epoch is committed. (It would know what is committed
+    /// when its epoch is established; the entry makes it the same in all protocols here.)
     fn may_read(committed: u64, current: u64) -> bool {
         committed == current
     }
 
-    /// A leader confirms with a quorum that it has not been deposed before it serves a read. ZooKeeper's reads do not,
-    /// and may be stale; its `sync` is what makes them this strong.
+    /// A leader confirms with a quorum that it has not been deposed before it serves a read. ZooKeeper's
+    /// reads do not, and may be stale; its `sync` is what makes them this strong.
     fn read_needs_quorum() -> bool {
         true
     }
 
-    /// The first token for reads, `drawn` anew in each life: else an answer to a request of an earlier life could match
-    /// a later one.
+    /// Returns the first token for reads. It is `drawn` anew in each incarnation; otherwise an answer to a
+    /// request of an earlier incarnation could match a later request.
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }
 
-    /// How many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out. A voter keeps its
-    /// promise for an election timeout of its own ticks, of which the first may be nearly over, and its clock may be
-    /// faster.
+    /// Returns how many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out. A
+    /// voter keeps its promise for an election timeout of its own ticks, of which the first may be nearly
+    /// over, and its clock may be faster.
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// A voter that has restarted does not know whether it promised anything: it refuses others for as long as
-    /// a promise from before the restart can last.
+    /// A voter that has restarted does not know whether it promised anything: it refuses others for as long
+    /// as a promise from before the restart can last.
     fn honors_lease_after_restart() -> bool {
         true
     }
@@ -108,24 +111,24 @@ pub trait Rules {
         true
     }
 
-    /// The membership between `current` and `target`: joint, so that quorums of both are needed.
+    /// Returns the membership between `current` and `target`: joint, so that quorums of both are needed.
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
         current.enter_joint(target)
     }
 
-    /// A change may begin once an entry of the leader's own epoch is committed; `since` is where the membership in
-    /// force was appended, which must be committed as well.
+    /// A change may begin once an entry of the leader's own epoch is committed; `since` is where the
+    /// membership in force was appended, which must be committed as well.
     fn may_change(committed: (Index, u64), since: Index, current: u64) -> bool {
         committed.1 == current && since <= committed.0
     }
 
-    /// Whether a node asks for votes (phase 0) before it asks others to accept its epoch. Safety does not depend on it:
-    /// the election is an oracle that may err.
+    /// Returns whether a node asks for votes (phase 0) before it asks others to accept its epoch. Safety does
+    /// not depend on it: the election is an oracle that may err.
     fn pre_vote() -> bool {
         true
     }
 
-    /// The ticks a node waits for a leader, drawn anew each time. Safety does not depend on it.
+    /// Returns the ticks that a node waits for a leader, drawn anew each time. Safety does not depend on it.
     fn timeout(election_ticks: u32, random: &mut Random) -> u32 {
         random.between(u64::from(election_ticks), 2 * u64::from(election_ticks)) as u32
     }

@@ -1,13 +1,14 @@
-//! Phase 2: a quorum takes over the leader's history, which commits it. Also sessions, which begin the same way for
-//! followers that arrive later or have missed something.
+//! Phase 2: a quorum takes over the leader's history, which commits it. Also sessions, which begin the same
+//! way for followers that arrive later or have missed something.
 //!
-//! The leader finds where the follower's history parts from its own: from the follower's last entry it derives one at
-//! or before which that must be; if the follower does not have that entry it names an earlier one, and each such
-//! exchange rules out at least one epoch. Then TRUNC, DIFF and SNAP are these: the follower truncates its log after
-//! that entry, and is sent what follows it; or, if the leader's log does not reach back so far, a snapshot of the state
-//! machine first. NEWLEADER marks the end of the leader's history as of when the session began. The follower's
-//! currentEpoch becomes the leader's in a write after those of the entries, and its acknowledgement waits for both.
-//! With a quorum of acknowledgements, the leader's own included, the epoch is established.
+//! The leader finds where the follower's history diverges from its own. From the follower's last entry it
+//! derives the latest entry at which they can agree. If the follower does not have that entry it names an
+//! earlier one, and each such exchange rules out at least one epoch. TRUNC, DIFF and SNAP then work as
+//! follows: the follower truncates its log after that entry, and is sent what follows it; or, if the leader's
+//! log does not reach back so far, a snapshot of the state machine first. NEWLEADER marks the end of the
+//! leader's history as of when the session began. The follower's currentEpoch becomes the leader's in a write
+//! after those of the entries, and its acknowledgement waits for both. With a quorum of acknowledgements, the
+//! leader's own included, the epoch is established.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -25,8 +26,8 @@ use crate::rules::Rules;
 
 // The leader's side.
 impl<R: Rules> Zab<R> {
-    /// A quorum has accepted the epoch: synchronises the others with the leader's history. `ends`: the last entries of
-    /// theirs that may agree with it.
+    /// Begins phase 2 once a quorum has accepted the epoch: synchronises the followers with the leader's
+    /// history. `ends` has each follower's last entry that may agree with it.
     pub(crate) fn lead(&mut self, ends: BTreeMap<NodeId, LogId>, out: Out) {
         self.node.elapsed = 0;
         self.joined = self.promised;
@@ -40,8 +41,8 @@ impl<R: Rules> Zab<R> {
         ends.into_iter().for_each(|(node, end)| self.synchronise(node, end, 0, out));
     }
 
-    /// Begins a session with a follower whose log may agree with ours up to `end`, unless one has begun since the
-    /// follower asked. `heard`: the last session it had heard of.
+    /// Begins a session with a follower whose log may agree with ours up to `end`, unless one has begun since
+    /// the follower asked. `heard` is the last session it had heard of.
     pub(crate) fn synchronise(&mut self, to: NodeId, end: LogId, heard: u64, out: Out) {
         let last = self.log.last().index;
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -71,7 +72,7 @@ impl<R: Rules> Zab<R> {
             return;
         }
         match contained {
-            // Its log is on its disk up to there.
+            // The follower's log is durable up to there.
             true => _ = peer.acknowledged(prev.index),
             false => peer.sent(prev.index),
         }
@@ -91,7 +92,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// A snapshot that was not delivered is made again when the peer next asks to be synchronised.
+    /// Records whether a snapshot was delivered. If it was not, it is made again when the peer next asks to
+    /// be synchronised.
     pub(crate) fn snapshot_sent(&mut self, to: NodeId, delivered: bool) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };
@@ -118,7 +120,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// ACK-LD.
+    /// Handles ACK-LD: a follower has acknowledged NEWLEADER.
     pub(crate) fn leader_acknowledged(&mut self, from: NodeId, session: u64, matched: Index, out: Out) {
         let last = self.log.last().index;
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -141,8 +143,8 @@ impl<R: Rules> Zab<R> {
         self.replicate(from, out);
     }
 
-    /// Establishes the epoch if a quorum has acknowledged NEWLEADER: commits the initial history, and proposes a first
-    /// entry of the epoch.
+    /// Establishes the epoch if a quorum has acknowledged NEWLEADER: commits the initial history, and
+    /// proposes a first entry of the epoch.
     pub(crate) fn establish_if_acknowledged(&mut self, out: Out) {
         let (id, commit) = (self.node.id(), self.node.commit);
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -187,8 +189,8 @@ impl<R: Rules> Zab<R> {
         self.state = RoleState::Following(Following::new(leader, vote, transfer));
     }
 
-    /// A message has come from `from` that only the leader of an epoch that a quorum has accepted sends. Returns true
-    /// if it is this node's leader, in an epoch that it has accepted.
+    /// Records that `from` has sent a message that only the leader of an epoch that a quorum has accepted
+    /// sends. Returns true if `from` is this node's leader, in an epoch that this node has accepted.
     pub(crate) fn heard_leader(&mut self, from: NodeId, epoch: u64, established: bool, out: Out) -> bool {
         let accepted = self.promised;
         let same = epoch == accepted.round;
@@ -235,8 +237,9 @@ impl<R: Rules> Zab<R> {
         true
     }
 
-    /// Asks the leader for its epoch, or to be synchronised. Not before a heartbeat interval has passed since it
-    /// was last asked, or since something was first missing: it may be on its way.
+    /// Asks the leader for its epoch, or to be synchronised. Does nothing until a heartbeat interval has
+    /// passed since the last request, or since a message was first missing, because that message may be on
+    /// its way.
     pub(crate) fn ask(&mut self, out: Out) {
         let accepted = self.promised;
         let patience = self.node.config.heartbeat_ticks;
@@ -252,7 +255,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// A session begins; the log is a prefix of the leader's history now.
+    /// Enters a session. The log is now a prefix of the leader's history.
     fn enter_session(&mut self, session: u64) {
         if let RoleState::Following(following) = &mut self.state {
             following.begin(session);
@@ -266,7 +269,7 @@ impl<R: Rules> Zab<R> {
             return;
         }
         if session == following.session {
-            // Its answer may have been lost.
+            // The first answer to this message may have been lost.
             return self.send(from, Body::Ack { session, matched: last }, self.node.seq, out);
         }
         let synced = following.synced;
@@ -280,7 +283,7 @@ impl<R: Rules> Zab<R> {
             return self.acknowledge_epoch(end, out);
         }
         if !synced && prev.index < self.node.commit {
-            // An answer to a request from before a restart, when this node had committed less.
+            // This message answers a request from before a restart, when this node had committed less.
             return self.ask(out);
         }
         if !synced && prev.index < self.log.last().index {
@@ -309,7 +312,8 @@ impl<R: Rules> Zab<R> {
             return;
         }
         if id.index <= self.node.commit || self.log.contains(id) {
-            // The log contains it already: no need for the snapshot, but later entries may have to be truncated.
+            // The log already contains the snapshot's last entry, so the snapshot is not needed, but later
+            // entries may have to be truncated.
             return match following.synced {
                 true => {
                     self.enter_session(session);

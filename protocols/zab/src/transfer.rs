@@ -1,6 +1,6 @@
 //! Leadership transfer, which the papers leave out. The mechanism is shared with the other protocols:
-//! [`quorate_protocol::transfer`]. The target's notification carries `transfer`, so that voters do not refuse because a
-//! leader is heard, and the leader itself steps down for it.
+//! [`quorate_protocol::transfer`]. The target's notification carries `transfer`, so that voters do not refuse
+//! because a leader is heard, and the leader itself steps down for it.
 
 use quorate_protocol::NodeId;
 
@@ -23,7 +23,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Asks the target of a transfer to campaign, once it has everything.
+    /// Asks the target of a transfer to campaign, once it has the whole log.
     pub(crate) fn send_timeout_now(&mut self, out: Out) {
         if let RoleState::Leading(leader) = &mut self.state
             && let Some(to) =

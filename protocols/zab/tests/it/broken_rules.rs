@@ -1,6 +1,6 @@
-//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught by random
-//! runs within a thousand seeds, or by a script where random runs hardly ever produce the scenario. The same scripts
-//! and seeds pass under the paper's rules (`scripts.rs`, `random.rs`).
+//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught
+//! by random runs within a thousand seeds, or by a script where random runs hardly ever produce the scenario.
+//! The same scripts and seeds pass under the paper's rules (`scripts.rs`, `random.rs`).
 
 use crate::common::Adapter;
 use quorate_golden::broken::assert_chaos_fails;
@@ -19,22 +19,22 @@ broken_rules! {
         PromisesInMemory => false,
     }
     fn may_extend(known: Option<Ballot>, prev: Ballot) -> bool {
-        /// ZOOKEEPER-1154: what the leader has at the follower's last zxid is not asked.
+        /// ZOOKEEPER-1154: the leader's entry at the follower's last zxid is not compared.
         KeepsOrphans => known.is_some(),
     }
     fn history_before_epoch() -> bool {
-        /// ZOOKEEPER-4643.
+        /// ZOOKEEPER-4643: currentEpoch is written before the history.
         EpochFirst => false,
     }
     fn acknowledges_when_durable() -> bool {
-        /// ZOOKEEPER-4646, 4785.
+        /// ZOOKEEPER-4646, 4785: NEWLEADER is acknowledged before the history and the epoch are durable.
         AcknowledgesEarly => false,
     }
     fn may_establish(acknowledged: bool) -> bool {
         EstablishedAlone => true,
     }
     fn place(next: Index, told: Index) -> Option<Index> {
-        /// ZOOKEEPER-4925: what arrives is appended, whether or not something is missing before it.
+        /// ZOOKEEPER-4925: arriving entries are appended even if entries are missing before them.
         ClosesHoles => Some(told.min(next)),
     }
     fn may_commit(quorum: Index, own: Index) -> Index {
@@ -67,7 +67,7 @@ broken_rules! {
     }
 }
 
-/// The properties violated by a leader without committed entries.
+/// The properties violated by a leader that lacks committed entries.
 const LOST: [&str; 6] = [
     "LeaderCompleteness",
     "StateMachineSafety",
@@ -79,7 +79,7 @@ const LOST: [&str; 6] = [
 
 #[test]
 fn leading_without_the_best_history_is_caught() {
-    // A leader may also be so far behind that those who know more never join it.
+    // A leader may also be so far behind that the nodes with better histories never join it.
     Bug::AnyHistoryLeads.fails_chaos(&[&LOST[..], &["leaders after the faults"]].concat());
     Bug::AnyHistoryLeads.fails_script("better_history.txt", &["expected leader 2"]);
 }
@@ -138,8 +138,8 @@ fn reading_without_a_quorum_is_caught() {
     Bug::ReadsAlone.fails_chaos(&["Linearizable reads"]);
 }
 
-/// It does no harm here: a leader serves nothing before its epoch is established, and then it knows what is committed.
-/// The script shows the difference all the same.
+/// This bug does no harm here: a leader serves nothing before its epoch is established, and then it knows
+/// what is committed. The script shows the difference all the same.
 #[test]
 fn reading_before_the_own_entry_is_seen() {
     let early = "expected read 2 1 waiting, but it is 'served'";
@@ -154,7 +154,7 @@ fn changing_voters_without_the_joint_step_is_caught() {
     Bug::SkipsJoint.fails_chaos(&properties);
 }
 
-/// It does no harm here, either: docs/zab.md explains why. The script shows the difference.
+/// This bug does no harm here, either: docs/zab.md explains why. The script shows the difference.
 #[test]
 fn changing_before_the_last_change_is_committed_is_seen() {
     let early = "expected members 1 1 2 3 learners 4, but it is '1 2 from 1 2 3'";

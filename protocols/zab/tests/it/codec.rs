@@ -1,4 +1,5 @@
-//! The messages' bytes: what is written is read back, and damage is refused without a panic.
+//! The encoding of messages: a message decodes to what was encoded, and damaged bytes are rejected without a
+//! panic.
 
 use quorate_golden::encodings::variant;
 use quorate_golden::messages::{self, ballot, client_message, entries, id, membership};
@@ -9,7 +10,7 @@ fn history(random: &mut Random) -> History {
     History { current: random.next_u64(), last: id(random) }
 }
 
-/// One of each kind in turn, with anything in it.
+/// Returns a message of the given kind with random fields.
 fn message(kind: u64, random: &mut Random) -> Message {
     let (yes, number, index) = (random.percent(50), random.next_u64(), Index(random.next_u64()));
     let session = random.next_u64();

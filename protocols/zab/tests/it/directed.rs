@@ -19,7 +19,8 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { id: id(index, round), kind: EntryKind::Command, data: Bytes::from_static(b"x") }
 }
 
-/// Node 3 of three, with a log of entries of these epochs, which it has joined, and an epoch of node 1's accepted.
+/// Creates node 3 of three with a log of entries of these epochs, which it has joined. It has accepted the
+/// epoch `accepted` from node 1.
 fn follower<R: Rules>(epochs: &[u64], accepted: u64) -> Zab<R> {
     let entries: Vec<Entry> = (1..).zip(epochs).map(|(index, epoch)| entry(index, *epoch)).collect();
     let joined = ballot(epochs.last().copied().unwrap_or(0));
@@ -45,7 +46,8 @@ fn propose(session: u64, prev: u64, entries: Vec<Entry>, commit: u64) -> Body {
     Body::Propose { session, prev: Index(prev), entries, commit: Index(commit) }
 }
 
-/// Entries 2 and 3 are other ones in the leader's history, and the follower learns that they are committed.
+/// Tells a follower that entries 2 and 3 are committed, which differ in the leader's history. Returns the
+/// follower's commit index.
 fn told_before_it_is_synchronised<R: Rules>() -> Index {
     let mut zab = follower::<R>(&[1, 1, 1], 2);
     let ping =
@@ -74,7 +76,7 @@ fn an_acknowledgement_waits_for_all_that_was_written() {
     assert_eq!(sent(&effects), [(Body::Ack { session: 1, matched: Index(2) }, Seq(1))]);
     let effects = receive(&mut zab, 1, 2, Body::NewLeader { session: 1, last: id(2, 2) });
     assert_eq!(sent(&effects), [(Body::AckLeader { session: 1, matched: Index(2) }, Seq(2))]);
-    // The same proposal again writes nothing, and its acknowledgement waits all the same.
+    // A repeated proposal writes nothing, but its acknowledgement still waits for the earlier write.
     let effects = receive(&mut zab, 1, 2, propose(1, 1, vec![entry(2, 2)], 0));
     assert_eq!(sent(&effects), [(Body::Ack { session: 1, matched: Index(2) }, Seq(2))]);
 }
@@ -88,10 +90,11 @@ fn messages_of_another_session_or_out_of_order_are_not_taken() {
         receive(&mut zab, 1, 2, propose(session, prev, entries, 9));
         assert_eq!((zab.status().last, zab.status().commit), (id(1, 1), Index(0)), "session {session}");
     }
-    // Its turn has come.
+    // Once the gap is filled, the held-back entry is taken too.
     receive(&mut zab, 1, 2, propose(5, 1, vec![entry(2, 2)], 0));
     assert_eq!((zab.status().last, zab.status().commit), (id(3, 2), Index(3)));
-    // Nothing is taken of a session before its beginning has arrived, and nothing of an earlier one after that.
+    // Nothing is taken of a session before its beginning has arrived, and nothing of an earlier one after
+    // that.
     receive(&mut zab, 1, 2, propose(6, 4, vec![entry(5, 2)], 0));
     receive(&mut zab, 1, 2, propose(5, 3, vec![entry(4, 2)], 0));
     assert_eq!(zab.status().last, id(3, 2));
@@ -101,7 +104,8 @@ fn messages_of_another_session_or_out_of_order_are_not_taken() {
     assert_eq!(zab.status().last, id(5, 2));
 }
 
-/// The first messages that ticks trigger, and the number of ticks; `None` after a hundred.
+/// Ticks until the node sends messages, and returns the number of ticks and the messages. Gives up after
+/// `most` ticks, with no messages.
 fn waits_for(zab: &mut Zab, most: u32) -> (u32, Vec<Body>) {
     let mut effects = Vec::new();
     for tick in 1..=most {
@@ -124,7 +128,8 @@ fn a_gap_has_a_heartbeat_interval_after_each_message_in_its_turn() {
     assert_eq!(waits_for(&mut zab, 9), (9, vec![]));
     let (_, said) = waits_for(&mut zab, 1);
     assert!(matches!(said[..], [Body::AckEpoch { end, heard: 5, .. }] if end == id(2, 2)), "{said:?}");
-    // The answer to that is a session of which it then hears before it begins: that has its time, too.
+    // The leader answers with a new session, of which the follower hears before its beginning arrives. That
+    // gap gets a heartbeat interval, too.
     let ping =
         Body::Ping { session: 6, sent: Index(3), led: true, established: true, commit: Index(0), round: 0 };
     assert_eq!(waits_for(&mut zab, 9), (9, vec![]));
@@ -164,7 +169,8 @@ fn one_request_begins_one_session() {
     assert_eq!([ask(2, 2), ask(2, 2), ask(2, 2), ask(2, 0), ask(2, 3)], [1, 0, 0, 0, 1]);
 }
 
-/// Entries unacknowledged for long are sent again within the session, so that answers which are only late still count.
+/// Entries unacknowledged for long are sent again within the session, so that answers which are only late
+/// still count.
 #[test]
 fn a_session_outlives_late_answers() {
     let (mut zab, _) = leader();
@@ -189,7 +195,8 @@ fn a_late_synchronisation_truncates_nothing() {
     receive(&mut zab, 1, 2, Body::Sync { session: 1, prev: id(2, 1) });
     receive(&mut zab, 1, 2, propose(1, 2, vec![entry(3, 2)], 0));
     receive(&mut zab, 1, 2, Body::NewLeader { session: 1, last: id(3, 2) });
-    // The answer to an earlier question, with a later session: the log is a prefix of this leader's history already.
+    // The answer to an earlier question, with a later session: the log is a prefix of this leader's history
+    // already.
     receive(&mut zab, 1, 2, Body::Sync { session: 2, prev: id(1, 1) });
     assert_eq!(zab.status().last, id(3, 2));
     assert_eq!(zab.check(), Ok(()));
@@ -221,7 +228,7 @@ fn an_epoch_is_accepted_from_one_leader_only() {
     let effects = receive(&mut zab, 2, 3, Body::NewEpoch { chosen: false });
     assert!(matches!(sent(&effects)[..], [(Body::AckEpoch { .. }, Seq(1))]), "{effects:?}");
     assert_eq!(zab.status().promised, Ballot { round: 3, node: NodeId(2) });
-    // And its predecessor learns of it.
+    // The former leader is told that its epoch is over.
     let effects = receive(&mut zab, 1, 2, Body::Commit { session: 1, commit: Index(1) });
     assert!(matches!(sent(&effects)[..], [(Body::Stale { .. }, _)]));
 }
@@ -236,12 +243,13 @@ fn a_leader_that_contradicts_what_is_committed_is_a_violation() {
     assert!(zab.check().is_err() && zab.broken().is_some());
 }
 
-/// The writes asked for, so far the last.
+/// Returns the number of the last write requested, given `before` writes before these effects.
 fn last_write(effects: &Effects<Message>, before: u64) -> u64 {
     before + effects.iter().filter(|effect| matches!(effect, Effect::Write { .. })).count() as u64
 }
 
-/// Node 3 leads in epoch 3, established with node 1. Also: how many writes it has asked for.
+/// Returns node 3 as the leader of epoch 3, established with node 1, and the number of writes that it has
+/// requested.
 fn leader() -> (Zab, u64) {
     let mut zab = follower::<Paper>(&[1, 1, 2], 2);
     let mut effects = Vec::new();
@@ -284,7 +292,7 @@ fn replies_about_other_sessions_and_nonexistent_entries_are_dropped() {
     assert_eq!(zab.check(), Ok(()));
 }
 
-/// Somewhere near what is possible, so that it gets past the first checks.
+/// Returns a random message that is nearly plausible, so that it gets past the first checks.
 fn anything(random: &mut Random) -> Message {
     let far = random.percent(5);
     let mut number = |most: u64| if far { random.next_u64() } else { random.below(most) };
@@ -360,7 +368,7 @@ fn arbitrary_messages_never_panic() {
                 Role::Candidate => 1,
                 Role::Leader => 2,
             }] += 1;
-            // A host ends a replica that says so.
+            // A host stops a replica that reports a violation.
             if zab.broken().is_some() {
                 break;
             }

@@ -1,17 +1,17 @@
-//! Golden scripts. Rewrite what they record with `UPDATE_GOLDENFILES=1 cargo test -p quorate-zab scripts`, and review the
-//! difference.
+//! Golden scripts. Rewrite what they record with `UPDATE_GOLDENFILES=1 cargo test -p quorate-zab scripts`,
+//! and review the difference.
 
 use quorate_golden::{Detail, conform, each_script, run};
 
 use crate::common::Adapter;
 
-/// Zab's own, with every message.
+/// Runs Zab's own scripts, whose transcripts show every message.
 #[test]
 fn own_scripts() {
     each_script("tests/scripts", |path| run::<Adapter>(path, Detail::Full));
 }
 
-/// Those that every core must pass with the same transcript.
+/// Runs the scripts that every core must pass with the same transcript.
 #[test]
 fn conformance_scripts() {
     each_script("../../proof/golden/scripts/conformance", conform::<Adapter>);

@@ -6,7 +6,7 @@ use quorate_golden::{Claims, CoreAdapter, show_client_message, show_data, show_m
 use quorate_protocol::{Ballot, LogId, NodeId};
 use quorate_zab::{Body, History, Message, Paper, Rules, State, Zab};
 
-/// Zab under some rules.
+/// Adapts Zab, under the rules `R`, to the shared scripts.
 pub struct Adapter<R = Paper>(PhantomData<R>);
 
 fn id(id: LogId) -> String {
