@@ -7,7 +7,7 @@ use quorate_protocol::Ballot;
 use crate::rules::{Paper, Rules};
 use crate::{AfterSave, Message, Proposal};
 
-/// Must be durable as a whole before any answer is sent.
+/// An acceptor. Its state must be durable as a whole before any answer is sent.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Acceptor<V, R = Paper> {
     promised: Ballot,
@@ -36,12 +36,13 @@ impl<V: Clone, R: Rules> Acceptor<V, R> {
         self.promised
     }
 
-    /// The last proposal accepted, which is the one of the greatest ballot.
+    /// Returns the last proposal accepted, which is the one of the greatest ballot.
     pub fn accepted(&self) -> Option<&Proposal<V>> {
         self.accepted.as_ref()
     }
 
-    /// A prepare of the ballot already promised is answered again, for the first answer may have been lost.
+    /// Handles a message, and returns the answer, if any. A prepare of the ballot already promised is
+    /// answered again, because the first answer may have been lost.
     pub fn receive(&mut self, message: &Message<V>) -> Option<AfterSave<V>> {
         match message {
             Message::Prepare(ballot) => {

@@ -9,8 +9,8 @@ use crate::quorums::Quorums;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Learner<V> {
-    /// The value proposed under each ballot, and the nodes that have accepted it. Acceptances under two ballots do not
-    /// add up, even of the same value: each could be undone.
+    /// The value proposed under each ballot, and the nodes that have accepted it. Acceptances under two
+    /// ballots do not add up, even of the same value: each could be undone.
     accepted: BTreeMap<Ballot, (V, BTreeSet<NodeId>)>,
     chosen: Option<V>,
 }
@@ -24,7 +24,7 @@ impl<V: Clone> Learner<V> {
         self.chosen.as_ref()
     }
 
-    /// Returns the value if this acceptance chooses it.
+    /// Handles an acceptance, and returns the value if this acceptance makes it chosen.
     pub fn receive(&mut self, from: NodeId, message: &Message<V>, quorums: &impl Quorums) -> Option<&V> {
         let Message::Accepted(proposal) = message else { return None };
         let new = || (proposal.value.clone(), BTreeSet::new());

@@ -1,16 +1,17 @@
 //! Single-decree Paxos: several proposers, one value, chosen permanently.
 //!
-//! Source: Lamport, "Paxos Made Simple" (2001), cited as PMS §n; its ancestor is "The Part-Time Parliament" (1998),
-//! whose synod decides one decree. Quorums of two kinds: Howard, Malkhi and Spiegelman, "Flexible Paxos" (2016).
+//! Source: Lamport, "Paxos Made Simple" (2001), cited as PMS §n; its ancestor is "The Part-Time Parliament"
+//! (1998), whose synod decides one decree. Quorums of two kinds: Howard, Malkhi and Spiegelman, "Flexible
+//! Paxos" (2016).
 //!
-//! The three roles are three types, each a value that takes a message and returns one. They are small enough for an
-//! exhaustive search of small worlds (`tests/search.rs`), which is the purpose of this crate: `protocols/paxos` runs an
-//! instance of this algorithm for each slot of its log, under the same rules.
+//! The three roles are three types, each a value that takes a message and returns one. They are small enough
+//! for an exhaustive search of small worlds (`tests/search.rs`), which is the purpose of this crate:
+//! `protocols/paxos` runs an instance of this algorithm for each slot of its log, under the same rules.
 //!
 //! # Durability
 //!
-//! An acceptor's whole state must be durable, and the last round that a proposer has begun. Messages that must not be
-//! sent before that is on disk are wrapped in [`AfterSave`].
+//! An acceptor's whole state must be durable, and the last round that a proposer has begun. Messages that
+//! must not be sent before that is on disk are wrapped in [`AfterSave`].
 //!
 //! | role | durable | volatile |
 //! |---|---|---|
@@ -64,7 +65,7 @@ pub enum Message<V> {
     Accept(Proposal<V>),
     /// Phase 2b, from an acceptor to the learners.
     Accepted(Proposal<V>),
-    /// From an acceptor to a proposer: a greater ballot is promised.
+    /// A refusal, from an acceptor to a proposer: a greater ballot is promised.
     Refused { promised: Ballot },
 }
 
@@ -74,7 +75,7 @@ pub enum Message<V> {
 pub struct AfterSave<V>(Message<V>);
 
 impl<V> AfterSave<V> {
-    /// To be called when the state has been saved.
+    /// Releases the message. Call this only when the state has been saved.
     pub fn saved(self) -> Message<V> {
         self.0
     }

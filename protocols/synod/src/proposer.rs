@@ -17,7 +17,7 @@ enum Phase<V> {
         promised: BTreeSet<NodeId>,
         reported: Option<Proposal<V>>,
     },
-    /// Phase 2.
+    /// Phase 2, with the value proposed.
     Proposing(V),
 }
 
@@ -25,7 +25,7 @@ enum Phase<V> {
 pub struct Proposer<V, R = Paper> {
     node: NodeId,
     wanted: V,
-    /// The last round begun: durable, for a ballot begun twice could propose two values.
+    /// The last round begun. It is durable, because a ballot begun twice could propose two values.
     round: u64,
     /// The greatest round seen.
     seen: u64,
@@ -47,22 +47,22 @@ impl<V: Clone, R> Clone for Proposer<V, R> {
 }
 
 impl<V: Clone + Ord, R: Rules> Proposer<V, R> {
-    /// `round`: the last round begun before a restart; 0 for none.
+    /// Creates a proposer. `round` is the last round begun before a restart; 0 for none.
     pub fn new(node: NodeId, wanted: V, round: u64) -> Self {
         Proposer { node, wanted, round, seen: round, phase: Phase::Idle, rules: PhantomData }
     }
 
-    /// The last round begun, which must be durable.
+    /// Returns the last round begun, which must be durable.
     pub fn round(&self) -> u64 {
         self.round
     }
 
-    /// The greatest round seen: the next ballot is greater.
+    /// Returns the greatest round seen: the next ballot is greater.
     pub fn seen(&self) -> u64 {
         self.seen
     }
 
-    /// The ballot last begun.
+    /// Returns the ballot last begun.
     pub fn ballot(&self) -> Ballot {
         Ballot { round: self.round, node: self.node }
     }
@@ -75,7 +75,7 @@ impl<V: Clone + Ord, R: Rules> Proposer<V, R> {
         Some(AfterSave(Message::Prepare(self.ballot())))
     }
 
-    /// Returns the proposal once there are enough promises.
+    /// Handles a message, and returns the proposal once there are enough promises.
     pub fn receive(
         &mut self,
         from: NodeId,
@@ -110,7 +110,8 @@ impl<V: Clone + Ord, R: Rules> Proposer<V, R> {
         }
     }
 
-    /// The proposal of the last ballot begun, if there is one: to be sent again when it may be lost.
+    /// Returns the proposal of the last ballot begun, if there is one, so that it can be resent when it may
+    /// be lost.
     pub fn proposal(&self) -> Option<Message<V>> {
         match &self.phase {
             Phase::Proposing(value) => {

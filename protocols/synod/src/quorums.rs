@@ -1,7 +1,7 @@
 //! Quorums.
 //!
-//! A write quorum chooses a value, an election quorum begins a ballot. Safety needs only that every write quorum
-//! intersects every election quorum ("Flexible Paxos", 2016); majorities are one way to achieve that.
+//! A write quorum chooses a value, an election quorum begins a ballot. Safety needs only that every write
+//! quorum intersects every election quorum ("Flexible Paxos", 2016); majorities are one way to achieve that.
 
 use quorate_protocol::{Membership, NodeId};
 

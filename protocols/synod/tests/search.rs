@@ -1,14 +1,15 @@
-//! Exhaustive search of small worlds: messages lost, repeated, reordered; proposers that start over; crashes between any
-//! two steps. The search itself is tested, too: it finds each rule broken on its own, and two bugs of a host.
+//! Exhaustive search of small worlds: messages lost, repeated, reordered; proposers that start over; crashes
+//! between any two steps. The search itself is tested, too: it finds each rule broken on its own, and two
+//! bugs of a host.
 //!
-//! A message once sent may be delivered at any later time, any number of times, or never: the network is the set
-//! of all messages ever sent. There are two kinds of worlds. In the *prompt* one an acceptor's state is saved as soon
-//! as it changes, so that a crash takes nothing from it; in the *slow* one it is saved some time later, its answer
-//! waits for that, and a crash takes both. (It takes no other message meanwhile.)
+//! A message once sent may be delivered at any later time, any number of times, or never: the network is the
+//! set of all messages ever sent. There are two kinds of worlds. In the *prompt* one an acceptor's state is
+//! saved as soon as it changes, so that a crash loses nothing; in the *slow* one it is saved some time later,
+//! its answer waits for that, and a crash loses both. (It takes no other message meanwhile.)
 //!
-//! Left out, because they add nothing: refusals, for a proposer may abandon a ballot at any time; the
-//! crash of a proposer that remembers its round, which is the same as abandoning its ballot; promises that no proposer
-//! waits for any more.
+//! Left out, because they add nothing: refusals, because a proposer may abandon a ballot at any time; the
+//! crash of a proposer that remembers its round, which is the same as abandoning its ballot; promises that no
+//! proposer waits for any more.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
@@ -37,7 +38,7 @@ struct Shape {
     acceptors: u64,
     proposers: u64,
     rounds: u64,
-    /// How many acceptors choose; 0 for a majority.
+    /// The number of acceptors that choose a value; 0 for a majority.
     write_quorum: u32,
     slow: bool,
     mistake: Mistake,
@@ -129,7 +130,8 @@ struct World<R: Rules> {
     messages: Numbers<(NodeId, Message<Value>)>,
 }
 
-/// Acceptors are nodes from 1 on, and so are proposers: what matters is which of the two a message is for.
+/// Returns a node's position in the arrays. Acceptors and proposers are both numbered from 1; a message is
+/// addressed to one role or the other.
 fn place(node: NodeId) -> usize {
     node.0 as usize - 1
 }
@@ -196,7 +198,7 @@ impl<R: Rules + Clone + Eq + Hash + std::fmt::Debug> World<R> {
         (0..self.messages.1.len()).filter(|at| state.sent >> at & 1 == 1).collect()
     }
 
-    /// An acceptor handles a message.
+    /// Lets an acceptor handle a message.
     fn accept(&mut self, state: &State, id: NodeId, message: &Message<Value>) -> Option<State> {
         let mut node = self.nodes.1[usize::from(state.acceptors[place(id)])].clone();
         if self.shape.slow && node.acceptor != node.disk {
@@ -216,7 +218,7 @@ impl<R: Rules + Clone + Eq + Hash + std::fmt::Debug> World<R> {
         Some(next)
     }
 
-    /// The durable state afterwards.
+    /// Returns the part of the acceptor's state that is saved.
     fn saved(&self, acceptor: &Acceptor<Value, R>) -> Acceptor<Value, R> {
         if self.shape.mistake != Mistake::ForgetsPromise {
             return acceptor.clone();
@@ -363,7 +365,7 @@ impl<R: Rules + Clone + Eq + Hash + std::fmt::Debug> System for World<R> {
     }
 }
 
-/// All states, without a violation.
+/// Explores all states, and asserts that there is no violation.
 #[track_caller]
 fn sound(shape: Shape, states: usize, depth: usize) {
     let outcome = World::<Paper>::explore(shape, usize::MAX);
@@ -371,7 +373,7 @@ fn sound(shape: Shape, states: usize, depth: usize) {
     assert_eq!((outcome.complete, outcome.states, outcome.depth), (true, states, depth), "{shape:?}");
 }
 
-/// The search finds the planted bug, and names the property.
+/// Asserts that the search finds the planted bug, and names the property.
 #[track_caller]
 fn caught<R: Rules + Clone + Eq + Hash + std::fmt::Debug>(shape: Shape, property: &str) {
     let outcome = World::<R>::explore(shape, 3_000_000);
@@ -396,8 +398,8 @@ fn three_proposers() {
     sound(Shape { proposers: 3, rounds: 1, ..SMALL }, 43_193, 24);
 }
 
-/// Two of four choose and three begin a ballot; two of five and four of them. That those who choose do not meet each
-/// other is no matter.
+/// Two of four acceptors choose and three begin a ballot; then two of five choose and four begin one. Write
+/// quorums need not intersect each other.
 #[test]
 fn flexible_quorums() {
     let shape = Shape { rounds: 1, write_quorum: 2, ..SMALL };
@@ -406,7 +408,8 @@ fn flexible_quorums() {
     sound(Shape { acceptors: 5, write_quorum: 0, ..shape }, 100_545, 24);
 }
 
-/// Too many states to see all of: as many as time allows, the nearest first.
+/// This world has too many states to explore them all, so the search covers as many as time allows, the
+/// nearest first.
 #[test]
 fn a_larger_world_as_far_as_time_allows() {
     let shape = Shape { proposers: 3, acceptors: 4, rounds: 1, ..SMALL };
@@ -414,7 +417,7 @@ fn a_larger_world_as_far_as_time_allows() {
     assert_eq!((outcome.counterexample, outcome.states, outcome.complete), (None, 150_000, false));
 }
 
-/// Rules with one of them broken.
+/// Defines rules of which one is broken.
 macro_rules! broken {
     ($name:ident { $($rule:item)* }) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -479,8 +482,8 @@ fn an_answer_that_leaves_before_it_is_saved_is_caught() {
     caught::<Paper>(Shape { rounds: 1, slow: true, mistake: Mistake::SendsEarly, ..SMALL }, "ChosenSafe");
 }
 
-/// Safety does not depend on one rule: to promise less than was promised does no harm, for what is
-/// accepted is judged by the greatest promise all the same.
+/// One rule is not needed for safety: promising a lesser ballot than before does no harm, because proposals
+/// are still checked against the greatest promise.
 #[test]
 fn promising_less_again_does_no_harm() {
     broken!(PromisesAnything {
