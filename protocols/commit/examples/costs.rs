@@ -1,5 +1,5 @@
-//! The cost of each mistake: how many storms end with a wrong decision, a wrong read, or no decision at all. Prints the
-//! table in `docs/commit.md`: `cargo run --release -p quorate-commit --example costs`.
+//! The cost of each mistake: how many storms end with a wrong decision, a wrong read, or no decision at all.
+//! Prints the table in `docs/commit.md`: `cargo run --release -p quorate-commit --example costs`.
 
 #[allow(dead_code)]
 #[path = "../tests/it/common/mod.rs"]
@@ -11,10 +11,10 @@ use common::broken::{Broken, break_rule};
 use common::storm::{Weather, storm};
 use quorate_commit::{Paper, Protocol, Rules, Termination};
 
-/// Storms of each kind.
+/// The number of storms of each kind.
 const STORMS: u64 = 500;
 
-/// Count the storms that violate each property.
+/// Counts the storms that violate each property.
 fn costs<R: Rules>(name: &str, weather: Weather) {
     let mut broken: BTreeMap<String, u64> = BTreeMap::new();
     let weather = Weather { blind: true, ..weather };

@@ -1,30 +1,31 @@
 //! Events in, effects out.
 //!
-//! A [`Site`](crate::Site) is a value with one mutation, [`Site::step`](crate::Site::step). Each replica of a site
-//! holds one; the group's leader *drives*, the others do not. A site that consists of one process drives whenever it
-//! runs.
+//! A [`Site`](crate::Site) is a value with one mutation, [`Site::step`](crate::Site::step). Each replica of a
+//! site holds one; the group's leader *drives*, the others do not. A site that consists of one process drives
+//! whenever it runs.
 //!
 //! # What is durable
 //!
-//! Durable state changes by [`Record`]s only. The driver requests one with [`Effect::Propose`]. The host appends it to
-//! the group's log, or to the process's own log on disk, and then passes it back with [`Event::Applied`]: on every
-//! replica, in the order of the log, and again after a restart. Applying a record is deterministic and always possible:
-//! a record that comes too late changes nothing. So two replicas that both drive do no harm. Every message is sent in
-//! the step that applies the state it refers to, or later: a host may send at once.
+//! Durable state changes by [`Record`]s only. The driver requests one with [`Effect::Propose`]. The host
+//! appends it to the group's log, or to the process's own log on disk, and then passes it back with
+//! [`Event::Applied`]: on every replica, in the order of the log, and again after a restart. Applying a
+//! record is deterministic and always possible: a record that comes too late changes nothing. So two replicas
+//! that both drive do no harm. Every message is sent in the step that applies the state it refers to, or
+//! later: a host may send at once.
 //!
-//! The driver's other state (timers, votes, transactions waiting for locks) is volatile. A host sends [`Event::Drive`]
-//! once a leader has applied everything its predecessors committed. Safety does not depend on it, but before that the
-//! driver lacks information.
+//! The driver's other state (timers, votes, transactions waiting for locks) is volatile. A host sends
+//! [`Event::Drive`] once a leader has applied everything its predecessors committed. Safety does not depend
+//! on it, but before that the driver lacks information.
 //!
 //! # Time
 //!
-//! The host defines the length of a tick; each brings a reading of its hybrid logical clock. If the clock jumps, in
-//! either direction, nothing breaks: recorded timestamps always exceed earlier ones.
+//! The host defines the length of a tick; each brings a reading of its hybrid logical clock. If the clock
+//! jumps, in either direction, nothing breaks: recorded timestamps always exceed earlier ones.
 //!
 //! # Messages
 //!
-//! They may be lost, delayed, duplicated and reordered. A site also sends messages to itself, which the host delivers
-//! like others.
+//! They may be lost, delayed, duplicated and reordered. A site also sends messages to itself, which the host
+//! delivers like others.
 
 use alloc::vec::Vec;
 
@@ -41,8 +42,8 @@ pub struct Config {
     pub own: SiteId,
     /// Ticks a coordinator waits for votes before it aborts, and for the later answers in three phases.
     pub vote_ticks: u64,
-    /// Ticks until an unanswered message is sent again, or a record that the log refused is proposed again; up to four
-    /// times that after several failures.
+    /// Ticks until an unanswered message is sent again, or a record that the log refused is proposed again;
+    /// up to four times that after several failures.
     pub retry_ticks: u64,
     /// Ticks after its Yes until a participant enquires about the decision.
     pub doubt_ticks: u64,
@@ -54,7 +55,8 @@ pub struct Config {
     pub read_ticks: u64,
     /// The maximum number of transactions that this site coordinates at a time.
     pub max_coordinating: usize,
-    /// The maximum number of transactions waiting for locks, and likewise of those with records to be applied.
+    /// The maximum number of transactions waiting for locks, and likewise of those with records to be
+    /// applied.
     pub max_waiting: usize,
     /// The maximum number of records proposed and not yet applied; others wait. At least 1.
     pub max_proposed: usize,
@@ -63,7 +65,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Default settings for ticks of 10 ms and a clock in microseconds.
+    /// Returns the default settings for ticks of 10 ms and a clock in microseconds.
     pub fn new(own: SiteId) -> Self {
         Config {
             own,
@@ -95,9 +97,9 @@ pub enum Event {
     Drive(bool),
     /// A client starts a transaction, or repeats the request.
     Begin {
-        /// Names this site as coordinator.
+        /// The transaction's id, which names this site as coordinator.
         txn: TxnId,
-        /// The age of its first attempt.
+        /// The age of the transaction's first attempt.
         age: Age,
         protocol: Protocol,
         /// The work of each site. If that is only this one, the transaction takes one record and no message.
@@ -107,7 +109,7 @@ pub enum Event {
     Read {
         read: ReadId,
         at: Timestamp,
-        /// Opaque to the site; for the resource.
+        /// The request for the resource, which is opaque to the site.
         payload: Bytes,
     },
     /// This record is durable, and next in the log.
@@ -127,7 +129,7 @@ pub enum Refusal {
     NotCoordinator,
     /// The transaction's epoch is below the floor: its outcome may be forgotten.
     Stale,
-    /// It has no participants, too many, or one twice; or too many operations.
+    /// The transaction has no participants, too many, or one twice; or too many operations.
     Malformed,
     /// Too many requests are in progress. Retry later.
     Overloaded,
@@ -147,23 +149,24 @@ pub enum Outcome {
     },
     Aborted(Reason),
     Refused(Refusal),
-    /// This replica no longer drives, and does not know the outcome. Repeat the request, under the same id, at the one
-    /// that does.
+    /// This replica no longer drives, and does not know the outcome. Repeat the request, under the same id,
+    /// at the one that does.
     Unknown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Make this record durable, then pass it to every replica. If the log refuses it, report [`Event::Lost`]: it will
-    /// be proposed again. It may also be lost without notice when the leadership changes.
+    /// Make this record durable, then pass it to every replica. If the log refuses it, report
+    /// [`Event::Lost`]: it will be proposed again. It may also be lost without notice when the leadership
+    /// changes.
     Propose(Record),
     /// Send a message; it may be lost.
     Send {
-        /// May be this site.
+        /// The receiver, which may be this site.
         to: SiteId,
         message: Message,
     },
-    /// For the client that started it here.
+    /// The outcome of a transaction, for the client that started it here.
     Outcome {
         txn: TxnId,
         outcome: Outcome,
@@ -178,7 +181,7 @@ pub enum Effect {
     Resolved {
         txn: TxnId,
         decision: Decision,
-        /// The resource's result, if it is committed.
+        /// The resource's result, if the transaction is committed.
         result: Bytes,
     },
     ReadDone {
@@ -200,13 +203,14 @@ pub struct InDoubt {
     pub protocol: Protocol,
     pub participants: Vec<SiteId>,
     pub ts: Timestamp,
-    /// In three phases: pre-committed or pre-aborted.
+    /// The decision that this site has pre-committed or pre-aborted, in three phases.
     pub accepted: Option<Decision>,
-    /// The number of enquiries sent; on the driver.
+    /// The number of enquiries sent. Only the driver counts them.
     pub asked: u64,
 }
 
-/// The wait in ticks before the next try after `tries` failures: doubled each time, up to four times `ticks`.
+/// Returns the wait in ticks before the next try after `tries` failures: doubled each time, up to four times
+/// `ticks`.
 pub(crate) fn backoff(ticks: u64, tries: u64) -> u64 {
     ticks.max(1) << tries.min(2)
 }

@@ -1,8 +1,9 @@
 //! The coordinator: collects votes, decides, and notifies the participants until all have acknowledged.
 //!
-//! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. Before the decision nothing is durable:
-//! the next driver does not know the transaction, and answers enquiries with Abort once that is durable. Three phases
-//! have one more step, `Ready`. It is durable, since from then on others may commit without the coordinator.
+//! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. Before the decision nothing
+//! is durable: the next driver does not know the transaction, and answers enquiries with Abort once that is
+//! durable. Three phases have one more step, `Ready`. It is durable, since from then on others may commit
+//! without the coordinator.
 //!
 //! An abort needs no acknowledgement (presumed abort): a participant that has not received it will enquire.
 
@@ -22,7 +23,7 @@ use crate::volatile::{Coordination, Notification, Stage};
 use crate::work::{OPERATIONS, PARTICIPANTS, Resource, Work};
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// A client starts a transaction, or repeats the request.
+    /// Handles a client's request to start a transaction, or a repetition of it.
     pub(crate) fn begin(
         &mut self,
         txn: TxnId,
@@ -71,7 +72,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// The reason to refuse this transaction, if there is one.
+    /// Returns the reason to refuse this transaction, if there is one.
     fn refuses(&self, txn: TxnId, works: &[(SiteId, Work)]) -> Option<Refusal> {
         let sites: BTreeSet<SiteId> = works.iter().map(|(site, _)| *site).collect();
         let operations: usize = works.iter().map(|(_, work)| work.operations()).sum();
@@ -94,7 +95,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Send `Prepare` to all participants whose votes are missing.
+    /// Sends `Prepare` to all participants whose votes are missing.
     pub(crate) fn send_prepares(&self, txn: TxnId, effects: &mut Effects) {
         let Some(asked) = self.driver.coordinating.get(&txn) else { return };
         let participants: Vec<SiteId> = asked.works.keys().copied().collect();
@@ -115,7 +116,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return;
         }
         if let Some(verdict) = self.state.verdicts.get(&txn) {
-            // It repeats its vote because it has not received the decision.
+            // The participant repeats its vote because it has not received the decision.
             if matches!(vote, Vote::Yes { .. }) {
                 send(effects, from, txn, Body::Decision(verdict.decision));
             }
@@ -141,7 +142,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// All participants have voted Yes.
+    /// Goes on with a transaction once all participants have voted Yes.
     pub(crate) fn all_voted(&mut self, txn: TxnId, effects: &mut Effects) {
         let staged = self.state.ready.contains_key(&txn) || !R::tells_once_staged();
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };
@@ -184,7 +185,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Decide { txn, decision, reason, learnt, participants, answers }, effects);
     }
 
-    /// Three phases: decide what the site was ready for.
+    /// Proposes the decision that the site was ready for (three phases).
     fn decide_ready(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(ready) = self.state.ready.get(&txn) else { return };
         let decision = if R::third_round_commits() { ready.decision } else { Decision::Abort };
@@ -193,7 +194,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Decide { txn, decision, reason, learnt, participants, answers }, effects);
     }
 
-    /// A record about the decision was applied: act on the resulting state.
+    /// Acts on the state that results from an applied record about the decision.
     pub(crate) fn on_decision_applied(
         &mut self,
         txn: TxnId,
@@ -238,7 +239,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// The floor has passed the transaction's epoch meanwhile: it can no longer commit.
+    /// Handles a transaction that can no longer commit, because the floor has passed its epoch meanwhile.
     pub(crate) fn on_stale_record(&mut self, txn: TxnId, effects: &mut Effects) {
         if !self.driving || self.state.ready.contains_key(&txn) {
             return;
@@ -253,7 +254,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// An enquiry about a transaction that this site coordinates.
+    /// Answers an enquiry about a transaction that this site coordinates.
     pub(crate) fn on_enquiry(&mut self, from: SiteId, txn: TxnId, effects: &mut Effects) {
         if let Some(verdict) = self.state.verdicts.get(&txn) {
             return send(effects, from, txn, Body::Decision(verdict.decision));
@@ -272,7 +273,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Three phases: a participant reports a decision that the participants reached among themselves.
+    /// Handles a participant's report of a decision that the participants reached among themselves (three
+    /// phases).
     pub(crate) fn learn_decision(
         &mut self,
         from: SiteId,
@@ -294,7 +296,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Decide { txn, decision, reason, learnt, participants, answers }, effects);
     }
 
-    /// Act on undecided transactions that are due.
+    /// Acts on undecided transactions that are due.
     pub(crate) fn tick_coordinator(&mut self, effects: &mut Effects) {
         let (ticks, own) = (self.ticks, self.config.own);
         let mut due = Vec::new();
@@ -331,7 +333,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Three phases: send `PreCommit` to all participants that have not acknowledged it.
+    /// Sends `PreCommit` to all participants that have not acknowledged it (three phases).
     fn pre_commit(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(ready) = self.state.ready.get(&txn).filter(|ready| ready.protocol.has_three()) else {
             return;
@@ -348,8 +350,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Take over transactions that an earlier driver was ready to commit, including from its records that are applied
-    /// only now.
+    /// Takes over transactions that an earlier driver was ready to commit, including from its records that
+    /// are applied only now.
     pub(crate) fn resume_ready(&mut self) {
         for (txn, ready) in &self.state.ready {
             let asked = Coordination {
@@ -370,7 +372,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Three phases: a participant acknowledges the coordinator's pre-commit.
+    /// Handles a participant's acknowledgement of the coordinator's pre-commit (three phases).
     pub(crate) fn on_coordinator_pre_ack(&mut self, from: SiteId, txn: TxnId, effects: &mut Effects) {
         let Some(ready) = self.state.ready.get(&txn) else { return };
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };
@@ -387,7 +389,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// A participant has carried out the transaction.
+    /// Handles a participant's acknowledgement that it has carried out the transaction.
     pub(crate) fn on_ack(&mut self, from: SiteId, txn: TxnId, result: Bytes, effects: &mut Effects) {
         let Some(notifying) = self.driver.notifying.get_mut(&txn) else { return };
         if !notifying.left.remove(&from) {
@@ -404,7 +406,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Continue an earlier driver's notifications.
+    /// Continues an earlier driver's notifications.
     pub(crate) fn resume_notifying(&mut self) {
         for txn in &self.state.open {
             let participants = self.state.verdicts.get(txn).map(|verdict| verdict.participants.clone());
@@ -414,7 +416,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Repeat the decision to participants that have not acknowledged it.
+    /// Repeats the decision to participants that have not acknowledged it.
     pub(crate) fn resend_decisions(&mut self, effects: &mut Effects) {
         for (txn, notifying) in &mut self.driver.notifying {
             let Some(verdict) = self.state.verdicts.get(txn) else { continue };
@@ -428,7 +430,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 }
 
-/// The outcome for the client.
+/// Converts the coordinator's decision into the outcome for the client.
 fn outcome(verdict: &CoordinatorDecision) -> Outcome {
     match verdict.decision {
         Decision::Commit { ts, first } => Outcome::Committed { ts, first, answers: verdict.answers.clone() },

@@ -1,7 +1,8 @@
-//! The driver: everything of a site that is not replicated.
+//! The driver: the part of a site that is not replicated.
 //!
-//! Only a record changes the durable [`State`]; ticks, messages and requests read it. So a host whose state is shared with readers
-//! keeps the two apart, and needs a write lock for [`Driver::apply`] alone. Others use a [`Site`](crate::Site), which has both.
+//! Only a record changes the durable [`State`]; ticks, messages and requests read it. So a host whose state
+//! is shared with readers keeps the two apart, and needs a write lock for [`Driver::apply`] alone. Other
+//! hosts use a [`Site`](crate::Site), which has both.
 
 use core::marker::PhantomData;
 
@@ -28,7 +29,7 @@ pub struct Driver<R = Paper> {
 }
 
 impl<R: Rules> Driver<R> {
-    /// It does not drive before [`Event::Drive`].
+    /// Creates a driver, which does not drive before [`Event::Drive`].
     pub fn new(config: Config) -> Self {
         let (volatile, reads, now) = Default::default();
         Driver { config, driving: false, volatile, reads, ticks: 0, now, rules: PhantomData }
@@ -45,7 +46,7 @@ impl<R: Rules> Driver<R> {
         self.with(state).dispatch(event, effects);
     }
 
-    /// Apply the next record of the log.
+    /// Applies the next record of the log.
     pub fn apply<S: Resource>(&mut self, state: &mut State<S>, record: Record, effects: &mut Effects) {
         let subject = record.subject();
         let refused = matches!(record, Record::Refuse { .. });
@@ -59,7 +60,7 @@ impl<R: Rules> Driver<R> {
         Step { config, state, driving, driver: &mut self.volatile, reads: &mut self.reads, ticks, now, rules }
     }
 
-    /// Take a reading of the clock between ticks. No timeout comes closer.
+    /// Takes a reading of the clock between ticks. Timeouts do not advance.
     pub fn set_clock(&mut self, now: Timestamp) {
         self.now = now;
     }
@@ -72,17 +73,18 @@ impl<R: Rules> Driver<R> {
         self.driving
     }
 
-    /// The number of transactions waiting for locks.
+    /// Returns the number of transactions waiting for locks.
     pub fn waiting(&self) -> usize {
         self.volatile.waiting.len()
     }
 
-    /// Returns true if time matters: transactions have begun here and not ended, or wait for something.
+    /// Returns true if the driver needs ticks: transactions have begun here and not ended, or wait for
+    /// something.
     pub fn is_active<S: Resource>(&self, state: &State<S>) -> bool {
         state.has_locks() || state.unfinished() + self.waiting() > 0 || self.volatile.is_active()
     }
 
-    /// Transactions in doubt: prepared here, with an unknown decision.
+    /// Returns transactions in doubt: prepared here, with an unknown decision.
     pub fn in_doubt<S>(&self, state: &State<S>) -> impl Iterator<Item = InDoubt> {
         state.prepared.iter().map(|(txn, prepared)| InDoubt {
             txn: *txn,
@@ -94,7 +96,7 @@ impl<R: Rules> Driver<R> {
         })
     }
 
-    /// Check all invariants; for tests and the simulator.
+    /// Checks all invariants; for tests and the simulator.
     ///
     /// # Errors
     /// A broken invariant: a bug, fatal for the replica.

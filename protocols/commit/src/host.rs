@@ -1,7 +1,8 @@
-//! For a resource that also serves others than transactions, such as a store with commands of its own.
+//! Queries for a host whose resource is also used outside transactions, such as a store with commands of its
+//! own.
 //!
-//! Its host looks here before it reads or changes anything: what a prepared transaction has locked is not to be touched before
-//! the decision.
+//! The host checks the locks before it reads or changes anything: data that a prepared transaction has locked
+//! must not be touched before the decision.
 
 use crate::ids::{Timestamp, TxnId};
 use crate::record::Decision;
@@ -13,7 +14,7 @@ impl<S: Resource> State<S> {
         &self.resource
     }
 
-    /// The resource, for changes of what nobody has locked.
+    /// Returns the resource, for changes to data that is not locked.
     pub fn resource_mut(&mut self) -> &mut S {
         &mut self.resource
     }
@@ -28,7 +29,7 @@ impl<S: Resource> State<S> {
         self.has_locks() && !self.locks.conflicts(TxnId::default(), work).is_empty()
     }
 
-    /// One of the prepared transactions that have locked any of this work.
+    /// Returns one of the prepared transactions that have locked any of this work.
     pub fn holder(&self, work: &Work) -> Option<TxnId> {
         self.locks.conflicts(TxnId::default(), work).first().map(|(_, txn)| *txn)
     }
@@ -49,17 +50,18 @@ impl<S: Resource> State<S> {
             && *high == Timestamp::default()
     }
 
-    /// The number of transactions that are coordinated here, have a record, and are not acknowledged by all participants.
+    /// Returns the number of transactions that are coordinated here, have a record, and are not acknowledged
+    /// by all participants.
     pub fn unfinished(&self) -> usize {
         self.open.len() + self.ready.len()
     }
 
-    /// This site's decision as coordinator, as long as it is remembered.
+    /// Returns this site's decision as coordinator, as long as it is remembered.
     pub fn verdict(&self, txn: TxnId) -> Option<Decision> {
         self.verdicts.get(&txn).map(|verdict| verdict.decision)
     }
 
-    /// The same as participant; a No counts as an abort.
+    /// Returns this site's decision as participant, as long as it is remembered. A No counts as an abort.
     pub fn fate(&self, txn: TxnId) -> Option<Decision> {
         self.finished.get(&txn).map(|finished| finished.decision)
     }

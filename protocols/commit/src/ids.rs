@@ -4,30 +4,34 @@ use core::fmt;
 
 use quorate_protocol::layout;
 
-/// A site coordinates and takes part in transactions: a replicated group, or one process that recovers from its disk.
+/// A site coordinates and takes part in transactions: a replicated group, or one process that recovers from
+/// its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SiteId(pub u64);
 
-/// The permanent id of a transaction: a client that repeats a request under the same id gets the same decision.
+/// The permanent id of a transaction: a client that repeats a request under the same id gets the same
+/// decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
-    /// The coarse time of its start. Decisions are remembered until the epoch is below a site's floor; from then on no
-    /// transaction of that epoch may start there.
+    /// The coarse time of the transaction's start. Decisions are remembered until the epoch is below a site's
+    /// floor; from then on no transaction of that epoch may start there.
     pub epoch: u64,
     pub coordinator: SiteId,
-    /// Unique at the coordinator within the epoch.
+    /// A number that is unique at the coordinator within the epoch.
     pub number: u64,
 }
 
-/// The age of a transaction, for wait-die: the smaller, the older. A client that retries after a conflict takes a new
-/// [`TxnId`] and keeps the age, so that it is the oldest eventually (Rosenkrantz, Stearns and Lewis, §3).
+/// The age of a transaction, for wait-die: the smaller, the older. A client that retries after a conflict
+/// takes a new [`TxnId`] and keeps the age, so that it is the oldest eventually (Rosenkrantz, Stearns and
+/// Lewis, §3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Age(pub u64);
 
 /// The priority for locks: the age, then the id. The smaller is the older.
 pub type Seniority = (Age, TxnId);
 
-/// A timestamp of a hybrid logical clock, which the host reads. The core only compares timestamps and increments them.
+/// A timestamp of a hybrid logical clock, which the host reads. The core only compares timestamps and
+/// increments them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
@@ -36,7 +40,7 @@ impl Timestamp {
         Timestamp(self.0.saturating_add(1))
     }
 
-    /// The previous timestamp; 0 stays 0.
+    /// Returns the previous timestamp; 0 stays 0.
     pub fn prev(self) -> Timestamp {
         Timestamp(self.0.saturating_sub(1))
     }
@@ -62,13 +66,13 @@ impl fmt::Display for SiteId {
 }
 
 impl Ballot {
-    /// A greater ballot, of `site`.
+    /// Returns a greater ballot that belongs to `site`.
     pub(crate) fn next(self, site: SiteId) -> Ballot {
         Ballot { round: self.round.saturating_add(1), site }
     }
 }
 
-/// `coordinator.number`, followed by the epoch unless it is 0.
+/// Formats the id as `coordinator.number`, followed by the epoch unless it is 0.
 impl fmt::Display for TxnId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.coordinator, self.number)?;

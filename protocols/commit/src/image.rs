@@ -1,4 +1,5 @@
-//! The encoding of the durable state, for an image on disk or for a replica that lags behind.
+//! The encoding of the durable state, called its *image*: a snapshot for the disk or for a replica that lags
+//! behind.
 //!
 //! A prepared transaction must still be prepared on a replica that received its state this way.
 
@@ -15,7 +16,7 @@ use crate::state::{CoordinatorDecision, Prepared, Ready, Resolution, State, lock
 use crate::work::Resource;
 
 impl<S: Resource> State<S> {
-    /// Write the resource, then everything else.
+    /// Writes the resource, then the rest of the state.
     pub fn encode(&self, out: &mut Writer) {
         self.resource.encode(out);
         map(&self.prepared, out);
@@ -29,7 +30,7 @@ impl<S: Resource> State<S> {
         out.u64(self.floor);
     }
 
-    /// Read the rest of an image, after its resource.
+    /// Reads the rest of an image, after its resource.
     ///
     /// # Errors
     /// The bytes are not such an image.

@@ -1,12 +1,13 @@
 //! Atomic commit as a pure value: all sites of a transaction carry it out, or none does.
 //!
-//! Sources: Gray, "Notes on Data Base Operating Systems" (1978); Rosenkrantz, Stearns and Lewis, "System Level
-//! Concurrency Control for Distributed Database Systems" (1978), wait-die; Skeen, "Nonblocking Commit Protocols"
-//! (1981), three phases; Mohan, Lindsay and Obermarck, "Transaction Management in the R* Distributed Database
-//! Management System" (1986), presumed abort; Bernstein, Hadzilacos and Goodman, "Concurrency Control and Recovery in
-//! Database Systems" (1987), chapter 7, cited as BHG; Keidar and Dolev, "Increasing the Resilience of Distributed and
-//! Replicated Database Systems" (1998), E3PC; Gray and Lamport, "Consensus on Transaction Commit" (2006), whose remedy
-//! for a coordinator that dies, replication, is done here by replicating the site.
+//! Sources: Gray, "Notes on Data Base Operating Systems" (1978); Rosenkrantz, Stearns and Lewis, "System
+//! Level Concurrency Control for Distributed Database Systems" (1978), wait-die; Skeen, "Nonblocking Commit
+//! Protocols" (1981), three phases; Mohan, Lindsay and Obermarck, "Transaction Management in the R*
+//! Distributed Database Management System" (1986), presumed abort; Bernstein, Hadzilacos and Goodman,
+//! "Concurrency Control and Recovery in Database Systems" (1987), chapter 7, cited as BHG; Keidar and Dolev,
+//! "Increasing the Resilience of Distributed and Replicated Database Systems" (1998), E3PC; Gray and Lamport,
+//! "Consensus on Transaction Commit" (2006), whose remedy for a coordinator that dies, replication, is done
+//! here by replicating the site.
 //!
 //! # How their terms map to types
 //!
@@ -31,22 +32,22 @@
 //! | `state`, `image` | the durable state, how records change it, its encoding |
 //! | `proposals`, `volatile` | records that wait to be applied; the driver's volatile state |
 //! | `driver`, `step`, `site` | the driver; its dispatch of events; state and driver as one value |
-//! | `host` | what a host needs whose resource also serves others |
+//! | `host` | queries for a host whose resource is also used outside transactions |
 //! | `locks`, `queue` | locks on keys and ranges; wait-die |
 //! | `coordinator`, `parallel`, `participant`, `termination`, `reads` | the roles of a site |
 //!
 //! # Invariants
 //!
-//! BHG §7.3: AC1, all sites that decide decide the same; AC2, no site reverses its decision; AC3, commit only if all
-//! have voted Yes; AC4, if all vote Yes and nothing fails, the transaction commits; AC5, once failures end, all sites
-//! decide. In addition: every lock belongs to an unresolved record; no undecided data is read; an outcome reported to a
-//! client is durable.
+//! BHG §7.3: AC1, all sites that decide decide the same; AC2, no site reverses its decision; AC3, commit only
+//! if all have voted Yes; AC4, if all vote Yes and nothing fails, the transaction commits; AC5, once failures
+//! end, all sites decide. In addition: every lock belongs to an unresolved record; no undecided data is read;
+//! an outcome reported to a client is durable.
 //!
 //! # Caveats
 //!
-//! * A parallel commit cannot be aborted while a participant's site is down that may have voted.
-//! * Two phases block while the coordinator's site is down and no participant knows the decision. If sites are
-//!   groups, that is while a majority of one is down.
+//! * A parallel commit cannot be aborted while the site of a participant that may have voted is down.
+//! * Two phases block while the coordinator's site is down and no participant knows the decision. If sites
+//!   are groups, that is while a majority of one is down.
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -1,7 +1,8 @@
 //! Locks on keys and ranges, and their conflicts.
 //!
-//! Shared locks for reads, exclusive ones for writes (Gray 1978 §5.7). Keys are looked up; ranges are few and searched
-//! linearly. The table only reports conflicts; `queue` decides which transaction waits and which dies.
+//! Shared locks for reads, exclusive ones for writes (Gray 1978 §5.7). Keys are looked up; ranges are few and
+//! searched linearly. The table only reports conflicts; `queue` decides which transaction waits and which
+//! dies.
 //!
 //! Invariant: no two holders conflict, unless a rule is broken.
 
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use crate::ids::{Seniority, TxnId};
 use crate::work::{Span, Work};
 
-/// The holder of a key or range, and whether its lock is exclusive.
+/// The holders of a key or range, and whether each one's lock is exclusive.
 type Holders = BTreeMap<TxnId, bool>;
 
 /// The locks of all transactions.
@@ -30,7 +31,7 @@ impl Locks {
         Self::default()
     }
 
-    /// Add the locks for this work. The caller has checked for conflicts.
+    /// Adds the locks for this work. The caller has checked for conflicts.
     pub fn hold(&mut self, seniority: Seniority, work: &Work) {
         let txn = seniority.1;
         self.release(txn);
@@ -46,7 +47,7 @@ impl Locks {
         self.held.insert(txn, (seniority, spans));
     }
 
-    /// Release all locks of a transaction. Returns true if it had an entry.
+    /// Releases all locks of a transaction. Returns true if it had an entry.
     pub fn release(&mut self, txn: TxnId) -> bool {
         let Some((_, spans)) = self.held.remove(&txn) else { return false };
         for span in spans {
@@ -58,7 +59,7 @@ impl Locks {
         true
     }
 
-    /// The transactions with locks that conflict with this one's work.
+    /// Returns the transactions with locks that conflict with this one's work.
     pub fn conflicts(&self, txn: TxnId, work: &Work) -> BTreeSet<Seniority> {
         let mut found = BTreeSet::new();
         for (span, alone) in claims(work) {
@@ -85,7 +86,7 @@ impl Locks {
         found
     }
 
-    /// The transactions with an entry, even one without locks.
+    /// Returns the transactions with an entry, even one without locks.
     pub fn holders(&self) -> impl Iterator<Item = TxnId> {
         self.held.keys().copied()
     }
@@ -96,7 +97,7 @@ impl Locks {
     }
 }
 
-/// Each span of the work, and whether its lock is exclusive.
+/// Returns each span of the work, and whether its lock is exclusive.
 fn claims(work: &Work) -> impl Iterator<Item = (&Span, bool)> {
     work.reads.iter().map(|span| (span, false)).chain(work.writes.iter().map(|span| (span, true)))
 }

@@ -1,7 +1,7 @@
 //! The messages between sites, and their encoding.
 //!
-//! `docs/commit.md` has a table of senders and receivers. A message refers to state that is applied at its sender, and
-//! so stays true. Decoding never panics.
+//! `docs/commit.md` has a table of senders and receivers. A message refers to state that is applied at its
+//! sender, and so stays true. Decoding never panics.
 
 use alloc::vec::Vec;
 
@@ -14,7 +14,7 @@ use crate::work::Work;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Vote {
-    /// Prepared; the site can no longer abort on its own.
+    /// The site has prepared, and can no longer abort on its own.
     Yes {
         ts: Timestamp,
         holds: bool,
@@ -42,7 +42,7 @@ pub enum Body {
         ts: Timestamp,
     },
     Vote(Vote),
-    /// Any site that knows the decision, to any that needs it.
+    /// The decision, from any site that knows it to any site that needs it.
     Decision(Decision),
     /// Participant to coordinator: the transaction is carried out.
     Ack {
@@ -58,7 +58,7 @@ pub enum Body {
         ballot: Ballot,
         decision: Decision,
     },
-    /// Participant to the leader of an attempt: done.
+    /// Participant to the leader of an attempt: it has pre-committed or pre-aborted.
     PreAck {
         ballot: Ballot,
     },
@@ -69,15 +69,15 @@ pub enum Body {
     /// Participant to the leader of an attempt: prepared, and the decision is unknown.
     State {
         ballot: Ballot,
-        /// The latest attempt in which it pre-committed or pre-aborted, and which of the two.
+        /// The latest attempt in which the participant pre-committed or pre-aborted, and which of the two.
         accepted: Option<(Ballot, Decision)>,
-        /// It has failed since it prepared, or may have.
+        /// The participant has failed since it prepared, or may have.
         recovered: bool,
     },
 }
 
 impl Body {
-    /// The name of the message's kind, for counting and display.
+    /// Returns the name of the message's kind, for counting and display.
     pub fn kind(&self) -> &'static str {
         match self {
             Body::Prepare { .. } => "Prepare",

@@ -1,15 +1,16 @@
 //! Parallel commit, a form of two phases with one consensus round less before the client is told.
 //!
-//! Two phases make two things durable one after the other: the votes, then the decision. Here a record that the
-//! transaction is staged, and its participants ([`Record::Ready`]), becomes durable *while* the votes are collected.
-//! Once that record and all votes are durable, the transaction is committed: each of them is written once, so every
-//! observer comes to the same result. The driver tells the client at once, and records the decision afterwards.
-//! CockroachDB calls this parallel commits; Gray and Lamport's Paxos Commit (2006) saves the same round, with a
-//! consensus instance for each vote.
+//! Two phases make two things durable one after the other: the votes, then the decision. Here a record that
+//! the transaction is staged, and its participants ([`Record::Ready`]), becomes durable *while* the votes are
+//! collected. Once that record and all votes are durable, the transaction is committed: each of them is
+//! written once, so every observer comes to the same result. The driver tells the client at once, and records
+//! the decision afterwards. CockroachDB calls this parallel commits; Gray and Lamport's Paxos Commit (2006)
+//! saves the same round, with a consensus instance for each vote.
 //!
-//! The price: the coordinator can no longer abort on its own. After the timeout, or when it takes over from an earlier
-//! driver, it queries all participants for their votes. A participant that has not voted first refuses permanently;
-//! only a No aborts the transaction. It waits while a participant's site is down that may have voted.
+//! The price: the coordinator can no longer abort on its own. After the timeout, or when it takes over from
+//! an earlier driver, it queries all participants for their votes. A participant that has not voted first
+//! refuses permanently; only a No aborts the transaction. The coordinator waits while the site of a
+//! participant that may have voted is down.
 
 use crate::contract::{Effects, send};
 use crate::ids::{Ballot, Timestamp, TxnId};
@@ -21,7 +22,7 @@ use crate::volatile::Stage;
 use crate::work::Resource;
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Record that the transaction is staged. Its commit timestamp follows from the votes.
+    /// Records that the transaction is staged. Its commit timestamp follows from the votes.
     pub(crate) fn stage(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(asked) = self.driver.coordinating.get(&txn) else { return };
         let (protocol, decision) = (asked.protocol, Decision::Commit { ts: Timestamp(0), first: true });
@@ -30,7 +31,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Ready { txn, protocol, decision, participants, answers }, effects);
     }
 
-    /// The staging record is durable; the votes may already be complete.
+    /// Goes on once the staging record is durable. The votes may already be complete.
     pub(crate) fn on_staged(&mut self, txn: TxnId, effects: &mut Effects) {
         let decides = self.is_proposing(Subject::decision(txn));
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };
@@ -38,7 +39,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return;
         }
         if asked.stage == Stage::Deciding {
-            // Its proposal to abort came second: now the votes decide.
+            // The coordinator's proposal to abort came after the staging record, so the votes decide.
             asked.stage = Stage::Asking;
         }
         if asked.votes.len() == asked.works.len() {
@@ -46,7 +47,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Query the participants whose votes are missing. One that has not voted will refuse.
+    /// Queries the participants whose votes are missing. One that has not voted will refuse.
     pub(crate) fn ask_for_votes(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };
         asked.stage = Stage::Asking;

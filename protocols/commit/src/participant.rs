@@ -1,8 +1,9 @@
 //! The participant: locks, votes, and transactions in doubt.
 //!
-//! `Idle → VotedNo | Prepared → Committed | Aborted`. Each vote is a record, also a No, so a vote once sent never
-//! changes. After Yes the participant enquires at the coordinator, then also at the other participants. A participant
-//! that has not voted first makes sure that it never votes Yes, and then answers that the transaction is aborted.
+//! `Idle → VotedNo | Prepared → Committed | Aborted`. Each vote is a record, also a No, so a vote once sent
+//! never changes. After Yes the participant enquires at the coordinator, then also at the other participants.
+//! A participant that has not voted first makes sure that it never votes Yes, and then answers that the
+//! transaction is aborted.
 
 use alloc::vec::Vec;
 
@@ -18,7 +19,7 @@ use crate::volatile::Doubt;
 use crate::work::Resource;
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// The coordinator requests a vote.
+    /// Handles the coordinator's request for a vote.
     pub(crate) fn on_prepare(&mut self, txn: TxnId, record: Record, effects: &mut Effects) {
         if self.state.is_stale::<R>(txn) && self.state.is_unvoted(txn) {
             send(effects, txn.coordinator, txn, Body::Vote(Vote::No(Reason::Stale)));
@@ -29,7 +30,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Send this site's vote, or the decision if it is known.
+    /// Sends this site's vote, or the decision if it is known.
     pub(crate) fn send_vote(&self, txn: TxnId, effects: &mut Effects) {
         let body = if let Some(prepared) = self.state.prepared.get(&txn) {
             let (ts, holds, answer) = (prepared.ts, prepared.holds, prepared.answer.clone());
@@ -45,7 +46,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, txn.coordinator, txn, body);
     }
 
-    /// A record of this site's vote was applied.
+    /// Acts on an applied record of this site's vote.
     pub(crate) fn on_vote_applied(&mut self, txn: TxnId, effects: &mut Effects) {
         if !self.driving {
             return;
@@ -59,7 +60,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.send_vote(txn, effects);
     }
 
-    /// The decision, or a refusal, was applied.
+    /// Acts on an applied record of the decision, or of a refusal.
     pub(crate) fn on_resolution_applied(&mut self, txn: TxnId, refused: bool, effects: &mut Effects) {
         if !self.driving {
             return;
@@ -70,7 +71,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         self.driver.doubts.remove(&txn);
         let Some(finished) = self.state.finished.get(&txn) else {
-            // Committed just now, and its epoch is already below the floor.
+            // The transaction committed just now, and its epoch is already below the floor.
             if self.state.is_stale::<R>(txn) && !refused {
                 send(effects, txn.coordinator, txn, Body::Ack { result: Bytes::new() });
             }
@@ -85,7 +86,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Take over the transactions in doubt from the previous driver.
+    /// Takes over the transactions in doubt from the previous driver.
     pub(crate) fn resume_doubts(&mut self) {
         for (txn, prepared) in &self.state.prepared {
             let at = self.ticks + self.termination_delay(prepared.protocol, &prepared.participants);
@@ -93,9 +94,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// The wait in ticks before the first enquiry or attempt. In three phases an attempt may abort a transaction that
-    /// is making progress. So it waits at least as long as the coordinator waits for others, and participants try in
-    /// the order of their ids.
+    /// Returns the wait in ticks before the first enquiry or attempt. In three phases an attempt may abort a
+    /// transaction that is making progress. So a participant waits at least as long as the coordinator waits
+    /// for others, and participants try in the order of their ids.
     pub(crate) fn termination_delay(&self, protocol: Protocol, participants: &[SiteId]) -> u64 {
         let before = participants.iter().filter(|site| **site < self.config.own).count() as u64;
         match protocol {
@@ -106,7 +107,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// The coordinator is still deciding: no need to enquire at the others.
+    /// Handles the reply that the coordinator is still deciding, so there is no need to enquire at the other
+    /// participants.
     pub(crate) fn on_wait(&mut self, from: SiteId, txn: TxnId) {
         let two = self.state.prepared.get(&txn).is_some_and(|prepared| !prepared.protocol.has_three());
         if let Some(doubt) = self.driver.doubts.get_mut(&txn)
@@ -117,7 +119,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Act on transactions that have been in doubt for too long.
+    /// Acts on transactions that have been in doubt for too long.
     pub(crate) fn tick_in_doubt(&mut self, effects: &mut Effects) {
         let ticks = self.ticks;
         let due: Vec<TxnId> =
@@ -135,7 +137,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Enquire at the coordinator; from the second time on, also at the other participants.
+    /// Enquires at the coordinator; from the second time on, also at the other participants.
     pub(crate) fn ask(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
         doubt.asked += 1;
@@ -155,13 +157,13 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Make sure that this site never votes Yes, then answer.
+    /// Makes sure that this site never votes Yes, then answers.
     pub(crate) fn fence(&mut self, from: SiteId, txn: TxnId, effects: &mut Effects) {
         self.leave_queue_of_waiting(txn);
         self.propose_for(from, Record::Refuse { txn, reason: Reason::Fenced }, effects);
     }
 
-    /// A decision arrives.
+    /// Handles a decision that another site has sent.
     pub(crate) fn on_decision(
         &mut self,
         from: SiteId,
@@ -180,7 +182,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// A decision from the coordinator about a transaction that is not in doubt here.
+    /// Handles a decision from the coordinator about a transaction that is not in doubt here.
     fn on_repeated_decision(&mut self, txn: TxnId, decision: Decision, effects: &mut Effects) {
         let known = self.state.finished.get(&txn);
         match (decision, known) {

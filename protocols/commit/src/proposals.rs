@@ -1,14 +1,14 @@
 //! Records that the driver has proposed or will propose, and that are not applied yet.
 //!
-//! A group's log accepts a limited rate. Further proposals queue up in it in order of arrival: a decision behind the
-//! votes of transactions without any hurry, and with it every participant in doubt. So no more than a *window* of
-//! records is proposed at a time. Among the waiting ones, records that end a transaction, or answer an enquiry, go
-//! before records that start one: they release locks. No record starves, since only transactions that have started can
-//! end.
+//! A group's log accepts a limited rate. Further proposals queue up in it in order of arrival: a decision
+//! would wait behind the votes of transactions that are not urgent, and every participant in doubt would wait
+//! with it. So no more than a *window* of records is proposed at a time. Among the waiting ones, records that
+//! end a transaction, or answer an enquiry, go before records that start one: they release locks. No record
+//! starves, since only transactions that have started can end.
 //!
-//! A late record is not proposed again: it is late because the log is slow or has no quorum, and each repetition would
-//! delay all others once it continues. Only a record that the log has refused is repeated; the host reports that
-//! ([`Event::Lost`](crate::Event::Lost)).
+//! A late record is not proposed again: it is late because the log is slow or has no quorum, and each
+//! repetition would delay all others once it continues. Only a record that the log has refused is repeated;
+//! the host reports that ([`Event::Lost`](crate::Event::Lost)).
 //!
 //! Invariants: there is one record for each subject; a record waits only while the window is full.
 
@@ -37,14 +37,14 @@ enum Standing {
     UnderWay {
         tries: u64,
     },
-    /// Refused by the log this often; to be proposed again at tick `at`.
+    /// The log has refused the record `tries` times. It is proposed again at tick `at`.
     Lost {
         tries: u64,
         at: u64,
     },
 }
 
-/// Whether the record starts a transaction, and its number: the order of proposals.
+/// The sort key of proposals: whether the record starts a transaction, then its number.
 type Turn = (bool, u64);
 
 #[derive(Clone, Debug, Default)]
@@ -60,12 +60,12 @@ impl Proposals {
         self.all.len()
     }
 
-    /// The pending record with this subject.
+    /// Returns the pending record with this subject.
     pub(crate) fn get(&self, subject: Subject) -> Option<&Record> {
         Some(&self.all.get(&subject)?.record)
     }
 
-    /// Propose a record when the window has space, unless there is one with the same subject.
+    /// Proposes a record when the window has space, unless there is one with the same subject.
     pub(crate) fn add(&mut self, record: Record, config: &Config, effects: &mut Effects) {
         let subject = record.subject();
         if self.all.contains_key(&subject) {
@@ -78,7 +78,7 @@ impl Proposals {
         self.fill(config, effects);
     }
 
-    /// Notify `asker` once the record is applied.
+    /// Registers `asker` to be notified once the record is applied.
     pub(crate) fn ask(&mut self, subject: Subject, asker: SiteId) {
         if let Some(proposal) = self.all.get_mut(&subject)
             && proposal.askers.len() < ASKERS
@@ -96,7 +96,7 @@ impl Proposals {
         Some(proposal)
     }
 
-    /// Propose waiting records while the window has space.
+    /// Proposes waiting records while the window has space.
     pub(crate) fn fill(&mut self, config: &Config, effects: &mut Effects) {
         while self.all.len() - self.waiting.len() < config.max_proposed.max(1) {
             let Some((_, subject)) = self.waiting.pop_first() else { return };
@@ -106,7 +106,7 @@ impl Proposals {
         }
     }
 
-    /// The log has refused a record.
+    /// Schedules another try for a record that the log has refused.
     pub(crate) fn lost(&mut self, record: &Record, config: &Config, now: u64) {
         if let Some(proposal) = self.all.get_mut(&record.subject())
             && proposal.record == *record
@@ -117,7 +117,7 @@ impl Proposals {
         }
     }
 
-    /// Propose refused records again after their delay.
+    /// Proposes refused records again after their delay.
     pub(crate) fn again(&mut self, now: u64, effects: &mut Effects) {
         for proposal in self.all.values_mut() {
             if let Standing::Lost { tries, at } = proposal.standing

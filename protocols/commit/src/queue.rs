@@ -1,11 +1,13 @@
 //! Waiting for locks: wait-die.
 //!
-//! Rosenkrantz, Stearns and Lewis (1978): an older transaction waits for a younger one, a younger one dies. So no
-//! transaction ever waits for an older one, at any site, and there are no deadlocks, although no site knows the waits
-//! at others. A transaction that dies is retried with its original age, and eventually is the oldest.
+//! Rosenkrantz, Stearns and Lewis (1978): an older transaction waits for a younger one, a younger one dies.
+//! So no transaction ever waits for an older one, at any site, and there are no deadlocks, although no site
+//! knows the waits at others. A transaction that dies is retried with its original age, and eventually is the
+//! oldest.
 //!
-//! A transaction is blocked by prepared ones, by those with proposed records, and by older ones that wait. The latter
-//! prevent an old transaction from being overtaken for ever by young ones that share a lock which it needs exclusively.
+//! A transaction is blocked by prepared ones, by those with proposed records, and by older ones that wait.
+//! The latter prevent an old transaction from being overtaken for ever by young ones that share a lock which
+//! it needs exclusively.
 //!
 //! Invariant: no waiting transaction is blocked by an older one.
 
@@ -24,7 +26,7 @@ use crate::step::Step;
 use crate::volatile::Volatile;
 use crate::work::{Resource, Work};
 
-/// The transaction and the work of a record that needs locks.
+/// Returns the transaction and the work of a record that needs locks.
 fn needs(record: &Record) -> Option<(Seniority, &Work)> {
     match record {
         Record::Prepare { txn, age, work, .. } | Record::Local { txn, age, work, .. } => {
@@ -35,7 +37,7 @@ fn needs(record: &Record) -> Option<(Seniority, &Work)> {
 }
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Propose this record if its locks are free; otherwise wait, or die.
+    /// Proposes this record if its locks are free. Otherwise its transaction waits or dies.
     pub(crate) fn acquire(&mut self, record: Record, effects: &mut Effects) {
         let Some((seniority, work)) = needs(&record) else { return };
         let known = self.driver.intents.holds(seniority.1) || self.driver.wanted.holds(seniority.1);
@@ -74,8 +76,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(refusal, effects);
     }
 
-    /// After a change of locks, check the waiting transactions, the oldest first: propose those whose locks are free,
-    /// and abort those blocked by an older one.
+    /// Checks the waiting transactions after a change of locks, the oldest first. Proposes those whose locks
+    /// are free, and aborts those blocked by an older one.
     pub(crate) fn retry_waiting(&mut self, effects: &mut Effects) {
         let waiting: Vec<Seniority> = self.driver.waiting.keys().copied().collect();
         for seniority in waiting {
@@ -92,7 +94,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.locks_changed = false;
     }
 
-    /// An applied record conflicted with a lock that its proposer did not know, from a record of the previous driver.
+    /// Handles an applied record that conflicted with a lock unknown to its proposer, which a record of the
+    /// previous driver took.
     pub(crate) fn on_lock_conflict(
         &mut self,
         txn: TxnId,
@@ -107,14 +110,14 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Remove a transaction from the queue, and release the locks of its proposed record.
+    /// Removes a transaction from the queue, and releases the locks of its proposed record.
     pub(crate) fn leave_queue(&mut self, txn: TxnId) {
         self.driver.locks_changed = true;
         self.driver.intents.release(txn);
         self.leave_queue_of_waiting(txn);
     }
 
-    /// Remove a transaction from the queue if it waits; a proposed record will still be applied.
+    /// Removes a transaction from the queue if it waits; a proposed record will still be applied.
     pub(crate) fn leave_queue_of_waiting(&mut self, txn: TxnId) {
         if self.driver.wanted.release(txn) {
             self.driver.locks_changed = true;
@@ -124,7 +127,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
 }
 
 impl Volatile {
-    /// The transactions with conflicting locks.
+    /// Returns the transactions with conflicting locks.
     fn blockers<S, R: Rules>(
         &self,
         state: &State<S>,
@@ -166,7 +169,7 @@ impl Volatile {
     }
 }
 
-/// Returns true if it must die because of these.
+/// Returns true if a transaction of this seniority must die because of these blockers.
 fn dies<R: Rules>(blockers: &BTreeSet<Seniority>, seniority: Seniority) -> bool {
     R::younger_dies() && blockers.first().is_some_and(|oldest| *oldest < seniority)
 }

@@ -1,8 +1,9 @@
 //! Reads as of a timestamp, and closed timestamps.
 //!
-//! A timestamp is closed at a site when no further transaction commits there at or before it: prepared transactions
-//! have later timestamps, and so will those that prepare later. So a read at a closed timestamp needs no lock, sees no
-//! undecided data, and always returns the same; over several sites it sees the same snapshot. Any replica can serve it.
+//! A timestamp is closed at a site when no further transaction commits there at or before it: prepared
+//! transactions have later timestamps, and so will those that prepare later. So a read at a closed timestamp
+//! needs no lock, sees no undecided data, and always returns the same; over several sites it sees the same
+//! snapshot. Any replica can serve it.
 
 use alloc::vec::Vec;
 
@@ -26,7 +27,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Serve reads whose timestamps have been closed.
+    /// Serves reads whose timestamps have been closed.
     pub(crate) fn serve_reads(&mut self, effects: &mut Effects) {
         while let Some(entry) = self.reads.waiting.first_entry()
             && entry.key().0 <= self.state.closed
@@ -36,7 +37,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Refuse reads that have waited too long.
+    /// Refuses reads that have waited too long.
     pub(crate) fn expire_reads(&mut self, effects: &mut Effects) {
         let late = |(_, (_, deadline)): &(&(Timestamp, ReadId), &(Bytes, u64))| *deadline <= self.ticks;
         let late: Vec<_> = self.reads.waiting.iter().filter(late).map(|(key, _)| *key).collect();
@@ -46,7 +47,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Propose to advance the closed timestamp, if that is due or a read waits for it, and if possible.
+    /// Proposes to advance the closed timestamp, if that is due or a read waits for it, and if possible.
     pub(crate) fn tick_closing(&mut self, effects: &mut Effects) {
         let wanted = !self.reads.waiting.is_empty();
         let due = self.config.close_ticks > 0 && self.ticks >= self.reads.close_at;

@@ -9,17 +9,17 @@
 //! | [`Local`](Record::Local) | the only participant | vote and decision in one |
 //! | [`Forget`](Record::Forget), [`Close`](Record::Close), [`Floor`](Record::Floor) | either | |
 //!
-//! Under presumed abort the records of an abort and of a No need not be durable. Here they are, because a site's driver
-//! can be replaced at any moment, and for a while two may drive:
+//! Under presumed abort the records of an abort and of a No need not be durable. Here they are, because a
+//! site's driver can be replaced at any moment, and for a while two may drive:
 //!
-//! * *Abort*: a commit of the former driver may still be on its way into the log, and a client that asks again must be
-//!   told the same. As in the literature, nobody needs to acknowledge an abort.
+//! * *Abort*: a commit of the former driver may still be on its way into the log, and a client that asks
+//!   again must be told the same. As in the literature, nobody needs to acknowledge an abort.
 //! * *No*: a prepare that arrives twice must not be answered No and then Yes.
-//! * *Ready*, in three phases: from then on others can commit without the coordinator, so its own abort competes for the
-//!   same register.
+//! * *Ready*, in three phases: from then on others can commit without the coordinator, so its own abort
+//!   competes for the same register.
 //!
-//! A participant evaluates its work when the record is applied, not when it is proposed. So all replicas evaluate the
-//! same state, and the locks that a former driver took are seen.
+//! A participant evaluates its work when the record is applied, not when it is proposed. So all replicas
+//! evaluate the same state, and the locks that a former driver took are seen.
 
 use alloc::vec::Vec;
 
@@ -33,15 +33,15 @@ use crate::work::{PARTICIPANTS, Work};
 /// How participants terminate three phases when the coordinator does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Termination {
-    /// By timeouts alone: an uncertain participant aborts, a pre-committed one commits (Skeen 1981 §5). Correct if no
-    /// message is ever lost and silence means failure; in a partition, the two sides decide differently. Not for
-    /// production.
+    /// Termination by timeouts alone: an uncertain participant aborts, a pre-committed one commits (Skeen
+    /// 1981 §5). Correct if no message is ever lost and silence means failure; in a partition, the two sides
+    /// decide differently. Not for production.
     Classical,
-    /// By a coordinator elected among the participants that answer (Skeen 1981 §6; BHG §7.5). Correct if only sites
-    /// fail; not in a partition. Not for production.
+    /// Termination by a coordinator elected among the participants that answer (Skeen 1981 §6; BHG §7.5).
+    /// Correct if only sites fail; not in a partition. Not for production.
     Skeen,
-    /// By elected attempts, each of a majority of the participants (Keidar and Dolev 1998, E3PC). Always correct, and
-    /// never blocks a majority that can communicate.
+    /// Termination by elected attempts, each of a majority of the participants (Keidar and Dolev 1998, E3PC).
+    /// Always correct, and never blocks a majority that can communicate.
     Quorum,
 }
 
@@ -50,14 +50,15 @@ pub enum Termination {
 pub enum Protocol {
     /// Two phases with presumed abort.
     TwoPhase,
-    /// Two phases, committed as soon as all votes and the staging record are durable, without waiting for the record of
-    /// the decision.
+    /// Two phases, committed as soon as all votes and the staging record are durable, without waiting for the
+    /// record of the decision.
     Parallel,
     ThreePhase(Termination),
 }
 
 impl Protocol {
-    /// Returns true for three phases, in which participants may terminate a transaction without the coordinator.
+    /// Returns true for three-phase commit, in which participants may terminate a transaction without the
+    /// coordinator.
     pub(crate) fn has_three(self) -> bool {
         matches!(self, Protocol::ThreePhase(_))
     }
@@ -76,35 +77,36 @@ pub enum Decision {
 /// Why a transaction is aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// It conflicts with an older transaction, or one that came before. Retry with a new id and the same age.
+    /// The transaction conflicts with an older transaction, or one that came before. Retry with a new id and
+    /// the same age.
     Conflict,
     /// Too many transactions wait at a participant. Retry later.
     Overloaded,
-    /// Its epoch is below a participant's floor.
+    /// The transaction's epoch is below a participant's floor.
     Stale,
     /// Not all participants voted in time.
     Timeout,
-    /// An enquiry came before it was decided or voted on, which rules out a commit.
+    /// An enquiry came before the transaction was decided or voted on, which rules out a commit.
     Fenced,
     Decided,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// A participant votes Yes, if no lock conflicts when the record is applied. Then the work is evaluated and holds
-    /// its locks.
+    /// A participant votes Yes, if no lock conflicts when the record is applied. Then the work is evaluated
+    /// and holds its locks.
     Prepare {
         txn: TxnId,
         age: Age,
         protocol: Protocol,
         participants: Vec<SiteId>,
-        /// What is to be done here.
+        /// The work to be done at this site.
         work: Work,
         ts: Timestamp,
     },
-    /// A participant votes No, also in advance.
+    /// A participant votes No, possibly before it is asked to prepare.
     Refuse { txn: TxnId, reason: Reason },
-    /// A participant joins an attempt, and no earlier one any more.
+    /// A participant joins an attempt, and will not join an earlier one.
     Promise { txn: TxnId, ballot: Ballot },
     /// A participant pre-commits, or pre-aborts.
     Accept { txn: TxnId, ballot: Ballot, decision: Decision },
@@ -112,11 +114,11 @@ pub enum Record {
     Resolve {
         txn: TxnId,
         decision: Decision,
-        /// It came from the coordinator, which therefore knows it.
+        /// The decision came from the coordinator, which therefore knows it.
         known: bool,
     },
-    /// Three phases: the coordinator has all votes, and will not abort on its own. Parallel commit: it has requested
-    /// the votes, and will abort only if a participant reports that it can no longer vote Yes.
+    /// Three phases: the coordinator has all votes, and will not abort on its own. Parallel commit: it has
+    /// requested the votes, and will abort only if a participant reports that it can no longer vote Yes.
     Ready {
         txn: TxnId,
         protocol: Protocol,
@@ -137,8 +139,8 @@ pub enum Record {
         /// The results of reads, for a client that asks again.
         answers: Vec<(SiteId, Bytes)>,
     },
-    /// All participants know of the commit or, at a participant, the coordinator does: the transaction may be forgotten
-    /// once it is below the floor.
+    /// All participants know of the commit or, at a participant, the coordinator does: the transaction may be
+    /// forgotten once it is below the floor.
     Forget { txn: TxnId },
     /// A transaction of this site alone, decided and carried out if no lock conflicts.
     Local { txn: TxnId, age: Age, work: Work, ts: Timestamp },
@@ -183,7 +185,7 @@ impl Record {
         )
     }
 
-    /// The transaction, if the record belongs to one.
+    /// Returns the transaction, if the record belongs to one.
     pub fn txn(&self) -> Option<TxnId> {
         match self {
             Record::Close { .. } | Record::Floor { .. } => None,
@@ -210,13 +212,13 @@ layout!(enum Record "commit record" {
 layout!(enum Decision "decision" { 0 => Abort, 1 => Commit { ts, first } });
 layout!(enum Reason "reason" { 0 => Conflict, 1 => Overloaded, 2 => Stale, 3 => Timeout, 4 => Fenced, 5 => Decided });
 
-/// Decode sites, up to the maximum of a transaction.
+/// Decodes a list of sites, of at most the maximum number of participants.
 pub(crate) fn decode_sites(input: &mut Reader) -> Result<Vec<SiteId>, Malformed> {
     let sites: Vec<SiteId> = input.list()?;
     if sites.len() > PARTICIPANTS { Err(Malformed("too many participants")) } else { Ok(sites) }
 }
 
-/// The same for what they answer.
+/// Decodes the sites' answers, of at most the maximum number of participants.
 pub(crate) fn decode_answers(input: &mut Reader) -> Result<Vec<(SiteId, Bytes)>, Malformed> {
     let answers: Vec<(SiteId, Bytes)> = input.list()?;
     if answers.len() > PARTICIPANTS { Err(Malformed("too many answers")) } else { Ok(answers) }

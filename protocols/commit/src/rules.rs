@@ -1,25 +1,26 @@
 //! The rules of atomic commit, one method each.
 //!
-//! Each is a sentence on which safety depends, with its source. Production runs [`Paper`], which overrides nothing. A
-//! simulator breaks one rule at a time, to prove that its checkers notice and to measure what the mistake costs.
+//! Each is a sentence on which safety depends, with its source. Production runs [`Paper`], which overrides
+//! nothing. A simulator breaks one rule at a time, to prove that its checkers notice and to measure what the
+//! mistake costs.
 
 /// The provided methods follow the sources.
 pub trait Rules {
-    /// "A participant must record its Yes before it sends it" (Bernstein, Hadzilacos and Goodman §7.4, DT log rule 2).
-    /// Otherwise it forgets in a failure that it may no longer decide alone.
+    /// "A participant must record its Yes before it sends it" (Bernstein, Hadzilacos and Goodman §7.4, DT log
+    /// rule 2). Otherwise it forgets in a failure that it may no longer decide alone.
     fn records_its_yes() -> bool {
         true
     }
 
-    /// A coordinator answers enquiries about an unknown transaction with Abort, by presumption (Mohan, Lindsay and
-    /// Obermarck §3.1). Here it does so only once the abort is durable, since another replica of the site may be about
-    /// to commit.
+    /// A coordinator answers enquiries about an unknown transaction with Abort, by presumption (Mohan,
+    /// Lindsay and Obermarck §3.1). Here it does so only once the abort is durable, since another replica of
+    /// the site may be about to commit.
     fn fences_before_answering() -> bool {
         true
     }
 
-    /// "The coordinator writes a commit record in the log before it sends COMMIT" (Gray 1978 §5.8.3.3; BHG §7.4, DT log
-    /// rule 3).
+    /// "The coordinator writes a commit record in the log before it sends COMMIT" (Gray 1978 §5.8.3.3; BHG
+    /// §7.4, DT log rule 3).
     fn decides_before_telling() -> bool {
         true
     }
@@ -29,7 +30,8 @@ pub trait Rules {
         true
     }
 
-    /// "A process cannot reverse its decision after it has reached one" (BHG §7.3, AC2): what is applied first stays.
+    /// "A process cannot reverse its decision after it has reached one" (BHG §7.3, AC2): what is applied
+    /// first stays.
     fn decision_is_final() -> bool {
         true
     }
@@ -49,14 +51,14 @@ pub trait Rules {
         true
     }
 
-    /// An older transaction waits, a younger one dies (Rosenkrantz, Stearns and Lewis §3): so none waits for an older
-    /// one, and there are no deadlocks.
+    /// An older transaction waits, a younger one dies (Rosenkrantz, Stearns and Lewis §3): so none waits for
+    /// an older one, and there are no deadlocks.
     fn younger_dies() -> bool {
         true
     }
 
-    /// A transaction prepares at a timestamp after the closed one and after everything committed here: a read at a
-    /// closed timestamp never changes.
+    /// A transaction prepares at a timestamp after the closed one and after everything committed here: a read
+    /// at a closed timestamp never changes.
     fn prepares_above_closed() -> bool {
         true
     }
@@ -71,32 +73,33 @@ pub trait Rules {
         true
     }
 
-    /// Parallel commit: the client is told only once the staging record is durable, not only the votes; otherwise a
-    /// driver that does not know of the transaction may fence it.
+    /// Parallel commit: the client is told only once the staging record is durable, not only the votes;
+    /// otherwise a driver that does not know of the transaction may fence it.
     fn tells_once_staged() -> bool {
         true
     }
 
-    /// Parallel commit: once staged, a transaction is aborted only if a participant has refused permanently. Late votes
-    /// may still be durable.
+    /// Parallel commit: once staged, a transaction is aborted only if a participant has refused permanently.
+    /// Late votes may still be durable.
     fn staged_waits_for_a_no() -> bool {
         true
     }
 
-    /// Three phases: the third round is *commit*. A coordinator that has sent pre-commits does commit, also when some
-    /// participants do not answer (Skeen 1981 §5: they will learn it). Textbooks have a rollback there.
+    /// Three phases: the third round is *commit*. A coordinator that has sent pre-commits does commit, also
+    /// when some participants do not answer (Skeen 1981 §5: they will learn it). Textbooks have a rollback
+    /// there.
     fn third_round_commits() -> bool {
         true
     }
 
-    /// Quorum termination: a participant joins an attempt only if it is later than all it joined before (Keidar and
-    /// Dolev §4).
+    /// Quorum termination: a participant joins an attempt only if it is later than all it joined before
+    /// (Keidar and Dolev §4).
     fn joins_later_attempts_only() -> bool {
         true
     }
 
-    /// Quorum termination: an attempt adopts the aim of the latest attempt that it learns of, and aborts only if there
-    /// is none (Keidar and Dolev §4, the decision rule).
+    /// Quorum termination: an attempt adopts the aim of the latest attempt that it learns of, and aborts only
+    /// if there is none (Keidar and Dolev §4, the decision rule).
     fn takes_up_latest_attempt() -> bool {
         true
     }

@@ -19,12 +19,12 @@ pub struct Site<S, R = Paper> {
 }
 
 impl<S: Resource, R: Rules> Site<S, R> {
-    /// A new site. It does not drive.
+    /// Creates a site, which does not drive yet.
     pub fn new(config: Config, resource: S) -> Self {
         Site::with(config, State::new(resource))
     }
 
-    /// Restore a site from an image of its durable state. It does not drive.
+    /// Restores a site from an image of its durable state. It does not drive.
     ///
     /// # Errors
     /// The bytes are not such an image.
@@ -32,12 +32,12 @@ impl<S: Resource, R: Rules> Site<S, R> {
         Site::decode_part(config, input, |resource: S| resource)
     }
 
-    /// Write an image of the durable state: the same at all replicas that have applied the same records.
+    /// Writes an image of the durable state: the same at all replicas that have applied the same records.
     pub fn encode(&self, out: &mut Writer) {
         self.state.encode(out);
     }
 
-    /// Restore a site whose image has only a part of the resource; `complete` adds the rest.
+    /// Restores a site whose image has only a part of the resource; `complete` adds the rest.
     ///
     /// # Errors
     /// The bytes are not such an image.
@@ -105,22 +105,22 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.driver.is_active(&self.state)
     }
 
-    /// The closed timestamp: no further transaction commits at or before it.
+    /// Returns the closed timestamp: no further transaction commits at or before it.
     pub fn closed(&self) -> Timestamp {
         self.state.closed
     }
 
-    /// Transactions of earlier epochs are refused.
+    /// Returns the floor: transactions of earlier epochs are refused.
     pub fn floor(&self) -> u64 {
         self.state.floor
     }
 
-    /// This site's decisions as coordinator, as long as they are remembered.
+    /// Returns this site's decisions as coordinator, as long as they are remembered.
     pub fn verdicts(&self) -> impl Iterator<Item = (TxnId, Decision)> {
         self.state.verdicts.iter().map(|(txn, verdict)| (*txn, verdict.decision))
     }
 
-    /// This site's decisions as participant, including its No votes, as long as they are remembered.
+    /// Returns this site's decisions as participant, including its No votes, as long as they are remembered.
     pub fn fates(&self) -> impl Iterator<Item = (TxnId, Decision)> {
         self.state.finished.iter().map(|(txn, finished)| (*txn, finished.decision))
     }
@@ -133,23 +133,23 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.state.fate(txn)
     }
 
-    /// Transactions in doubt: prepared here, with an unknown decision. For administrators.
+    /// Returns the transactions in doubt, for administrators: those prepared here whose decision is unknown.
     pub fn in_doubt(&self) -> impl Iterator<Item = InDoubt> {
         self.driver.in_doubt(&self.state)
     }
 
-    /// The number of committed transactions that not all participants have acknowledged, and of those that are ready
-    /// and not decided.
+    /// Returns the number of committed transactions that not all participants have acknowledged, and of those
+    /// that are ready and not decided.
     pub fn unfinished(&self) -> usize {
         self.state.unfinished()
     }
 
-    /// The number of transactions waiting for locks, on the driver.
+    /// Returns the number of transactions waiting for locks, on the driver.
     pub fn waiting(&self) -> usize {
         self.driver.waiting()
     }
 
-    /// Check all invariants; for tests and the simulator.
+    /// Checks all invariants; for tests and the simulator.
     ///
     /// # Errors
     /// A broken invariant: a bug, fatal for the replica.

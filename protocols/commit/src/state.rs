@@ -1,7 +1,7 @@
 //! The durable state of a site, and how records change it.
 //!
-//! Every replica of a site applies the same records in the same order and so holds the same state, to the byte. Safety
-//! depends on this state alone: messages only report it.
+//! Every replica of a site applies the same records in the same order and so holds the same state, to the
+//! byte. Safety depends on this state alone: messages only report it.
 //!
 //! Each vote and each decision is a register that is written once: a later record for it changes nothing.
 //!
@@ -34,7 +34,7 @@ pub struct Prepared {
     pub holds: bool,
     pub answer: Bytes,
     pub promised: Ballot,
-    /// The latest attempt in which it pre-committed or pre-aborted.
+    /// The latest attempt in which the participant pre-committed or pre-aborted.
     pub accepted: Option<(Ballot, Decision)>,
 }
 
@@ -46,8 +46,8 @@ pub struct Resolution {
     pub reason: Reason,
     /// The resource's result.
     pub result: Bytes,
-    /// Committed in three phases, possibly by the participants among themselves: kept until the coordinator has
-    /// confirmed that it knows.
+    /// The transaction committed in three phases, possibly among the participants alone, so this entry is
+    /// kept until the coordinator has confirmed that it knows.
     pub held: bool,
 }
 
@@ -74,21 +74,21 @@ pub struct CoordinatorDecision {
 /// What a record changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The participant's vote, or its knowledge since then.
+    /// The participant's vote changed, or what it has learned since voting.
     Voted(TxnId),
-    /// Nothing: it conflicts with a lock.
+    /// Nothing changed, because the record conflicts with a lock.
     Clash(TxnId),
-    /// The decision at the participant; with the result if it is new.
+    /// The participant knows the decision. The result is included if the decision is new.
     Resolved(TxnId, Option<(Decision, Bytes)>),
-    /// The attempts it joined.
+    /// The attempts that the participant has joined changed.
     Joined(TxnId),
-    /// The coordinator's decision, or that it is ready; with the participant's result if this site is both.
+    /// The coordinator has decided, or is ready. The participant's result is included if this site is both.
     Decided(TxnId, Option<(Decision, Bytes)>),
-    /// Nothing: the epoch is refused.
+    /// Nothing changed, because the epoch is refused.
     Stale(TxnId),
-    /// The pending notifications.
+    /// The pending notifications changed.
     Forgot(TxnId),
-    /// The closed timestamp, or the floor.
+    /// The closed timestamp or the floor moved.
     Moved,
 }
 
@@ -102,14 +102,14 @@ pub struct State<S> {
     pub(crate) verdicts: BTreeMap<TxnId, CoordinatorDecision>,
     /// Committed transactions that not all participants have acknowledged.
     pub(crate) open: BTreeSet<TxnId>,
-    /// Derived from `prepared`.
+    /// The locks, derived from `prepared`.
     pub(crate) locks: Locks,
     pub(crate) closed: Timestamp,
     pub(crate) high: Timestamp,
     pub(crate) floor: u64,
 }
 
-/// The part of the work that is locked: all of it, unless a rule is broken.
+/// Returns the part of the work that is locked: all of it, unless a rule is broken.
 pub(crate) fn locked<R: Rules>(work: &Work) -> Cow<'_, Work> {
     if R::locks_ranges() {
         return Cow::Borrowed(work);
@@ -201,7 +201,7 @@ impl<S: Resource> State<S> {
         }
     }
 
-    /// Forget finished transactions below the floor.
+    /// Forgets finished transactions below the floor.
     fn sweep(&mut self) {
         let first = TxnId { epoch: self.floor, ..TxnId::default() };
         let finished = self.finished.split_off(&first);
@@ -242,7 +242,7 @@ impl<S: Resource> State<S> {
         Change::Voted(txn)
     }
 
-    /// A timestamp after everything closed or committed here, and not before `ts`.
+    /// Returns a timestamp after everything closed or committed here, and not before `ts`.
     fn moment<R: Rules>(&mut self, ts: Timestamp) -> Timestamp {
         let ts =
             if R::prepares_above_closed() { ts.max(self.closed.next()).max(self.high.next()) } else { ts };
@@ -269,7 +269,7 @@ impl<S: Resource> State<S> {
         Change::Joined(txn)
     }
 
-    /// A participant learns the decision. Returns the decision and the result, if it is new.
+    /// Records the decision at a participant. Returns the decision and the result, if it is new.
     fn resolve<R: Rules>(
         &mut self,
         txn: TxnId,

@@ -86,7 +86,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Start driving from the durable state, or stop.
+    /// Starts driving from the durable state, or stops.
     fn restart(&mut self, effects: &mut Effects) {
         let before = core::mem::take(self.driver);
         for (txn, coordinating) in before.coordinating {
@@ -101,7 +101,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// A record was applied. `refused`: it is a No. `own`: this driver has proposed no other on the subject.
+    /// Acts on an applied record. `refused` means that it is a No, and `own` that this driver has proposed no
+    /// other record on the subject.
     pub(crate) fn on_applied(
         &mut self,
         subject: Subject,
@@ -111,7 +112,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         effects: &mut Effects,
     ) {
         let open = matches!(change, Change::Decided(txn, _) if !self.state.verdicts.contains_key(&txn));
-        // Another driver's record that decided nothing: our own is still needed.
+        // If another driver's record decided nothing, this driver's proposal is still needed.
         let proposal = if open && !own { None } else { self.driver.proposals.remove(subject) };
         match change {
             Change::Resolved(txn, Some((decision, result))) => {
@@ -137,7 +138,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.finish(effects);
     }
 
-    /// Answer the sites that enquired about a transaction.
+    /// Answers the sites that enquired about a transaction.
     fn answer_askers(&self, proposal: &Proposal, effects: &mut Effects) {
         let Some(txn) = proposal.record.txn() else { return };
         let known = match proposal.record {
@@ -151,7 +152,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Propose a record, unless one with the same subject is already proposed.
+    /// Proposes a record, unless one with the same subject is already proposed.
     pub(crate) fn propose(&mut self, record: Record, effects: &mut Effects) {
         self.driver.proposals.add(record, &self.config, effects);
     }
@@ -161,7 +162,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.proposals.get(subject).is_some()
     }
 
-    /// Propose a record, and send the decision to `asker` afterwards.
+    /// Proposes a record, and sends the decision to `asker` afterwards.
     pub(crate) fn propose_for(&mut self, asker: SiteId, record: Record, effects: &mut Effects) {
         let subject = record.subject();
         if !self.is_full() {
@@ -170,7 +171,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.proposals.ask(subject, asker);
     }
 
-    /// Returns true if too many records are waiting. Requests from other sites are then dropped; they will be repeated.
+    /// Returns true if too many records are waiting. Requests from other sites are then dropped; they will be
+    /// repeated.
     pub(crate) fn is_full(&self) -> bool {
         self.driver.proposals.len() >= 4 * self.config.max_waiting + self.config.max_coordinating
     }

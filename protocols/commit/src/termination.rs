@@ -8,13 +8,14 @@
 //!
 //! The first two are correct only under their assumptions, and exist to show how they fail without them.
 //!
-//! Quorum is Keidar and Dolev's E3PC. Its attempts are safe for the same reasons as in Paxos: a participant that joins
-//! an attempt joins no earlier one any more; an attempt adopts the aim of the latest attempt that it learns of; and two
-//! majorities have a member in common. The coordinator's own attempt is the earliest, and always for Commit. A
-//! participant that has not voted refuses when queried, so that no commit is possible.
+//! Quorum is Keidar and Dolev's E3PC. Its attempts are safe for the same reasons as in Paxos: a participant
+//! that joins an attempt joins no earlier one any more; an attempt adopts the aim of the latest attempt that
+//! it learns of; and two majorities have a member in common. The coordinator's own attempt is the earliest,
+//! and always for Commit. A participant that has not voted refuses when queried, so that no commit is
+//! possible.
 //!
-//! In Skeen's, a participant that has failed since it voted says so, and counts only if all have answered (BHG §7.5,
-//! recovery and total failure).
+//! In Skeen's protocol, a participant that has failed since it voted says so, and counts only if all have
+//! answered (BHG §7.5, recovery and total failure).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ use crate::volatile::{Attempt, Told};
 use crate::work::Resource;
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Terminate a transaction that has been in doubt for too long.
+    /// Terminates a transaction that has been in doubt for too long.
     pub(crate) fn terminate(
         &mut self,
         txn: TxnId,
@@ -52,7 +53,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Start an attempt with a ballot greater than any this site has seen.
+    /// Starts an attempt with a ballot greater than any this site has seen.
     fn attempt(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(prepared) = self.state.prepared.get(&txn) else { return };
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
@@ -73,7 +74,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, txn.coordinator, txn, Body::Enquiry);
     }
 
-    /// The leader of an attempt asks this site to join.
+    /// Handles the request to join an attempt, from its leader.
     pub(crate) fn on_query(&mut self, from: SiteId, txn: TxnId, ballot: Ballot, effects: &mut Effects) {
         if let Some(finished) = self.state.finished.get(&txn) {
             return send(effects, from, txn, Body::Decision(finished.decision));
@@ -82,8 +83,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             if !self.state.is_stale::<R>(txn) {
                 self.fence(from, txn, effects);
             } else if ballot.round == 0 && from == txn.coordinator {
-                // The coordinator queries, so it has not decided; a participant that has forgotten the transaction was
-                // told Abort, or never voted.
+                // The coordinator queries, so it has not decided; a participant that has forgotten the
+                // transaction was told Abort, or never voted.
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
             return;
@@ -122,7 +123,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, ballot.site, txn, Body::State { ballot, accepted, recovered });
     }
 
-    /// A record of joining an attempt, or of accepting its aim, was applied.
+    /// Acts on an applied record of joining an attempt, or of accepting its aim.
     pub(crate) fn on_attempt_applied(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(prepared) = self.state.prepared.get(&txn) else { return };
         if !self.driving {
@@ -137,7 +138,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// The leader of an attempt asks to pre-commit, or to pre-abort.
+    /// Handles the request to pre-commit or pre-abort, from the leader of an attempt.
     pub(crate) fn on_pre_commit(
         &mut self,
         from: SiteId,
@@ -150,7 +151,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return send(effects, from, txn, Body::Decision(finished.decision));
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
-            // It must have voted. It would remember a commit until the coordinator knows of it.
+            // This site must have voted, and it would remember a commit until the coordinator knows of it.
             if self.state.is_stale::<R>(txn) && from == txn.coordinator {
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
@@ -163,7 +164,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         if prepared.accepted == Some((ballot, decision)) {
             send(effects, from, txn, Body::PreAck { ballot });
         } else if ballot >= prepared.promised || !R::joins_later_attempts_only() {
-            // Only a new request gives the leader more time: a leader that repeats itself may not receive the answers.
+            // Only a new request gives the leader more time: a leader that repeats itself may not receive the
+            // answers.
             let wait = self.ticks + self.termination_delay(prepared.protocol, &prepared.participants);
             if let Some(doubt) = self.driver.doubts.get_mut(&txn)
                 && from != self.config.own
@@ -174,7 +176,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// A participant reports its state to the leader of an attempt.
+    /// Handles a participant's report of its state, at the leader of an attempt.
     pub(crate) fn on_state(
         &mut self,
         from: SiteId,
@@ -209,7 +211,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Skeen's rule: if any participant has pre-committed, commit after all have; if all are uncertain, abort.
+    /// Applies Skeen's rule: if any participant has pre-committed, commit after all have; if all are
+    /// uncertain, abort.
     fn decide_by_answers(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
         let steady = doubt.steady;
@@ -231,7 +234,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         peers.iter().for_each(|to| send(effects, *to, txn, body.clone()));
     }
 
-    /// The attempt is complete: its aim is the decision.
+    /// Ends a complete attempt: its aim becomes the decision.
     fn conclude(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
         let Some(goal) = doubt.attempt.as_ref().and_then(|attempt| attempt.goal) else { return };

@@ -1,5 +1,5 @@
-//! The volatile state of a site: what its driver holds beyond the durable state, and reads that wait. All of it can be
-//! lost at any moment.
+//! The volatile state of a site: what its driver holds beyond the durable state, and reads that wait. All of
+//! it can be lost at any moment.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ pub(crate) struct Volatile {
     pub(crate) notifying: BTreeMap<TxnId, Notification>,
     /// Records that wait for locks, the oldest transaction first.
     pub(crate) waiting: BTreeMap<Seniority, Record>,
-    /// The locks they need.
+    /// The locks that the waiting records need.
     pub(crate) wanted: Locks,
     /// The locks of proposed records.
     pub(crate) intents: Locks,
@@ -45,11 +45,11 @@ pub(crate) type Yes = (Timestamp, bool, Bytes);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Preparing,
-    /// The record of the decision is proposed or, in three phases, the record that it is ready.
+    /// The record of the decision is proposed or, in three phases, the record that the coordinator is ready.
     Deciding,
-    /// Three phases: it is ready, and acknowledgements of the pre-commit are missing.
+    /// Three phases: the coordinator is ready, and acknowledgements of the pre-commit are missing.
     PreCommitting,
-    /// Parallel commit: it queries participants whose votes are missing.
+    /// Parallel commit: the coordinator queries participants whose votes are missing.
     Asking,
 }
 
@@ -110,7 +110,7 @@ pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
 pub(crate) struct Attempt {
     pub(crate) ballot: Ballot,
     pub(crate) told: BTreeMap<SiteId, Told>,
-    /// The decision it aims at, once determined.
+    /// The decision that the attempt aims at, once determined.
     pub(crate) goal: Option<Decision>,
     pub(crate) acks: BTreeSet<SiteId>,
 }

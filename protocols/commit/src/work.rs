@@ -1,10 +1,11 @@
 //! The work of a transaction at one site, and the resource that carries it out.
 //!
 //! The core sees the keys and ranges that are read and written, and locks them; it passes the payload to a
-//! [`Resource`]. etcd's Txn is one-shot: comparisons and two branches, all given from the start. So all locks are taken
-//! at once, at prepare: those of the comparisons and of both branches. Under these locks the resource reports whether
-//! its comparisons hold and the results of reads. Once the transaction is decided, it learns which branch to apply,
-//! since the whole transaction takes one branch: the first if all comparisons of all participants hold.
+//! [`Resource`]. etcd's Txn is one-shot: comparisons and two branches, all given from the start. So all locks
+//! are taken at once, at prepare: those of the comparisons and of both branches. Under these locks the
+//! resource reports whether its comparisons hold and the results of reads. Once the transaction is decided,
+//! it learns which branch to apply, since the whole transaction takes one branch: the first if all
+//! comparisons of all participants hold.
 
 use alloc::vec::Vec;
 
@@ -16,8 +17,8 @@ use crate::ids::{Timestamp, TxnId};
 /// The maximum number of participants of a transaction.
 pub const PARTICIPANTS: usize = 50;
 
-/// The maximum number of operations of a transaction, over all participants. Each range read or written is one
-/// operation.
+/// The maximum number of operations of a transaction, over all participants. Each range read or written is
+/// one operation.
 pub const OPERATIONS: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,7 +29,7 @@ pub enum Span {
 }
 
 impl Span {
-    /// Returns true if a key is in both.
+    /// Returns true if a key is in both spans.
     pub fn overlaps(&self, other: &Span) -> bool {
         match (self, other) {
             (Span::Key(one), Span::Key(two)) => one == two,
@@ -63,11 +64,11 @@ fn smaller<'a>(one: &'a Option<Bytes>, two: &'a Option<Bytes>) -> &'a Option<Byt
 /// The work of a transaction at one site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Work {
-    /// The keys and ranges it may read, including comparisons.
+    /// The keys and ranges that the transaction may read, including comparisons.
     pub reads: Vec<Span>,
-    /// The keys and ranges it may write, in either branch.
+    /// The keys and ranges that the transaction may write, in either branch.
     pub writes: Vec<Span>,
-    /// Opaque to the core; for the resource.
+    /// The operations for the resource, which are opaque to the core.
     pub payload: Bytes,
 }
 
@@ -85,23 +86,23 @@ pub struct Evaluation {
     pub answer: Bytes,
 }
 
-/// The multi-version store that carries out transactions at a site. Pure and deterministic: each replica of the site
-/// has one, and they must stay identical, to the byte.
+/// The multi-version store that carries out transactions at a site. Pure and deterministic: each replica of
+/// the site has one, and they must stay identical, to the byte.
 pub trait Resource: Sized {
-    /// Evaluate comparisons and reads under locks, without changes. No other transaction changes this data before this
-    /// one is decided.
+    /// Evaluates comparisons and reads under locks, without changes. No other transaction changes this data
+    /// before this one is decided.
     fn evaluate(&self, payload: &Bytes) -> Evaluation;
 
-    /// Apply the first branch or the second. The client gets the result, for example a revision.
+    /// Applies the first branch or the second. The client gets the result, for example a revision.
     fn commit(&mut self, txn: TxnId, ts: Timestamp, payload: &Bytes, first: bool) -> Bytes;
 
-    /// Read the state committed at or before a timestamp. The payload is the caller's.
+    /// Reads the state committed at or before a timestamp. The payload is the caller's.
     fn read(&self, at: Timestamp, payload: &Bytes) -> Bytes;
 
-    /// Encode the whole state, for an image.
+    /// Encodes the whole state, for an image.
     fn encode(&self, out: &mut Writer);
 
-    /// Decode the state from an image.
+    /// Decodes the state from an image.
     ///
     /// # Errors
     /// The bytes are not such an image.

@@ -1,6 +1,6 @@
-//! Tests of the checks: each broken rule of `rules.rs` must be detected by the storms within a thousand seeds, or by
-//! the script for its scenario. The observer ignores the core's own invariants and the durable state, and sees only the
-//! consequences. The same storms pass with the correct rules (`storms.rs`).
+//! Tests of the checks: each broken rule of `rules.rs` must be detected by the storms within a thousand
+//! seeds, or by the script for its scenario. The observer ignores the core's own invariants and the durable
+//! state, and sees only the consequences. The same storms pass with the correct rules (`storms.rs`).
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ const SEEDS: u64 = 1_000;
 const TWO: Protocol = Protocol::TwoPhase;
 const QUORUM: Protocol = Protocol::ThreePhase(Termination::Quorum);
 
-/// Alternate storms of processes and of groups until one has a violation, and return it.
+/// Alternates storms of processes and of groups until one has a violation, and returns it.
 #[track_caller]
 fn caught<R: Rules>(protocol: Protocol) -> String {
     let broken = |seed: u64| {
@@ -67,7 +67,7 @@ fn classical_and_skeen_break_under_partitions() {
     }
 }
 
-/// Run a script of `tests/scripts`, and return its error.
+/// Runs a script of `tests/scripts`, and returns its error.
 fn caught_by_script<R: Rules>(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts").join(name);
     let input = std::fs::read_to_string(path).expect("the script is there");
@@ -96,7 +96,8 @@ broken_in_script! {
     who_is_in_doubt_aborts: asks_when_in_doubt, "11_coordinator_down_and_back.txt", "undecided";
 }
 
-/// Two transactions wait for each other without wait-die: only the coordinator's timeout ends this, and aborts both.
+/// Two transactions wait for each other without wait-die: only the coordinator's timeout ends this, and
+/// aborts both.
 #[test]
 fn without_wait_die_crossing_transactions_wait_for_each_other() {
     break_rule("younger_dies");
@@ -107,7 +108,7 @@ fn without_wait_die_crossing_transactions_wait_for_each_other() {
             let works = [2, 3].map(|site| (SiteId(site), crate::common::store::work("put k 1")));
             world.begin(txn, Age(number), TWO, works.into()).unwrap();
         }
-        // Each arrives first at a different site.
+        // Each transaction arrives first at a different site.
         world.net.swap(1, 3);
         let begun = world.now;
         world.stabilize().unwrap();

@@ -143,7 +143,7 @@ fn body() -> impl Strategy<Value = Body> {
     ]
 }
 
-/// It is decoded from its encoding, and from no prefix.
+/// Asserts that a value is decoded from its encoding, and from no prefix of it.
 fn survives<T: Encode + Decode + PartialEq + std::fmt::Debug>(value: &T) {
     let bytes = Writer::whole(value);
     assert_eq!(Reader::whole::<T>(bytes.clone()).as_ref(), Ok(value));
@@ -191,7 +191,7 @@ fn an_encoding_never_changes() {
     encodings::check("tests/encodings/messages-level-3.txt", &messages, samples(message));
 }
 
-/// A site with state of every kind.
+/// Returns a world in which a site has state of every kind.
 fn eventful() -> World<Paper> {
     let mut world: World<Paper> = World::new(4, 1, crate::common::config);
     let txn = |number| TxnId { epoch: 1, coordinator: SiteId(2), number };

@@ -1,12 +1,12 @@
-//! Messages and rounds compared with the textbook: with n participants two phases take 4n messages (BHG §7.4 counts 3n,
-//! without the acknowledgement that lets the coordinator forget), three phases 6n.
+//! Messages and rounds compared with the textbook: with n participants two phases take 4n messages (BHG §7.4
+//! counts 3n, without the acknowledgement that lets the coordinator forget), three phases 6n.
 
 use crate::common::store::work;
 use crate::common::world::World;
 use quorate_commit::{Age, Outcome, Paper, Protocol, SiteId, Termination, TxnId};
 
-/// Messages, and rounds until the client is told and until all is forgotten, of one transaction with `n` participants
-/// other than the coordinator's site.
+/// Counts the messages, the rounds until the client is told, and the rounds until all is forgotten, for one
+/// transaction with `n` participants other than the coordinator's site.
 fn count(protocol: Protocol, n: u64) -> (usize, usize, usize) {
     let mut world: World<Paper> = World::new(n + 1, 1, crate::common::config);
     let txn = TxnId { epoch: 0, coordinator: SiteId(1), number: 1 };
@@ -49,7 +49,7 @@ fn three_phases_take_six_messages_a_participant() {
     }
 }
 
-/// The number of durable writes, one after the other, until the client is told.
+/// Returns the number of durable writes, one after the other, until the client is told.
 fn durable_before_told(protocol: Protocol) -> usize {
     let mut world: World<Paper> = World::new(4, 1, crate::common::config);
     let txn = TxnId { epoch: 0, coordinator: SiteId(1), number: 1 };

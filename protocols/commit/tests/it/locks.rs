@@ -1,5 +1,5 @@
-//! The lock table compared with a simple model, which stores all locks and checks every pair; and wait-die compared
-//! with its definition.
+//! The lock table compared with a simple model, which stores all locks and checks every pair; and wait-die
+//! compared with its definition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// All keys, long enough to distinguish any two spans.
+/// Returns all keys, long enough to distinguish any two spans.
 fn keys() -> impl Iterator<Item = Bytes> {
     let letters = || ["", "a", "b", "c"].into_iter();
     let pairs = letters().flat_map(move |x| letters().map(move |y| (x, y)));

@@ -1,6 +1,6 @@
-//! Scenarios of atomic commit: `tests/scripts/*.txt`. Update the recorded output with `UPDATE_GOLDENFILES=1 cargo test
-//! -p quorate-commit scripts`, and review the difference. The expectations (`expect`, `doubt`, `value`) and the
-//! observer's properties are checked during an update, too.
+//! Scenarios of atomic commit: `tests/scripts/*.txt`. Update the recorded output with
+//! `UPDATE_GOLDENFILES=1 cargo test -p quorate-commit scripts`, and review the difference. The expectations
+//! (`expect`, `doubt`, `value`) and the observer's properties are checked during an update, too.
 
 use quorate_commit::Paper;
 

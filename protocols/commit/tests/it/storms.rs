@@ -1,14 +1,16 @@
-//! Storms of processes and of groups, in two phases and in three. AC1 to AC3 hold after every step; afterwards every
-//! transaction is decided (AC5), and the result is serializable and the same at all replicas.
+//! Storms of processes and of groups, in two phases and in three. AC1 to AC3 hold after every step;
+//! afterwards every transaction is decided (AC5), and the result is serializable and the same at all
+//! replicas.
 //!
-//! `COMMIT_SEEDS=n` runs this many of each kind. They have found, all in three phases and none a wrong decision:
+//! `COMMIT_SEEDS=n` runs this many of each kind. They have found these bugs, all in three phases and none a
+//! wrong decision:
 //!
-//! * A coordinator that repeated PreCommit delayed, each time, the participant's own attempt, although it did not
-//!   receive the answers, or the participant had joined a later attempt.
-//! * A member of the majority that had not voted, and whose floor was above the transaction, could not answer; the
-//!   coordinator, which could, was not asked.
-//! * Participants that had committed among themselves forgot the transaction below their floor before the coordinator
-//!   knew.
+//! * A coordinator that repeated PreCommit delayed, each time, the participant's own attempt, although it did
+//!   not receive the answers, or the participant had joined a later attempt.
+//! * A member of the majority that had not voted, and whose floor was above the transaction, could not
+//!   answer; the coordinator, which could, was not asked.
+//! * Participants that had committed among themselves forgot the transaction below their floor before the
+//!   coordinator knew.
 //! * A decision to abort a ready transaction below the floor was remembered for ever.
 
 use crate::common::storm::{Tally, Weather, storm};
@@ -66,7 +68,8 @@ fn groups_in_three_phases() {
     storms(Weather::all(3, Protocol::ThreePhase(Termination::Quorum)));
 }
 
-/// Where silence means failure and no message is lost, Skeen's termination and the classical timeouts are correct.
+/// Where silence means failure and no message is lost, Skeen's termination and the classical timeouts are
+/// correct.
 #[test]
 fn all_terminations_of_three_phases_with_site_failures_only() {
     for termination in [Termination::Classical, Termination::Skeen] {

@@ -1,5 +1,5 @@
-//! The observer: checks AC1 to AC3 after every step, the outcomes reported to clients, and, at the end, that the state
-//! equals a serial execution in the order of the commit timestamps.
+//! The observer: checks AC1 to AC3 after every step, the outcomes reported to clients, and, at the end, that
+//! the state equals a serial execution in the order of the commit timestamps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub struct StartedTxn {
 
 #[derive(Default)]
 pub struct Ghost {
-    /// It checks only the consequences of a bug: not the core's own invariants, nor durability.
+    /// The observer checks only the consequences of a bug: not the core's own invariants, nor durability.
     pub blind: bool,
     pub begun: BTreeMap<TxnId, StartedTxn>,
     /// The sites that sent a Yes.
@@ -38,7 +38,7 @@ impl Ghost {
         self.begun.entry(txn).or_insert(StartedTxn { protocol, works });
     }
 
-    /// After a step of this site.
+    /// Checks a site after one of its steps.
     pub fn look<R: Rules>(&mut self, id: SiteId, site: &Site<Store, R>) -> Result<(), String> {
         for (txn, decision) in site.verdicts() {
             self.decides(id, true, txn, decision)?;
@@ -79,7 +79,7 @@ impl Ghost {
         }
     }
 
-    /// Check that a message refers to durable state.
+    /// Checks that a message refers to durable state.
     pub fn sends(&mut self, id: SiteId, message: &Message, log: &[Record]) -> Result<(), String> {
         let txn = message.txn;
         let find = |found: &dyn Fn(&Record) -> bool| log.iter().any(found);
@@ -99,7 +99,8 @@ impl Ghost {
                     Record::Floor { epoch } => *epoch > txn.epoch,
                     _ => false,
                 };
-                // The leader of an attempt of three phases knows the decision from a quorum, and needs no record.
+                // The leader of an attempt of three phases knows the decision from a quorum, and needs no
+                // record.
                 let led = self
                     .begun
                     .get(&txn)
@@ -113,7 +114,7 @@ impl Ghost {
         Ok(())
     }
 
-    /// An outcome is reported to a client.
+    /// Checks an outcome that is reported to a client.
     pub fn outcome(&mut self, txn: TxnId, outcome: &Outcome, log: &[Record]) -> Result<(), String> {
         let Outcome::Committed { answers, .. } = outcome else { return Ok(()) };
         let before = self.answers.entry(txn).or_insert_with(|| answers.clone()).clone();
@@ -143,7 +144,7 @@ impl Ghost {
         }
     }
 
-    /// At the end: a serial execution in timestamp order gives the same reads and the same state.
+    /// Checks at the end that a serial execution in timestamp order gives the same reads and the same state.
     pub fn serializable(&self, left: &BTreeMap<SiteId, Store>) -> Result<(), String> {
         let commits = self.decisions.iter().filter_map(|(txn, (decision, _))| match decision {
             Decision::Commit { ts, first } => Some((*ts, *txn, *first)),

@@ -1,4 +1,4 @@
-//! Shared by the tests of this crate.
+//! Helpers shared by the tests of this crate.
 
 pub mod broken;
 pub mod ghost;
@@ -10,7 +10,7 @@ pub mod world;
 
 use quorate_commit::{Config, SiteId};
 
-/// A site with short timeouts.
+/// Returns the configuration of a site with short timeouts.
 pub fn config(own: SiteId) -> Config {
     Config {
         vote_ticks: 20,

@@ -1,9 +1,9 @@
-//! The commands of this crate's scripts; those of `quorate-golden` are about one consensus group. An observer checks
-//! every step.
+//! The commands of this crate's scripts; those of `quorate-golden` are about one consensus group. An observer
+//! checks every step.
 //!
-//! Sites and replicas are numbers; replicas start with 0. A transaction is `coordinator.number`, followed by `e` and
-//! the epoch if that is not 0. `deliver`, `dup` and `drop` select from the messages in flight at that time, oldest
-//! first: `from=1`, `to=2`, `kind=Vote`, `txn=1.1`, `n=1` (a maximum). `dup` delivers and keeps.
+//! Sites and replicas are numbers; replicas start with 0. A transaction is `coordinator.number`, followed by
+//! `e` and the epoch if that is not 0. `deliver`, `dup` and `drop` select from the messages in flight at that
+//! time, oldest first: `from=1`, `to=2`, `kind=Vote`, `txn=1.1`, `n=1` (a maximum). `dup` delivers and keeps.
 
 use std::error::Error;
 
@@ -63,7 +63,8 @@ pub enum Verb {
         #[arg(key)]
         r: Option<usize>,
     },
-    /// Start a replica, or all stopped ones, and apply the log. If the site has no driver, the first one drives.
+    /// Start a replica, or all stopped ones, and apply the log. If the site has no driver, the first one
+    /// drives.
     Restart {
         site: u64,
         #[arg(key)]
@@ -130,7 +131,7 @@ pub enum Verb {
         txn: String,
         fate: String,
     },
-    /// Exactly these are in doubt at a site.
+    /// Exactly these transactions are in doubt at a site.
     Doubt {
         site: u64,
         #[arg(pos, many, optional)]
@@ -206,7 +207,7 @@ impl<R: Rules> Script<R> {
         self.world.as_mut().expect("a script begins with its world")
     }
 
-    /// Remove the selected messages from the network, and return them.
+    /// Removes the selected messages from the network, and returns them.
     fn pick(&mut self, keys: &Keys, keep: bool) -> Result<Vec<Packet>, String> {
         let world = self.world();
         let mut picked = Vec::new();
@@ -273,7 +274,7 @@ impl<R: Rules> Script<R> {
         }
     }
 
-    /// Execute a command about hosts; `None` if it is another one.
+    /// Executes a command about hosts; `None` if it is another one.
     fn host(&mut self, verb: &Verb) -> Option<Result<(), String>> {
         let world = self.world.as_mut()?;
         Some(match verb {
@@ -311,7 +312,7 @@ impl<R: Rules> Script<R> {
         })
     }
 
-    /// Execute a command about the environment; `None` if it is another one.
+    /// Executes a command about the environment; `None` if it is another one.
     fn surroundings(&mut self, verb: &Verb) -> Option<Result<(), String>> {
         let world = self.world.as_mut()?;
         Some(match verb {
@@ -383,7 +384,7 @@ fn restart<R: Rules>(world: &mut World<R>, id: SiteId, r: Option<usize>) -> Resu
     }
 }
 
-/// The decisions on a transaction at all running sites.
+/// Returns the decisions on a transaction at all running sites.
 fn fate_of<R: Rules>(world: &World<R>, txn: TxnId) -> Result<String, String> {
     let begun = world.ghost.begun.get(&txn).ok_or("it was never begun")?;
     let mut fates = Vec::new();

@@ -65,7 +65,7 @@ fn outcome(outcome: &Outcome) -> String {
     }
 }
 
-/// The effects of a step.
+/// Formats an effect of a step.
 pub fn effect(id: SiteId, effect: &Effect) -> Option<String> {
     Some(match effect {
         Effect::Propose(proposed) => format!("  {id} proposes {}", record(proposed)),

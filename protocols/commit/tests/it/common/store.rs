@@ -1,7 +1,8 @@
 //! The tests' resource: a multi-version store with readable payloads.
 //!
-//! A payload is a list of operations separated by `;`: `get k`, `range a b` (`b` may be `-` for no end), `if k v` (a
-//! comparison; `-` for absent), `put k v`, `add k n`, and after `else` the puts and adds of the second branch.
+//! A payload is a list of operations separated by `;`: `get k`, `range a b` (`b` may be `-` for no end),
+//! `if k v` (a comparison; `-` for absent), `put k v`, `add k n`, and after `else` the puts and adds of the
+//! second branch.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ enum Op<'a> {
     Add(&'a str, i64),
 }
 
-/// The operations, and whether each belongs to the first branch.
+/// Returns the operations, and whether each belongs to the first branch.
 fn ops(payload: &str) -> Vec<(bool, Op<'_>)> {
     let mut first = true;
     let mut ops = Vec::new();
@@ -60,7 +61,7 @@ fn text(payload: &Bytes) -> &str {
     std::str::from_utf8(payload).expect("payloads are text")
 }
 
-/// The work of a payload, with its locks.
+/// Returns the work of a payload, with its locks.
 pub fn work(payload: &str) -> Work {
     let mut work = Work { payload: bytes(payload), ..Work::default() };
     for (_, op) in ops(payload) {
@@ -74,18 +75,18 @@ pub fn work(payload: &str) -> Work {
 }
 
 impl Store {
-    /// A key's value at a timestamp; `-` if it has none.
+    /// Returns a key's value at a timestamp; `-` if it has none.
     pub fn at(&self, key: &str, ts: Timestamp) -> &str {
         let versions = self.keys.get(key).map_or(&[][..], |versions| versions);
         versions.iter().filter(|(at, _)| *at <= ts).max_by_key(|(at, _)| *at).map_or("-", |(_, value)| value)
     }
 
-    /// A key's latest value.
+    /// Returns a key's latest value.
     pub fn latest(&self, key: &str) -> &str {
         self.keys.get(key).and_then(|versions| versions.last()).map_or("-", |(_, value)| value)
     }
 
-    /// The results of reads.
+    /// Returns the results of reads.
     fn answer(&self, payload: &str, value: impl Fn(&str) -> String) -> String {
         let mut answers = Vec::new();
         for (_, op) in ops(payload) {

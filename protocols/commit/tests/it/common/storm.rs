@@ -137,7 +137,7 @@ impl<R: Rules> Storm<R> {
         self.world.begin(txn, age, protocol, works)
     }
 
-    /// A client repeats a request.
+    /// Lets a client repeat a request.
     fn begin_again(&mut self) -> Result<(), String> {
         let begun: Vec<_> = self.world.ghost.begun.iter().map(|(txn, begun)| (*txn, begun.clone())).collect();
         if begun.is_empty() {
@@ -222,7 +222,7 @@ impl<R: Rules> Storm<R> {
         Ok(())
     }
 
-    /// Change the driver; the previous one may not have noticed.
+    /// Changes the driver; the previous one may not have noticed.
     fn drive(&mut self, failures: bool) -> Result<(), String> {
         let id = self.any_site();
         let at = self.random.below(self.weather.replicas as u64) as usize;
@@ -237,7 +237,7 @@ impl<R: Rules> Storm<R> {
         self.world.step(id, at, Event::Drive(true))
     }
 
-    /// Rare events: clocks jump, epochs end, a replica is restored from an image.
+    /// Injects a rare event: clocks jump, epochs end, a replica is restored from an image.
     fn odd(&mut self) -> Result<(), String> {
         let id = self.any_site();
         match self.random.below(4) {
@@ -264,7 +264,7 @@ impl<R: Rules> Storm<R> {
         Ok(())
     }
 
-    /// End all failures, and check that everything is decided correctly.
+    /// Ends all failures, and checks that everything is decided correctly.
     fn calm(mut self) -> Result<Tally, String> {
         self.world.cut.clear();
         for id in self.world.ids() {

@@ -1,8 +1,8 @@
-//! A small simulator of sites, driven by scripts or at random. A message stays in the network until it is delivered, a
-//! record is lost in a crash until it is durable, and time advances only by ticks.
+//! A small simulator of sites, driven by scripts or at random. A message stays in the network until it is
+//! delivered, a record is lost in a crash until it is durable, and time advances only by ticks.
 //!
-//! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A process is a site with one replica; a group
-//! has several, of which any may drive, even two at once.
+//! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A process is a site with one
+//! replica; a group has several, of which any may drive, even two at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,7 @@ pub struct World<R> {
 }
 
 impl<R: Rules> World<R> {
-    /// Sites 1 to `sites` with replicas; the first replica of each drives.
+    /// Creates sites 1 to `sites` with replicas; the first replica of each drives.
     pub fn new(sites: u64, replicas: usize, config: impl Fn(SiteId) -> Config) -> Self {
         let mut world = World {
             places: BTreeMap::new(),
@@ -88,7 +88,7 @@ impl<R: Rules> World<R> {
         Timestamp(self.now.saturating_add_signed(self.skew.get(&site).copied().unwrap_or(0)))
     }
 
-    /// Step a replica and process its effects.
+    /// Steps a replica and processes its effects.
     pub fn step(&mut self, id: SiteId, at: usize, event: Event) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let Some(replica) = place.replicas[at].as_mut() else { return Ok(()) };
@@ -135,7 +135,7 @@ impl<R: Rules> World<R> {
         Ok(())
     }
 
-    /// All clocks and sites tick once.
+    /// Advances all clocks and sites by one tick.
     pub fn tick(&mut self) -> Result<(), String> {
         self.now += 1;
         for id in self.ids() {
@@ -151,14 +151,14 @@ impl<R: Rules> World<R> {
         self.places.keys().copied().collect()
     }
 
-    /// The driver of a site, if one is up: the last replica that drives.
+    /// Returns the driver of a site, if one is up: the last replica that drives.
     pub fn driver(&self, id: SiteId) -> Option<usize> {
         let drives =
             |replica: &Option<Replica<R>>| replica.as_ref().is_some_and(|replica| replica.site.drives());
         self.places[&id].replicas.iter().rposition(drives)
     }
 
-    /// The replica that drives, or any that is up.
+    /// Returns the replica that drives, or any that is up.
     pub fn site(&self, id: SiteId) -> Option<&Site<Store, R>> {
         let place = &self.places[&id];
         let at = self.driver(id).or_else(|| place.replicas.iter().position(Option::is_some))?;
@@ -190,7 +190,7 @@ impl<R: Rules> World<R> {
         self.step(id, by, Event::Lost(record))
     }
 
-    /// The same for all proposed records.
+    /// Makes all proposed records of a site durable if `keep`, and otherwise loses them.
     pub fn settle_all(&mut self, id: SiteId, keep: bool) -> Result<(), String> {
         while !self.places[&id].proposed.is_empty() {
             self.settle_record(id, 0, keep)?;
@@ -198,7 +198,7 @@ impl<R: Rules> World<R> {
         Ok(())
     }
 
-    /// A replica applies one more record.
+    /// Lets a replica apply one more record. Returns false if the replica is down or has applied all.
     pub fn apply(&mut self, id: SiteId, at: usize) -> Result<bool, String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let Some(replica) = place.replicas[at].as_mut() else { return Ok(false) };
@@ -208,7 +208,7 @@ impl<R: Rules> World<R> {
         Ok(true)
     }
 
-    /// Make all proposals of a site durable, and apply them.
+    /// Makes all proposals of a site durable, and applies them.
     pub fn sync(&mut self, id: SiteId) -> Result<bool, String> {
         let mut any = !self.places[&id].proposed.is_empty();
         self.settle_all(id, true)?;
@@ -220,7 +220,7 @@ impl<R: Rules> World<R> {
         Ok(any)
     }
 
-    /// Deliver the message at this index.
+    /// Delivers the message at this index.
     pub fn deliver(&mut self, which: usize) -> Result<(), String> {
         let packet = self.net.remove(which);
         self.hand_over(packet)
@@ -256,14 +256,14 @@ impl<R: Rules> World<R> {
         Err("the world does not fall quiet".into())
     }
 
-    /// Stop a replica, and lose its proposals that are not durable.
+    /// Stops a replica, and loses its proposals that are not durable.
     pub fn crash(&mut self, id: SiteId, at: usize) {
         let place = self.places.get_mut(&id).expect("the site is there");
         place.replicas[at] = None;
         place.proposed.retain(|(by, _)| *by != at);
     }
 
-    /// Start a replica, and apply the log. It does not drive.
+    /// Starts a replica, and applies the log. It does not drive.
     pub fn restart(&mut self, id: SiteId, at: usize) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let site = Site::new(place.config, Store::default());
@@ -274,7 +274,7 @@ impl<R: Rules> World<R> {
         Ok(())
     }
 
-    /// Start a replica from another's image, without the earlier log.
+    /// Starts a replica from another's image, without the earlier log.
     pub fn install(&mut self, id: SiteId, from: usize, to: usize) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let source = place.replicas[from].as_ref().ok_or("the source is down")?;
