@@ -1,8 +1,8 @@
 //! Events in, effects out.
 //!
-//! The node is a value with one mutation, [`Chord::step`](crate::Chord::step). It has no clock (ticks are events), no
-//! socket, and no randomness but a seed. Messages may be lost, delayed, duplicated and reordered; requests without an
-//! answer are retried or abandoned. Nothing is durable: a node that restarts joins again.
+//! The node is a value with one mutation, [`Chord::step`](crate::Chord::step). It has no clock (ticks are
+//! events), no socket, and no randomness but a seed. Messages may be lost, delayed, duplicated and reordered;
+//! requests without an answer are retried or abandoned. Nothing is durable: a node that restarts joins again.
 
 use alloc::vec::Vec;
 
@@ -15,10 +15,10 @@ use crate::message::Message;
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub own: Peer,
-    /// The length r of the successor list: 2 log₂ of the expected number of nodes is ample (TON §V.A.3 proves it for
-    /// O(log n)).
+    /// The length r of the successor list: 2 log₂ of the expected number of nodes is ample (TON §V.A.3 proves
+    /// it for O(log n)).
     pub successors: usize,
-    /// Mean ticks between two rounds of stabilisation; each wait is drawn from half to one and a half of it. 0: only
+    /// Mean ticks between two rounds of stabilisation; each wait is drawn from 0.5 to 1.5 times this. 0: only
     /// [`Event::Stabilise`] starts a round.
     pub stabilise_ticks: u32,
     /// Mean ticks between fixing two fingers, drawn likewise. 0 for never.
@@ -32,8 +32,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Default settings for ten ticks a second: stabilise every three seconds, fix a finger every second, and consider
-    /// a node dead that has not answered three times within a second each.
+    /// Returns the default settings for ten ticks a second: stabilise every three seconds, fix a finger every
+    /// second, and consider a node dead that has not answered three times within a second each.
     pub fn new(own: Peer, successors: usize) -> Self {
         Config {
             own,
@@ -54,10 +54,11 @@ pub struct LookupId(pub u64);
 /// The kind of lookup (§6.2: "iterative or recursive").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Manner {
-    /// The node queries one node after the other: twice the messages, but it notices a node that does not answer, and
-    /// tries another.
+    /// The node queries one node after the other: twice the messages, but it notices a node that does not
+    /// answer, and tries another.
     Iterative,
-    /// Each node forwards the request; the last one answers. After a timeout the lookup continues iteratively.
+    /// Each node forwards the request; the last one answers. After a timeout the lookup continues
+    /// iteratively.
     Recursive,
 }
 
@@ -107,7 +108,8 @@ pub enum Effect {
     Found {
         lookup: LookupId,
         owner: Peer,
-        /// The number of nodes visited from here to the owner's predecessor; 0 if that is this node.
+        /// The number of nodes visited from here to the owner's predecessor; 0 if that predecessor is this
+        /// node.
         hops: u32,
         /// The number of nodes that did not answer.
         timeouts: u32,
@@ -119,8 +121,8 @@ pub enum Effect {
     },
     Joined,
     JoinFailed(Refusal),
-    /// This node is now responsible for the keys after `from`, up to and including `upto`. After a join they are still
-    /// at `at`, if known; if their previous node died, replicas have them.
+    /// This node is now responsible for the keys after `from`, up to and including `upto`. After a join they
+    /// are still at `at`, if known; if their previous node died, replicas have them.
     Gained {
         from: Id,
         upto: Id,

@@ -28,13 +28,13 @@ pub enum Phase {
 pub struct View {
     pub own: Peer,
     pub phase: Phase,
-    /// It is the only member, and its own successor.
+    /// The node is the only member, and its own successor.
     pub alone: bool,
     pub predecessor: Option<Peer>,
     pub successors: Vec<Peer>,
     /// The exchange in progress: its reason, the node queried, and its token.
     pub asking: Option<(Reason, Peer, Token)>,
-    /// The node that notified it during the exchange.
+    /// The node that notified this one during the exchange.
     pub notified: Option<Peer>,
     /// A neighbour that has announced its departure: late messages from it are ignored.
     pub departed: Option<Peer>,
@@ -63,7 +63,7 @@ pub struct Chord<R = Corrected> {
 }
 
 impl<R: Rules> Chord<R> {
-    /// A node outside any ring. The seed must differ between nodes, and between restarts of a node.
+    /// Creates a node outside any ring. The seed must differ between nodes, and between restarts of a node.
     pub fn new(config: Config, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let token = Token(random.next_u64());
@@ -90,13 +90,14 @@ impl<R: Rules> Chord<R> {
         chord
     }
 
-    /// The first and only member. Failures are tolerated only once there are r + 1 other permanent members.
+    /// Creates the first and only member of a ring. Failures are tolerated only once there are r + 1 other
+    /// permanent members.
     pub fn alone(config: Config, seed: u64) -> Self {
         Chord { phase: Phase::Member, alone: true, ..Chord::new(config, seed) }
     }
 
-    /// A member of an initial ring in which all nodes know each other. `members` must be sorted by identifier, without
-    /// duplicates, and include this node.
+    /// Creates a member of an initial ring in which all nodes know each other. `members` must be sorted by
+    /// identifier, without duplicates, and include this node.
     pub fn among(config: Config, members: &[Peer], seed: u64) -> Self {
         let own = config.own;
         let at = members.partition_point(|peer| peer.id < own.id);
@@ -123,7 +124,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// The fingers: the i-th is the successor of the node's own identifier plus 2^i, as far as known.
+    /// Returns the fingers: the i-th is the successor of the node's own identifier plus 2^i, as far as known.
     pub fn fingers(&self) -> impl Iterator<Item = Option<Peer>> {
         self.fingers.iter()
     }
@@ -164,13 +165,14 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// A node was busy: stabilise again soon, but at another time than other nodes.
+    /// Schedules another stabilisation soon, because the queried node was busy, but at a different time than
+    /// other nodes.
     pub(crate) fn retry_soon(&mut self) {
         let wait = self.random.between(1, 2 + u64::from(self.config.timeout_ticks));
         self.stabilise_at = self.stabilise_at.min(self.now + wait);
     }
 
-    /// The next time of a periodic action: half to one and a half of `ticks` from now.
+    /// Returns the next time of a periodic action: 0.5 to 1.5 times `ticks` from now.
     fn next_due(&mut self, ticks: u32) -> u64 {
         let ticks = u64::from(ticks);
         self.now + self.random.between(ticks.div_ceil(2), ticks + ticks / 2 + 1).max(1)
@@ -205,10 +207,10 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// The answer to a query for this node's pointers.
+    /// Returns the answer to a query for this node's pointers.
     ///
-    /// A node that receives its own query has mistaken an earlier run of itself for another node. That run is gone.
-    ///
+    /// A node that receives its own query has mistaken an earlier incarnation of itself for another node.
+    /// That incarnation is gone.
     fn pointers(&self, from: NodeId, token: Token) -> Message {
         if self.phase != Phase::Member || from == self.config.own.node {
             return Message::Absent { token };
@@ -220,13 +222,13 @@ impl<R: Rules> Chord<R> {
         Message::State { token, own: self.config.own, predecessor, successors }
     }
 
-    /// A new token for a request.
+    /// Returns a new token for a request.
     pub(crate) fn token(&mut self) -> Token {
         self.token = Token(self.token.0.wrapping_add(1));
         self.token
     }
 
-    /// End the membership and everything in progress.
+    /// Ends the membership and everything in progress.
     pub(crate) fn end_membership(&mut self, phase: Phase, effects: &mut Effects) {
         self.phase = phase;
         self.alone = false;

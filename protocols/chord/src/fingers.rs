@@ -1,6 +1,7 @@
 //! The finger table.
 //!
-//! Source: §4.3, definition 1. The i-th finger is the successor of the node's own identifier plus 2^i, i from 0 to 63.
+//! Source: §4.3, definition 1. The i-th finger is the successor of the node's own identifier plus 2^i, i from
+//! 0 to 63.
 
 use alloc::vec::Vec;
 
@@ -14,19 +15,20 @@ pub(crate) const FINGERS: u8 = 64;
 /// Invariant: each leads to a node other than this one. `fix_finger` keeps them correct.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fingers {
-    /// Runs of equal fingers: the number of the first, and its node. With N nodes there are about log₂ N runs.
+    /// Runs of equal fingers: the number of the first, and its node. With N nodes there are about log₂ N
+    /// runs.
     runs: Vec<(u8, Option<Peer>)>,
     /// The finger to fix next.
     next: u8,
 }
 
-/// The identifier whose successor is the i-th finger.
+/// Returns the identifier whose successor is the i-th finger.
 pub(crate) fn start(own: Id, number: u8) -> Id {
     Id(own.0.wrapping_add(1 << number))
 }
 
 impl Fingers {
-    /// The fingers among `members`, which are sorted by identifier.
+    /// Returns the fingers among `members`, which are sorted by identifier.
     pub fn of(own: Id, members: &[Peer]) -> Self {
         let mut fingers = Fingers::default();
         for number in 0..FINGERS {
@@ -44,7 +46,7 @@ impl Fingers {
         }
     }
 
-    /// The fingers, from the 0th.
+    /// Returns the fingers, from the 0th.
     pub fn iter(&self) -> impl Iterator<Item = Option<Peer>> {
         let ends = self.runs.iter().skip(1).map(|(number, _)| *number).chain([FINGERS]);
         self.runs
@@ -55,19 +57,19 @@ impl Fingers {
             .take(usize::from(FINGERS))
     }
 
-    /// The distinct nodes that the fingers lead to, in the order of the circle.
+    /// Returns the distinct nodes that the fingers lead to, in the order of the circle.
     pub fn peers(&self) -> impl DoubleEndedIterator<Item = Peer> {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }
 
-    /// The number of the finger to fix next: each in turn, from `first` on.
+    /// Returns the number of the finger to fix next: each in turn, from `first` on.
     pub fn take_next(&mut self, first: u8) -> u8 {
         let number = if self.next < first || self.next >= FINGERS { first } else { self.next };
         self.next = number + 1;
         number
     }
 
-    /// Set a finger, and all later ones that begin before the node it leads to.
+    /// Sets a finger, and all later ones that begin before the node it leads to.
     pub fn set(&mut self, own: Id, number: u8, peer: Peer) {
         let reaches = |other: u8| other >= number && start(own, other).within(own, peer.id);
         let peer_is_other = peer.id != own;
@@ -79,7 +81,7 @@ impl Fingers {
         }
     }
 
-    /// Remove a dead node from all fingers.
+    /// Removes a dead node from all fingers.
     pub fn forget(&mut self, peer: Peer) {
         if self.runs.iter().any(|(_, known)| *known == Some(peer)) {
             let runs = core::mem::take(&mut self.runs);
@@ -100,7 +102,8 @@ mod tests {
 
     #[test]
     fn fingers_are_the_successors_of_powers_of_two() {
-        // Figure 3 (b) of the paper: nodes 0, 1 and 3 of eight; here of 2^64, on the same lower three bits.
+        // Figure 3 (b) of the paper: nodes 0, 1 and 3 on a circle of eight. Here the circle has 2^64
+        // positions, and the nodes have the same lower three bits.
         let members = [peer(0), peer(1), peer(3)];
         let of = |own| Fingers::of(Id(own), &members).iter().map(|peer| peer.map(|peer| peer.id.0)).collect();
         let zero: Vec<Option<u64>> = of(0);

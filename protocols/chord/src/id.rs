@@ -9,19 +9,20 @@ use quorate_protocol::{NodeId, layout};
 pub struct Id(pub u64);
 
 impl Id {
-    /// The distance from here to `to`, going up.
+    /// Returns the distance from here to `to`, going up.
     pub fn distance(self, to: Id) -> u64 {
         to.0.wrapping_sub(self.0)
     }
 
-    /// Returns true if it is strictly between the two, going up from `from`. Between a position and itself is the rest
-    /// of the circle.
+    /// Returns true if this identifier is strictly between `from` and `to`, going up. If the two are equal,
+    /// the interval is the rest of the circle.
     pub fn between(self, from: Id, to: Id) -> bool {
         let (here, there) = (from.distance(self), from.distance(to));
         here != 0 && (there == 0 || here < there)
     }
 
-    /// Returns true if it is after `from` and not after `upto`. From a position up to itself is the whole circle.
+    /// Returns true if this identifier is after `from` and not after `upto`. If the two are equal, the
+    /// interval is the whole circle.
     pub fn within(self, from: Id, upto: Id) -> bool {
         self == upto || self.between(from, upto)
     }
@@ -31,15 +32,15 @@ impl Id {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
     pub id: Id,
-    /// Its address.
+    /// The node's address.
     pub node: NodeId,
 }
 
 layout!(struct Id { 0 });
 layout!(struct Peer { id, node });
 
-/// The successor list of a node at `own`, built from `peers`: sorted from `own` on, ending before the node itself, at
-/// most `limit` long. The result is valid whatever was received.
+/// Returns the successor list of a node at `own`, built from `peers`: sorted from `own` on, ending before the
+/// node itself, at most `limit` long. The result is valid whatever was received.
 pub(crate) fn successors(own: Id, peers: impl IntoIterator<Item = Peer>, limit: usize) -> Vec<Peer> {
     let mut list: Vec<Peer> = Vec::new();
     for peer in peers {

@@ -1,10 +1,10 @@
 //! Chord as a pure value: finds the node responsible for a key when no node knows all nodes.
 //!
-//! Sources: Stoica, Morris, Karger, Kaashoek and Balakrishnan, "Chord: A Scalable Peer-to-peer Lookup Service for
-//! Internet Applications" (SIGCOMM 2001), cited as §n; the same with others in IEEE/ACM Transactions on Networking
-//! (2003), cited as TON; Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct" (IEEE Transactions on
-//! Software Engineering, 2017), cited as Zave. Where they differ, this follows Zave, since the original does not
-//! preserve its ring.
+//! Sources: Stoica, Morris, Karger, Kaashoek and Balakrishnan, "Chord: A Scalable Peer-to-peer Lookup Service
+//! for Internet Applications" (SIGCOMM 2001), cited as §n; the same with others in IEEE/ACM Transactions on
+//! Networking (2003), cited as TON; Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct"
+//! (IEEE Transactions on Software Engineering, 2017), cited as Zave. Where they differ, this follows Zave,
+//! since the original does not preserve its ring.
 //!
 //! # How their terms map to types
 //!
@@ -34,21 +34,24 @@
 //!
 //! # Invariants
 //!
-//! Zave's invariants, of all members together, as long as no more nodes fail than she allows: every member has a live
-//! successor, and there are at least r + 1 *principals*, members that no successor list skips. From these two it
-//! follows that there is one ring, in order, and that every member can reach it. Invariants of one node:
+//! Zave's invariants, of all members together, as long as no more nodes fail than she allows: every member
+//! has a live successor, and there are at least r + 1 *principals*, members that no successor list skips.
+//! From these two it follows that there is one ring, in order, and that every member can reach it. Invariants
+//! of one node:
 //!
-//! 1. Its successor list is sorted from the node on, has no duplicates, never the node itself, and at most r entries.
+//! 1. Its successor list is sorted from the node on, has no duplicates, never the node itself, and at most r
+//!    entries.
 //! 2. A node becomes first successor or predecessor only after it has answered.
-//! 3. While it waits for an answer that may change its pointers, it does not reveal them: queries are answered with
-//!    [`Message::Busy`]. So every change takes effect, for all observers, when the answer to it was sent.
+//! 3. While it waits for an answer that may change its pointers, it does not reveal them: queries are
+//!    answered with [`Message::Busy`]. So every change takes effect, for all observers, when the answer to it
+//!    was sent.
 //!
 //! # Caveats
 //!
-//! * A node that does not answer in time is considered dead. If it is alive, the ring can lose it until it notifies its
-//!   successor again; Zave's proof assumes that this does not happen.
-//! * While pointers converge, two nodes may both consider themselves responsible for a key. Data stored this way must
-//!   tolerate that, as a cache does. It is no place for a lock.
+//! * A node that does not answer in time is considered dead. If it is alive, the ring can lose it until it
+//!   notifies its successor again; Zave's proof assumes that this does not happen.
+//! * While pointers converge, two nodes may both consider themselves responsible for a key. Data stored this
+//!   way must tolerate that, as a cache does. Do not store a lock this way.
 
 #![no_std]
 #![forbid(unsafe_code)]

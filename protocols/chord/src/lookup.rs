@@ -1,15 +1,16 @@
 //! Lookups, iterative and recursive, and routing by fingers.
 //!
-//! Source: §4.3 and figure 4; "iterative or recursive", §6.2. A lookup finds the key's predecessor, which returns its
-//! successor. Each step goes to a node between the last one and the key. Each step by the best finger at least halves
-//! the distance, so there are about ½ log₂ N of them on average. An answer names several nodes, the nearest to the key
-//! first, so that a dead one costs a timeout and not the lookup.
+//! Source: §4.3 and figure 4; "iterative or recursive", §6.2. A lookup finds the key's predecessor, which
+//! returns its successor. Each step goes to a node between the last one and the key. Each step by the best
+//! finger at least halves the distance, so there are about ½ log₂ N of them on average. An answer names
+//! several nodes, the nearest to the key first, so that a dead one costs a timeout and not the lookup.
 //!
 //! # Invariants
 //!
-//! 1. Every node queried is strictly between the one that named it and the key, and is queried once. So a lookup
-//!    ends.
-//! 2. Lookups change no pointers but fingers, which only make lookups faster, so they are answered at any time.
+//! 1. Every node queried is strictly between the one that named it and the key, and is queried once. So a
+//!    lookup ends.
+//! 2. Lookups change no pointers but fingers, which only make lookups faster, so they are answered at any
+//!    time.
 
 use alloc::vec::Vec;
 
@@ -34,7 +35,7 @@ enum Next {
 }
 
 impl<R: Rules> Chord<R> {
-    /// The next nodes of a lookup: closest_preceding_finger, and alternatives.
+    /// Returns the next nodes of a lookup: closest_preceding_finger, and alternatives.
     fn next_hop(&self, key: Id) -> Next {
         let own = self.config.own.id;
         let Some(head) = self.successors.first() else { return Next::Owner };
@@ -43,7 +44,8 @@ impl<R: Rules> Chord<R> {
         }
         let count = if R::uses_fingers() && R::uses_successors() { self.successors.len() } else { 1 };
         let fingers = self.fingers.peers().filter(|_| R::uses_fingers());
-        // Both are sorted, so the nearest to the key are the last before it.
+        // The fingers and the successors are both sorted, so the nodes nearest to the key are the last before
+        // it.
         let nearest = |peers: &mut dyn DoubleEndedIterator<Item = Peer>| -> Vec<Peer> {
             peers.rev().filter(|peer| peer.id.between(own, key)).take(NAMED).collect()
         };
@@ -55,7 +57,7 @@ impl<R: Rules> Chord<R> {
         Next::Closer(peers)
     }
 
-    /// Start the lookup that fixes the next finger.
+    /// Starts the lookup that fixes the next finger.
     pub(crate) fn fix_finger(&mut self, effects: &mut Effects) {
         let own = self.config.own.id;
         let Some(head) = self.successors.first().copied() else { return };
@@ -71,7 +73,7 @@ impl<R: Rules> Chord<R> {
         self.start_finger_lookup(number, start(own, number), effects);
     }
 
-    /// Start a caller's lookup.
+    /// Starts a caller's lookup.
     pub(crate) fn start_lookup(&mut self, lookup: LookupId, key: Id, manner: Manner, effects: &mut Effects) {
         let refused = match self.phase {
             Phase::Member if self.lookups.len() >= self.config.max_lookups => Some(Refusal::TooMany),
@@ -88,7 +90,8 @@ impl<R: Rules> Chord<R> {
         self.start_here(Lookup::new(Purpose::Finger(finger), key, Manner::Iterative), effects);
     }
 
-    /// Start to join, with a lookup of this node's own identifier, through a node whose identifier is unknown.
+    /// Starts to join, with a lookup of this node's own identifier, through a node whose identifier is
+    /// unknown.
     pub(crate) fn join(&mut self, through: NodeId, effects: &mut Effects) {
         if self.phase != Phase::Outside {
             return;
@@ -96,7 +99,7 @@ impl<R: Rules> Chord<R> {
         self.phase = Phase::Joining;
         let key = self.config.own.id;
         let mut lookup = Lookup::new(Purpose::Join, key, Manner::Iterative);
-        // The greatest possible distance: every node it names is nearer.
+        // Place the contact node at the greatest possible distance, so that every node it names is nearer.
         lookup.add_candidates([Peer { id: Id(key.0.wrapping_add(1)), node: through }]);
         let token = self.token();
         self.ask_next(token, lookup, effects);
@@ -132,17 +135,17 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// The timeout of a forwarded request.
+    /// Returns the timeout of a forwarded request.
     fn recursive_timeout(&self) -> u64 {
         u64::from(self.config.timeout_ticks) * u64::from(self.config.tries.max(1))
     }
 
-    /// The node responsible for keys after `predecessor`.
+    /// Returns the node responsible for keys after `predecessor`.
     fn owner_after(&self, predecessor: Peer, successor: Option<Peer>) -> Peer {
         successor.filter(|_| R::owner_is_successor()).unwrap_or(predecessor)
     }
 
-    /// Query the next candidate.
+    /// Queries the next candidate.
     fn ask_next(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
         let Some(peer) = lookup.candidates.pop() else {
             return self.lookup_failed(lookup, effects);
@@ -154,13 +157,13 @@ impl<R: Rules> Chord<R> {
         self.lookups.insert(token, lookup);
     }
 
-    /// Remove and return the lookup that this message answers.
+    /// Removes and returns the lookup that this message answers.
     fn take_lookup(&mut self, from: NodeId, token: Token) -> Option<Lookup> {
         let asked = self.lookups.get(&token)?.asked?;
         if asked.node == from { self.lookups.remove(&token) } else { None }
     }
 
-    /// The answer to a step of another node's lookup.
+    /// Returns the answer to a step of another node's lookup.
     pub(crate) fn next_step(&self, token: Token, key: Id) -> Message {
         if self.phase != Phase::Member {
             return Message::Absent { token };
@@ -216,7 +219,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Consider the receiver dead, and query the next candidate.
+    /// Considers the receiver dead, and queries the next candidate.
     fn unanswered(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
         lookup.timeouts += 1;
         if !R::tries_others() {
@@ -254,7 +257,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Forward or answer a recursive lookup.
+    /// Forwards or answers a recursive lookup.
     pub(crate) fn on_route(&mut self, token: Token, asker: Peer, key: Id, hops: u32, effects: &mut Effects) {
         match self.next_hop(key) {
             Next::Owner => {

@@ -1,7 +1,7 @@
 //! The messages between nodes, and their encoding.
 //!
-//! One variant per message with exactly its own fields; `docs/chord.md` has a table of senders and receivers. Decoding
-//! never panics, and no list is longer than [`LIST`].
+//! One variant per message with exactly its own fields; `docs/chord.md` has a table of senders and receivers.
+//! Decoding never panics, and no list is longer than [`LIST`].
 
 use alloc::vec::Vec;
 
@@ -13,8 +13,8 @@ use crate::id::{Id, Peer};
 /// The maximum number of peers in a message.
 pub(crate) const LIST: usize = 256;
 
-/// The id of a request, repeated in its answer. Counted from a random start in each run, so that no late answer matches
-/// a later request.
+/// The id of a request, repeated in its answer. It is counted from a random start in each incarnation, so
+/// that no late answer matches a later request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
@@ -51,7 +51,7 @@ pub enum Message {
     Owner {
         token: Token,
         own: Peer,
-        /// Empty if the sender is alone.
+        /// The sender's successors; empty if it is alone.
         successors: Vec<Peer>,
     },
     /// Nodes to query next, the nearest to the key first.
@@ -63,8 +63,8 @@ pub enum Message {
     /// A recursive lookup.
     Route {
         token: Token,
-        /// The intended receiver: if another node has the address by now, the request is dropped. Otherwise it could be
-        /// forwarded in a circle.
+        /// The intended receiver: if another node has the address by now, the request is dropped. Otherwise
+        /// it could be forwarded in a circle.
         to: Id,
         asker: Peer,
         key: Id,

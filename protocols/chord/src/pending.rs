@@ -12,15 +12,16 @@ use crate::message::Token;
 /// Why a node queries another for its pointers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// To join as its successor.
+    /// The node joins as the receiver's successor.
     Join,
-    /// To stabilise: the receiver is the first successor.
+    /// Stabilisation: the receiver is the first successor.
     Successor,
-    /// To stabilise: the first successor named it as its predecessor.
+    /// Stabilisation: the first successor named the receiver as its predecessor.
     Nearer,
-    /// To rectify: this node sent a notification, and the receiver is the current predecessor.
+    /// Rectification: the given peer sent a notification, and the receiver is the current predecessor.
     Rectify(Peer),
-    /// It sent a notification after announcing its departure: check whether it is back or the notification was late.
+    /// The receiver sent a notification after announcing its departure: check whether it is back or the
+    /// notification was late.
     Returned,
 }
 
@@ -40,9 +41,9 @@ const CANDIDATES: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Caller(LookupId),
-    /// To fix this finger.
+    /// The lookup fixes this finger.
     Finger(u8),
-    /// To find this node's position in the ring.
+    /// The lookup finds this node's position in the ring.
     Join,
 }
 
@@ -78,7 +79,7 @@ impl Lookup {
         }
     }
 
-    /// Add candidates that are new.
+    /// Adds candidates that are new.
     pub fn add_candidates(&mut self, peers: impl IntoIterator<Item = Peer>) {
         for peer in peers {
             if !self.asked_nodes.contains(&peer.node) && !self.candidates.contains(&peer) {

@@ -1,8 +1,8 @@
 //! The operations that change the ring: join, stabilise, rectify, leave.
 //!
-//! Source: Zave, figures 4 to 6. A node changes a pointer only after an answer from the node it will lead to, in one
-//! *exchange* at a time; during an exchange it does not reveal its pointers. So the change might as well have happened
-//! when the answer was sent. Zave's proof requires this, since there both happen at once.
+//! Source: Zave, figures 4 to 6. A node changes a pointer only after an answer from the node it will lead to,
+//! in one *exchange* at a time; during an exchange it does not reveal its pointers. So the change might as
+//! well have happened when the answer was sent. Zave's proof requires this, since there both happen at once.
 //!
 //! | operation | queries | then |
 //! |---|---|---|
@@ -12,8 +12,8 @@
 //! | | no answer | the next node in the list becomes the first |
 //! | rectify, when notified | the predecessor, unless the notifying node is nearer | adopts the notifying node, if there is no answer |
 //!
-//! A list may be short for a while after its first node has died, where Zave fills it with an unused position. Neither
-//! adds a live successor.
+//! A list may be short for a while after its first node has died, where Zave fills it with an unused
+//! position. Neither adds a live successor.
 
 use alloc::vec::Vec;
 
@@ -34,12 +34,12 @@ impl<R: Rules> Chord<R> {
         send(effects, to.node, Message::Query { token });
     }
 
-    /// Remove and return the exchange that this message answers.
+    /// Removes and returns the exchange that this message answers.
     fn take_exchange(&mut self, from: NodeId, token: Token) -> Option<Exchange> {
         self.exchange.take_if(|exchange| exchange.token == token && exchange.to.node == from)
     }
 
-    /// Handle the timeout of an exchange: repeat the query, or consider the receiver dead.
+    /// Handles the timeout of an exchange: repeats the query, or considers the receiver dead.
     pub(crate) fn expire_exchange(&mut self, effects: &mut Effects) {
         let Some(exchange) = self.exchange.as_mut().filter(|exchange| exchange.deadline <= self.now) else {
             return;
@@ -59,7 +59,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// The exchange is over: handle a notification that came meanwhile.
+    /// Ends an exchange, and handles a notification that arrived meanwhile.
     fn finish_exchange(&mut self, effects: &mut Effects) {
         if self.exchange.is_none()
             && self.phase == Phase::Member
@@ -69,7 +69,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Start a round of stabilisation.
+    /// Starts a round of stabilisation.
     pub(crate) fn stabilise(&mut self, effects: &mut Effects) {
         if self.phase != Phase::Member || self.exchange.is_some() {
             return;
@@ -82,7 +82,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// The answer to a query.
+    /// Handles the answer to a query.
     pub(crate) fn on_state(
         &mut self,
         from: NodeId,
@@ -130,19 +130,19 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Make a node that has answered the first successor, followed by its own list.
+    /// Makes a node that has answered the first successor, followed by its own list.
     fn set_first_successor(&mut self, head: Peer, list: &[Peer]) {
         let peers = core::iter::once(head).chain(list.iter().copied());
         self.successors = successors(self.config.own.id, peers, self.config.successors);
         self.alone = false;
     }
 
-    /// The receiver is alive, but in an exchange itself.
+    /// Handles the answer that the queried node is alive, but in an exchange itself.
     pub(crate) fn on_busy(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
         let Some(exchange) = self.take_exchange(from, token) else { return };
         match exchange.reason {
             Reason::Join => {
-                // Repeated after the usual timeout.
+                // The query is repeated after the usual timeout.
                 self.exchange = Some(exchange);
                 return;
             }
@@ -153,13 +153,13 @@ impl<R: Rules> Chord<R> {
         self.finish_exchange(effects);
     }
 
-    /// A departed node is a member again.
+    /// Handles a departed node that is a member again.
     fn on_returned(&mut self, peer: Peer, effects: &mut Effects) {
         self.departed = None;
         self.rectify(peer, effects);
     }
 
-    /// The receiver does not answer, or is not a member.
+    /// Handles a queried node that does not answer, or is not a member.
     fn on_unreachable(&mut self, exchange: Exchange, effects: &mut Effects) {
         self.fingers.forget(exchange.to);
         match exchange.reason {
@@ -184,7 +184,7 @@ impl<R: Rules> Chord<R> {
         self.finish_exchange(effects);
     }
 
-    /// Another node considers this one its successor.
+    /// Handles the notification of a node that considers this one its successor.
     pub(crate) fn on_notify(&mut self, peer: Peer, effects: &mut Effects) {
         if self.exchange.is_some() {
             self.notified = Some(peer);
@@ -206,7 +206,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Change the predecessor, and with it the keys that this node is responsible for.
+    /// Changes the predecessor, and with it the keys that this node is responsible for.
     fn set_predecessor(&mut self, peer: Peer, effects: &mut Effects) {
         let own = self.config.own.id;
         match self.predecessor {
@@ -224,14 +224,15 @@ impl<R: Rules> Chord<R> {
         self.predecessor = Some(peer);
     }
 
-    /// The lookup of this node's own identifier found its position between these two.
+    /// Continues a join after the lookup of this node's own identifier has found its position between these
+    /// two nodes.
     pub(crate) fn on_place_found(&mut self, predecessor: Peer, successor: Peer, effects: &mut Effects) {
         let own = self.config.own;
         if self.phase != Phase::Joining {
             return;
         }
         if successor.id == own.id || predecessor.id == own.id {
-            // Perhaps an earlier run of this node that the ring still refers to.
+            // This may be an earlier incarnation of this node that the ring still refers to.
             let why = if successor.node == own.node { Refusal::NoAnswer } else { Refusal::Taken };
             self.join_failed(why, effects);
         } else if R::joins_whole() {
@@ -242,7 +243,8 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// The member queried is this node's predecessor, or refers to a nearer one.
+    /// Continues a join with the answer of the queried member, which is this node's predecessor or refers to
+    /// a nearer one.
     fn on_join_state(&mut self, member: Peer, list: Vec<Peer>, effects: &mut Effects) {
         let own = self.config.own;
         let head = list.first().map_or(member, |head| *head);
@@ -275,7 +277,7 @@ impl<R: Rules> Chord<R> {
         effects.push(Effect::JoinFailed(why));
     }
 
-    /// Notify the neighbours, hand over the keys, and leave.
+    /// Notifies the neighbours, hands over the keys, and leaves.
     pub(crate) fn leave(&mut self, effects: &mut Effects) {
         let own = self.config.own;
         if self.phase == Phase::Member {
@@ -293,8 +295,8 @@ impl<R: Rules> Chord<R> {
         effects.push(Effect::Left);
     }
 
-    /// A neighbour has left. Its message has its state at departure: the same as if it had answered a query and died at
-    /// once.
+    /// Handles the departure of a neighbour. Its message has its state at departure, as if it had answered a
+    /// query and died at once.
     pub(crate) fn on_leaving(&mut self, peer: Peer, list: &[Peer], effects: &mut Effects) {
         if self.phase != Phase::Member {
             return;

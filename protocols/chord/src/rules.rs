@@ -1,25 +1,26 @@
 //! Chord's rules, one method each.
 //!
-//! They are separate from the implementation for two reasons: a reader finds them in one place with their source, and a
-//! simulator can run the same code with one rule broken, to prove that its checkers notice, and to measure what the
-//! mistake costs. Production runs [`Corrected`], which overrides nothing.
+//! They are separate from the implementation for two reasons: a reader finds them in one place with their
+//! source, and a simulator can run the same code with one rule broken, to prove that its checkers notice, and
+//! to measure what the mistake costs. Production runs [`Corrected`], which overrides nothing.
 
-/// The provided methods are Zave's and TON's rules; overriding one makes a known-bad variant, or the original.
+/// The provided methods are Zave's and TON's rules; overriding one makes a known-bad variant, or the
+/// original.
 pub trait Rules {
-    /// A node adopts a pointer only after an answer from the node it leads to, never on another node's word: in a ring
-    /// that changes, that node may have died (Zave: StabilizeFromPredecessor queries first).
+    /// A node adopts a pointer only after an answer from the node it leads to, never on another node's word:
+    /// in a ring that changes, that node may have died (Zave: StabilizeFromPredecessor queries first).
     fn hears_first() -> bool {
         true
     }
 
-    /// A joining node copies the whole successor list of its predecessor-to-be before any node refers to it. In the
-    /// original (§4.4, figure 7) it has one successor only, and is cut off when that one dies.
+    /// A joining node copies the whole successor list of its predecessor-to-be before any node refers to it.
+    /// In the original (§4.4, figure 7) it has one successor only, and is cut off when that one dies.
     fn joins_whole() -> bool {
         true
     }
 
-    /// "Key k is assigned to the first node whose identifier is equal to or follows k" (§4.2): the successor. Many
-    /// textbook programs return the node at which the search ended, the predecessor.
+    /// "Key k is assigned to the first node whose identifier is equal to or follows k" (§4.2): the successor.
+    /// Many textbook programs return the node at which the search ended, the predecessor.
     fn owner_is_successor() -> bool {
         true
     }
@@ -29,20 +30,20 @@ pub trait Rules {
         true
     }
 
-    /// A lookup may also use the successor list (TON §IV.E.3: "in the finger table and the successor list"). The
-    /// figures of 2001 use fingers alone.
+    /// A lookup may also use the successor list (TON §IV.E.3: "in the finger table and the successor list").
+    /// The figures of 2001 use fingers alone.
     fn uses_successors() -> bool {
         true
     }
 
-    /// A node answers for its own keys without a query. In the paper, find_successor (figure 4) goes around the ring
-    /// for them.
+    /// A node answers for its own keys without a query. In the paper, find_successor (figure 4) goes around
+    /// the ring for them.
     fn knows_its_keys() -> bool {
         true
     }
 
-    /// After a dead node, a lookup tries the next candidate. In the paper's experiment on churn it fails (§6.5: "the
-    /// simulator does not retry queries").
+    /// After a dead node, a lookup tries the next candidate. In the paper's experiment on churn it fails
+    /// (§6.5: "the simulator does not retry queries").
     fn tries_others() -> bool {
         true
     }

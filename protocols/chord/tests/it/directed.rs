@@ -14,7 +14,7 @@ use quorate_golden::strategy;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
 
-/// The ring of 10, 20, 30 and 40, and its member 20, without timers.
+/// Returns member 20 of the ring of 10, 20, 30 and 40, without timers.
 fn twenty() -> Chord<Corrected> {
     let members = [10, 20, 30, 40].map(peer);
     let config = Config { stabilise_ticks: 0, finger_ticks: 0, ..Config::new(peer(20), 3) };
@@ -35,7 +35,7 @@ fn sent(to: u64, message: Message) -> Effect {
     Effect::Send { to: NodeId(to), message }
 }
 
-/// The token of a node's query.
+/// Returns the token of a node's query.
 fn asking(node: &Chord<Corrected>) -> Token {
     node.view().asking.expect("it asks").2
 }
@@ -50,7 +50,7 @@ fn a_node_in_an_exchange_does_not_reveal_its_pointers() {
     ));
     step(&mut node, Event::Stabilise);
     assert_eq!(hear(&mut node, 10, Message::Query { token }), [sent(10, Message::Busy { token })]);
-    // But it answers steps of lookups.
+    // The node still answers steps of lookups.
     let step = hear(&mut node, 10, Message::Step { token, key: Id(25) });
     assert!(matches!(&step[..], [Effect::Send { message: Message::Owner { successors, .. }, .. }]
         if successors[0] == peer(30)));
@@ -203,8 +203,8 @@ fn lookups_are_refused_and_fall_back() {
     assert_eq!(effects.last(), Some(&failed(2, Refusal::NoAnswer)));
 }
 
-/// Found by the simulator, seeds 8 and 12: a node that restarted with another identifier kept querying its former self,
-/// and forwarded a request to it for ever.
+/// Found by the simulator, seeds 8 and 12: a node that restarted with another identifier kept querying its
+/// former self, and forwarded a request to it for ever.
 #[test]
 fn an_earlier_run_at_the_same_address_is_absent() {
     let former = Peer { id: Id(30), node: NodeId(20) };
@@ -245,7 +245,7 @@ fn a_late_notification_of_a_departed_node_is_verified() {
     let token = asking(&node);
     assert!(hear(&mut node, 10, Message::Absent { token }).is_empty());
     assert_eq!(node.view().predecessor, Some(peer(5)));
-    // It has returned, and notifies again.
+    // Node 10 has returned, and notifies again.
     hear(&mut node, 10, Message::Notify { own: peer(10) });
     let (token, own) = (asking(&node), peer(10));
     let told = Message::State { token, own, predecessor: None, successors: vec![peer(20)] };
@@ -302,7 +302,7 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Put the current token into a message, so that it is accepted.
+/// Puts the current token into a message, so that it is accepted.
 fn fitting(mut message: Message, number: Option<Token>) -> Message {
     if let Message::State { token, .. } | Message::Busy { token } | Message::Absent { token } = &mut message
         && let Some(number) = number

@@ -1,11 +1,12 @@
-//! Exhaustive search of small rings: every order of exchanges, messages, joins, failures and departures within Zave's
-//! assumptions.
+//! Exhaustive search of small rings: every order of exchanges, messages, joins, failures and departures
+//! within Zave's assumptions.
 //!
-//! The assumptions: a live node answers before it is considered dead; no node fails or leaves whose absence would leave
-//! a member without a live successor, or fewer than r + 1 principals. Her invariant must hold in every state.
+//! The assumptions: a live node answers before it is considered dead; no node fails or leaves whose absence
+//! would leave a member without a live successor, or fewer than r + 1 principals. Her invariant must hold in
+//! every state.
 //!
-//! A state consists of the nodes (numbered views) and the messages in flight. Both omit tokens: a node has one query at
-//! a time, and no answer to an earlier one can come from the node queried.
+//! A state consists of the nodes (numbered views) and the messages in flight. Both omit tokens: a node has
+//! one query at a time, and no answer to an earlier one can come from the node queried.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -26,7 +27,7 @@ struct Scenario {
     successors: usize,
     /// The maximum number of failures or departures.
     losses: u8,
-    /// They leave gracefully instead of failing.
+    /// Nodes leave gracefully instead of failing.
     graceful: bool,
     /// The maximum number of concurrent exchanges.
     exchanges: usize,
@@ -51,7 +52,7 @@ enum Action {
     Lose(usize),
 }
 
-/// Values by number, and back.
+/// Assigns numbers to values, and maps the numbers back.
 struct Numbered<K, V> {
     numbers: HashMap<K, u16>,
     values: Vec<V>,
@@ -75,19 +76,20 @@ struct Rings<R: Rules> {
     places: Vec<u64>,
     nodes: Numbered<Option<View>, Option<(Chord<R>, View)>>,
     messages: Numbered<(usize, usize, Message), (usize, usize, Message)>,
-    /// The node after an answer in flight has arrived: by their numbers.
+    /// The number of a node after an answer in flight has arrived, by the numbers of the node and of the
+    /// answer.
     heard: HashMap<(u16, u16), u16>,
-    /// The results of the invariant for effective nodes: many states look alike to it.
+    /// The cached results of the invariant, by effective nodes, which many states have in common.
     verdicts: HashMap<[u16; 5], Option<String>>,
     /// The result of a step: by the number of the node and that of the message, or another input.
     steps: HashMap<(u16, u32), (u16, Vec<u16>)>,
 }
 
-/// In place of a message's number.
+/// Inputs other than messages, used in place of a message's number.
 const STABILISES: u32 = 1 << 16;
 const TICKS: u32 = STABILISES + 1;
 
-/// Remove the token.
+/// Removes the token.
 fn numberless(mut message: Message) -> Message {
     if let Message::Query { token }
     | Message::State { token, .. }
@@ -144,8 +146,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         self.places.iter().position(|place| *place == node.0).expect("known")
     }
 
-    /// The effective nodes: an answer that changes a pointer counts from when it was sent, since the pointer is not
-    /// revealed until it arrives.
+    /// Returns the effective nodes: an answer that changes a pointer counts from when it was sent, since the
+    /// pointer is not revealed until it arrives.
     fn effective(&mut self, state: &State) -> [u16; 5] {
         let mut nodes = state.nodes;
         for number in &state.flight {
@@ -173,13 +175,13 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         nodes.into_iter().filter_map(view).collect()
     }
 
-    /// The number of exchanges.
+    /// Returns the number of exchanges.
     fn waiting(&self, state: &State) -> usize {
         let asks = |at: &usize| self.node(state, *at).is_some_and(|(_, view)| view.asking.is_some());
         (0..self.places.len()).filter(asks).count()
     }
 
-    /// Step a node, and return the next state. Known steps are not repeated.
+    /// Steps a node, and returns the next state. Known steps are not repeated.
     fn step_once(
         &mut self,
         state: &State,
@@ -208,7 +210,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         self.carried_out(at, chord, effects)
     }
 
-    /// The numbers of a node and of its messages, each once.
+    /// Returns the number of a node after a step, and the distinct numbers of the messages that it sent.
     fn carried_out(&mut self, at: usize, chord: Chord<R>, effects: Vec<Effect>) -> (u16, Vec<u16>) {
         let mut sent = Vec::new();
         for effect in effects {
@@ -233,13 +235,13 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         next
     }
 
-    /// Drop messages to absent nodes.
+    /// Drops messages to absent nodes.
     fn tidy(&self, state: &mut State) {
         state.flight.retain(|number| state.nodes[self.messages.values[usize::from(*number)].1] != 0);
         state.flight.sort_unstable();
     }
 
-    /// A node joins; the lookup of its position, which changes nothing, happens at once.
+    /// Lets a node join. The lookup of its position, which changes nothing, happens at once.
     fn join(&mut self, state: &State, at: usize, through: usize) -> Option<State> {
         let mut chord: Chord<R> = Chord::new(self.config(at), at as u64);
         let mut effects = Vec::new();
@@ -264,7 +266,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         Some(next)
     }
 
-    /// A member fails, if the assumptions allow it.
+    /// Lets a member fail, if the assumptions allow it.
     fn lose(&mut self, state: &State, at: usize) -> Option<State> {
         let mut next = State { losses: state.losses + 1, ..state.clone() };
         if self.scenario.graceful {
@@ -394,7 +396,7 @@ fn run<R: Rules + Clone + Debug>(scenario: Scenario) -> SearchReport {
     outcome
 }
 
-/// Check that all states were visited without a violation.
+/// Checks that all states were visited without a violation.
 fn sound(scenario: Scenario) {
     let outcome = run::<Corrected>(scenario);
     assert!(outcome.counterexample.is_none(), "{}", outcome.counterexample.unwrap());
@@ -417,7 +419,7 @@ const THREE: Scenario = Scenario {
     exchanges: 1,
 };
 
-/// One more than needed, so that one can leave.
+/// One member more than needed, so that one can leave.
 const FOUR: Scenario = Scenario { members: &[10, 20, 30, 50], joiners: &[40], losses: 1, ..THREE };
 
 /// r = 1: two principals are needed, and every pointer counts.

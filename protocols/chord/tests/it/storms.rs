@@ -1,9 +1,9 @@
-//! Members join, leave and fail while messages are delayed, and Zave's invariant is checked after every step; then with
-//! losses and duplicates, after which the ring must recover.
+//! Members join, leave and fail while messages are delayed, and Zave's invariant is checked after every step;
+//! then with losses and duplicates, after which the ring must recover.
 //!
-//! Within the assumptions (no live node is considered dead, and no node leaves whose absence would leave a member
-//! without a live successor, or too few principals) the invariant must always hold. Beyond them, service must recover
-//! once the faults end.
+//! Within the assumptions (no live node is considered dead, and no node leaves whose absence would leave a
+//! member without a live successor, or too few principals) the invariant must always hold. Beyond them,
+//! service must recover once the faults end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use quorate_protocol::NodeId;
 
 const SUCCESSORS: usize = 3;
 
-/// Zave's invariant, for lists of this length.
+/// Checks Zave's invariant, for successor lists of this length.
 fn check<R: Rules, const SUCCESSORS: usize>(world: &World<R>) -> Option<String> {
     wrong(&world.views(), SUCCESSORS + 1)
 }
@@ -27,7 +27,7 @@ fn may_go<R: Rules>(world: &World<R>, gone: Peer, successors: usize) -> bool {
     chord_ring::may_go(&nodes(&world.views()), gone.id.0, successors + 1)
 }
 
-/// One storm: `changes` joins, departures or failures.
+/// Runs one storm of `changes` joins, departures or failures.
 fn storm<R: Rules, const SUCCESSORS: usize>(seed: u64, changes: u64) -> World<R> {
     let mut world = World::new(seed);
     let mut next = 0;
@@ -72,7 +72,7 @@ fn within_the_assumptions_the_invariant_always_holds() {
     }
 }
 
-/// The first seed whose storm has a violation, although none has with the correct rules.
+/// Returns the first seed whose storm has a violation, although none has with the correct rules.
 fn first_wrong<R: Rules, const SUCCESSORS: usize>() -> (u64, String) {
     let sound = |seed| storm::<Corrected, SUCCESSORS>(seed, 40).wrong.is_none();
     let found =
@@ -143,8 +143,8 @@ fn a_ring_that_grew_by_joins_has_correct_fingers() {
     }
 }
 
-/// Move keys according to the nodes' effects, and check that each is at the responsible node. Returns the number of
-/// moves.
+/// Moves keys according to the nodes' effects, and checks that each is at the responsible node. Returns the
+/// number of moves.
 fn keys_follow(seed: u64, changes: &[(bool, u64)]) -> usize {
     let mut world: World<Corrected> = World::new(seed);
     // Messages are reordered: a late notification of a departed node is verified.

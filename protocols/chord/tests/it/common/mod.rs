@@ -1,4 +1,4 @@
-//! Shared by the tests: members, and their conversion for the checks of Zave's invariant.
+//! Helpers shared by the tests: members, and their conversion for the checks of Zave's invariant.
 
 pub mod variants;
 pub mod world;
@@ -7,12 +7,12 @@ use quorate_checker::chord_ring::{self, Node};
 use quorate_chord::{Id, Peer, Phase, View};
 use quorate_protocol::NodeId;
 
-/// A peer whose address equals its identifier.
+/// Returns a peer whose address equals its identifier.
 pub fn peer(id: u64) -> Peer {
     Peer { id: Id(id), node: NodeId(id) }
 }
 
-/// A view as input of the check.
+/// Converts a view into the input of the check.
 pub fn node(view: &View) -> Node {
     Node {
         id: view.own.id.0,
@@ -27,12 +27,12 @@ pub fn nodes(views: &[View]) -> Vec<Node> {
     views.iter().map(node).collect()
 }
 
-/// Check a ring. `principals` is the required number: r + 1.
+/// Checks a ring, and returns the violation, if any. `principals` is the required number: r + 1.
 pub fn wrong(views: &[View], principals: usize) -> Option<String> {
     chord_ring::check(&nodes(views), principals).err().map(|violation| violation.detail)
 }
 
-/// Check that the ring is ideal: all pointers are correct for the set of members.
+/// Returns true if the ring is ideal: all pointers are correct for the set of members.
 pub fn ideal(views: &[View], limit: usize) -> bool {
     chord_ring::ideal(&nodes(views), limit)
 }

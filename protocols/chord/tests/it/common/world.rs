@@ -18,7 +18,7 @@ pub struct World<R: Rules> {
     order: u64,
     /// The nodes' effects, except sends.
     pub told: Vec<(NodeId, Effect)>,
-    /// Run after every step.
+    /// The check that runs after every step.
     pub check: fn(&World<R>) -> Option<String>,
     /// The first violation.
     pub wrong: Option<String>,
@@ -41,7 +41,7 @@ impl<R: Rules> World<R> {
         }
     }
 
-    /// Quick settings, for short tests: stabilise every 30 ticks, a finger every 10.
+    /// Returns fast settings for short tests: stabilise every 30 ticks, a finger every 10.
     pub fn config(own: Peer, successors: usize) -> Config {
         Config { timeout_ticks: 8, ..Config::new(own, successors) }
     }
@@ -54,7 +54,7 @@ impl<R: Rules> World<R> {
         }
     }
 
-    /// A node joins through another.
+    /// Lets a node join through another.
     pub fn join(&mut self, own: Peer, successors: usize, through: NodeId) {
         let seed = self.random.next_u64();
         self.nodes.entry(own.node).or_insert_with(|| Chord::new(Self::config(own, successors), seed));
@@ -115,12 +115,12 @@ impl<R: Rules> World<R> {
         self.views().iter().filter(|view| view.phase == Phase::Member).map(|view| view.own).collect()
     }
 
-    /// The node that should be responsible for a key.
+    /// Returns the node that should be responsible for a key.
     pub fn owner(&self, key: Id) -> Option<Peer> {
         self.members().into_iter().min_by_key(|peer| key.distance(peer.id))
     }
 
-    /// Look up keys from all nodes. Returns how many were found, found at the correct node, and failed.
+    /// Looks up keys from all nodes. Returns how many were found, found at the correct node, and failed.
     pub fn ask_around(&mut self, lookups: u64, manner: Manner) -> (u64, u64, u64) {
         self.told.clear();
         let mut keys = BTreeMap::new();
