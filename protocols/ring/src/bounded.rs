@@ -2,26 +2,28 @@
 //!
 //! Source: Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded Loads" (SODA 2018).
 //!
-//! No node has more than `factor` times its fair share of the keys, rounded up: ⌈factor · m · w / Σw⌉ of m keys for a
-//! node of weight w. A key goes to the first node on its walk around the ring that has space.
+//! No node has more than `factor` times its fair share of the keys, rounded up: ⌈factor · m · w / Σw⌉ of m
+//! keys for a node of weight w. A key goes to the first node on its walk around the ring that has space.
 //!
 //! # Independent of history
 //!
-//! In the paper, the placement depends on the order in which keys arrive, so that equal sets may be placed differently.
-//! Here a full node keeps the keys that come first in a fixed order, and a displaced key continues on its walk, perhaps
-//! displacing another: Gale and Shapley's deferred acceptance, whose result does not depend on the order of proposals.
-//! So a directory is a function of its nodes and keys: any member can compute it, and an auditor can check it.
+//! In the paper, the placement depends on the order in which keys arrive, so that equal sets may be placed
+//! differently. Here a full node keeps the keys that come first in a fixed order, and a displaced key
+//! continues on its walk, perhaps displacing another: Gale and Shapley's deferred acceptance, whose result
+//! does not depend on the order of proposals. So a directory is a function of its nodes and keys: any member
+//! can compute it, and an auditor can check it.
 //!
 //! # Invariants
 //!
 //! 1. No node exceeds its capacity.
-//! 2. No key could be nearer the start of its walk: each node before its owner is full, with keys that come before
-//!    it in that node's order.
+//! 2. No key could be nearer the start of its walk: each node before its owner is full, with keys that come
+//!    before it in that node's order.
 //!
 //! # Caveats
 //!
-//! Each change computes the placement again: O(keys · log keys), some milliseconds for ten thousand keys. This suits
-//! directories of groups, not a load balancer's connections (for those: [`Ring::first_with_room`]).
+//! Each change computes the placement again: O(keys · log keys), some milliseconds for ten thousand keys.
+//! This suits directories of groups, not a load balancer's connections (for those:
+//! [`Ring::first_with_room`]).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -32,17 +34,18 @@ use crate::hash::mix;
 use crate::placement::{Key, Node, Placement, Refused};
 use crate::ring::Ring;
 
-/// The maximum load of a node, as a percentage of its fair share; above 100.
+/// The maximum load of a node, as a percentage of its fair share; at least 100.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Factor(u32);
 
 impl Factor {
-    /// A percentage of the fair share; at least 100, where all loads are equal except for rounding.
+    /// Creates a factor from a percentage of the fair share. It is raised to at least 100, where all loads
+    /// are equal except for rounding.
     pub fn percent(percent: u32) -> Self {
         Factor(percent.max(100))
     }
 
-    /// The capacity of a node with `weight` of `total`, for this many keys.
+    /// Returns the capacity of a node with `weight` of `total`, for this many keys.
     pub fn capacity(self, keys: usize, weight: u32, total: u64) -> usize {
         let share = self.0 as u128 * keys as u128 * u128::from(weight);
         share.div_ceil(100 * u128::from(total.max(1))) as usize
@@ -66,7 +69,7 @@ pub struct Bounded {
 }
 
 impl Bounded {
-    /// An empty directory on this ring.
+    /// Creates an empty directory on this ring.
     pub fn new(ring: Ring, factor: Factor) -> Self {
         Bounded { ring, factor, owners: BTreeMap::new() }
     }
@@ -75,17 +78,17 @@ impl Bounded {
         &self.ring
     }
 
-    /// The owner of a key; `None` if the key is not in the directory, or there are no nodes.
+    /// Returns the owner of a key; `None` if the key is not in the directory, or there are no nodes.
     pub fn owner(&self, key: Key) -> Option<NodeId> {
         self.owners.get(&key).copied().flatten()
     }
 
-    /// Every key and its owner.
+    /// Returns every key and its owner.
     pub fn owners(&self) -> impl Iterator<Item = (Key, Option<NodeId>)> {
         self.owners.iter().map(|(key, owner)| (*key, *owner))
     }
 
-    /// The present capacity of a node.
+    /// Returns the present capacity of a node.
     pub fn capacity(&self, node: NodeId) -> usize {
         let total = self.ring.nodes().iter().map(|node| u64::from(node.weight)).sum();
         let weight = self.ring.node(node).map_or(0, |node| node.weight);
@@ -96,7 +99,7 @@ impl Bounded {
         self.owners.values().filter(|owner| **owner == Some(node)).count()
     }
 
-    /// Add keys, and return all moves, including the new keys. Existing keys stay.
+    /// Adds keys, and returns all moves, including the new keys. Existing keys stay.
     pub fn insert(&mut self, keys: impl IntoIterator<Item = Key>) -> Vec<Move> {
         let mut next = self.owners.clone();
         keys.into_iter().for_each(|key| {
@@ -105,26 +108,26 @@ impl Bounded {
         self.settle(next.into_keys())
     }
 
-    /// Remove keys, and return all moves.
+    /// Removes keys, and returns all moves.
     pub fn forget(&mut self, keys: impl IntoIterator<Item = Key>) -> Vec<Move> {
         let gone: BTreeSet<Key> = keys.into_iter().collect();
         let left: Vec<Key> = self.owners.keys().copied().filter(|key| !gone.contains(key)).collect();
         self.settle(left.into_iter())
     }
 
-    /// Add a node, and return all moves.
+    /// Adds a node, and returns all moves.
     pub fn add(&mut self, node: Node) -> Result<Vec<Move>, Refused> {
         self.ring.add(node)?;
         Ok(self.settle(self.owners.clone().into_keys()))
     }
 
-    /// Remove a node, and return all moves.
+    /// Removes a node, and returns all moves.
     pub fn remove(&mut self, node: NodeId) -> Vec<Move> {
         self.ring.remove(node);
         self.settle(self.owners.clone().into_keys())
     }
 
-    /// Place these keys, and return the difference from before.
+    /// Places these keys, and returns the difference from before.
     fn settle(&mut self, keys: impl Iterator<Item = Key>) -> Vec<Move> {
         let keys: Vec<Key> = keys.collect();
         let placed = place(&self.ring, self.factor, &keys, |_, _| true);
@@ -146,12 +149,12 @@ impl Bounded {
 /// A node with its keys.
 struct Holder {
     capacity: usize,
-    /// Sorted by the node's own order; the last is displaced first.
+    /// The keys, sorted by the node's own order; the last is displaced first.
     held: BTreeSet<(u64, Key)>,
 }
 
-/// Deferred acceptance: keys propose to the nodes on their walks in turn; a full node keeps those that come first in
-/// its order. Keys that no node has taken are not in the result.
+/// Places keys by deferred acceptance: keys propose to the nodes on their walks in turn; a full node keeps
+/// those that come first in its order. Keys that no node has taken are not in the result.
 pub(crate) fn place(
     ring: &Ring,
     factor: Factor,
@@ -170,7 +173,8 @@ pub(crate) fn place(
         let mut asking = Some(*key);
         while let Some(key) = asking.take() {
             let met = refused.get(&key).copied().unwrap_or(0);
-            // The total capacity covers all keys. So if every node may hold every key, the walk ends only without nodes.
+            // The total capacity covers all keys. So if every node may hold every key, the walk ends only
+            // without nodes.
             let Some(node) = ring.walk(key).filter(|node| may_hold(key, node.id)).nth(met) else { break };
             let Some(holder) = holders.get_mut(&node.id) else { break };
             // Each node has its own order, so that no key is displaced everywhere.

@@ -1,12 +1,12 @@
 //! The hash function: XXH64.
 //!
-//! Source: Collet, "xxHash fast digest algorithm", the specification beside the reference implementation (revision
-//! 0.2.0, XXH64). It is public, unchanged since 2014, has test vectors, passes the usual statistical tests, and takes
-//! sixty lines. So it is implemented here, and not a dependency whose next version might return other values. It does
-//! not protect against chosen keys.
+//! Source: Collet, "xxHash fast digest algorithm", the specification beside the reference implementation
+//! (revision 0.2.0, XXH64). It is public, unchanged since 2014, has test vectors, passes the usual
+//! statistical tests, and takes sixty lines. So it is implemented here, and not a dependency whose next
+//! version might return other values. It does not protect against chosen keys.
 //!
-//! To combine a hash with another, [`mix`] (the finaliser of SplitMix64; Steele, Lea and Flood, OOPSLA 2014) is used: a
-//! bijection on 64 bits, far cheaper than hashing 16 bytes.
+//! To combine a hash with another, [`mix`] (the finaliser of SplitMix64; Steele, Lea and Flood, OOPSLA 2014)
+//! is used: a bijection on 64 bits, far cheaper than hashing 16 bytes.
 
 const P1: u64 = 0x9e37_79b1_85eb_ca87;
 const P2: u64 = 0xc2b2_ae3d_27d4_eb4f;
@@ -14,7 +14,7 @@ const P3: u64 = 0x1656_67b1_9e37_79f9;
 const P4: u64 = 0x85eb_ca77_c2b2_ae63;
 const P5: u64 = 0x27d4_eb2f_1656_67c5;
 
-/// XXH64 of these bytes.
+/// Returns the XXH64 hash of these bytes.
 pub fn xxh64(input: &[u8], seed: u64) -> u64 {
     let mut stripes = input.chunks_exact(32);
     let mut hash = if input.len() < 32 {
@@ -62,7 +62,7 @@ fn word64(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
-/// Mix 64 bits; a bijection.
+/// Mixes 64 bits; a bijection.
 pub fn mix(mut z: u64) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

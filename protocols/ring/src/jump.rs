@@ -2,14 +2,14 @@
 //!
 //! Source: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014), figure 1.
 //!
-//! Among n numbered buckets a key jumps from one to a later one, each time with the probability that keeps the next
-//! number of buckets balanced, until it would jump past the last. No table, no memory, perfect balance; but buckets are
-//! numbers, and only the last one can leave without moving other keys.
+//! Among n numbered buckets a key jumps from one to a later one, each time with the probability that keeps
+//! the next number of buckets balanced, until it would jump past the last. No table, no memory, perfect
+//! balance; but buckets are numbers, and only the last one can leave without moving other keys.
 //!
 //! # Nodes that leave
 //!
-//! Here a node that leaves is replaced, in its number, by the last one. So its keys move, and those of the last node:
-//! two shares instead of one. Nodes must join and leave in the same order on every member.
+//! Here a node that leaves is replaced, in its number, by the last one. So its keys move, and those of the
+//! last node: two shares instead of one. Nodes must join and leave in the same order on every member.
 
 use alloc::vec::Vec;
 
@@ -18,7 +18,7 @@ use quorate_protocol::NodeId;
 use crate::hash::mix;
 use crate::placement::{Key, Node, Placement, Refused};
 
-/// The bucket of a key among `0..buckets`; 0 if there are none.
+/// Returns the bucket of a key among `0..buckets`; 0 if there are none.
 pub fn jump(key: Key, buckets: u32) -> u32 {
     let mut state = key.0;
     let (mut bucket, mut next) = (0, 0u64);
@@ -37,7 +37,7 @@ pub struct Jump {
 }
 
 impl Jump {
-    /// Nodes numbered in this order.
+    /// Creates a placement whose nodes are numbered in this order.
     pub fn of(nodes: &[Node]) -> Result<Self, Refused> {
         let mut all = Jump::default();
         nodes.iter().try_for_each(|node| all.add(*node))?;

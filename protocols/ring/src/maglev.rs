@@ -1,18 +1,18 @@
 //! Maglev hashing.
 //!
-//! Source: Eisenbud and others, "Maglev: A Fast and Reliable Software Network Load Balancer" (NSDI 2016), §3.4 and
-//! its pseudocode 1.
+//! Source: Eisenbud and others, "Maglev: A Fast and Reliable Software Network Load Balancer" (NSDI 2016),
+//! §3.4 and its pseudocode 1.
 //!
-//! Each node has its own order of preference for the entries of a table (a permutation given by an offset and a skip).
-//! The nodes take turns, each taking its first free entry, until the table is full. A lookup reads one entry. The
-//! shares are equal to within one entry. In return, when a node leaves, some entries also move between the other nodes
-//! (the paper's §5.3), which never happens with rendezvous and the ring.
+//! Each node has its own order of preference for the entries of a table (a permutation given by an offset and
+//! a skip). The nodes take turns, each taking its first free entry, until the table is full. A lookup reads
+//! one entry. The shares are equal to within one entry. In return, when a node leaves, some entries also move
+//! between the other nodes (the paper's §5.3), which never happens with rendezvous and the ring.
 //!
 //! # Weights
 //!
 //! The paper has none. Here a node takes a turn in a round for every whole unit of `weight / heaviest` it has
-//! accumulated, so that the heaviest takes one in each round. With different weights, shares are proportional to within
-//! about an entry.
+//! accumulated, so that the heaviest takes one in each round. With different weights, shares are proportional
+//! to within about an entry.
 
 use alloc::vec::Vec;
 
@@ -24,7 +24,7 @@ use crate::placement::{Key, Node, Placement, Refused};
 /// The table size in the paper's experiments.
 const ENTRIES: u32 = 65_537;
 
-/// A free entry.
+/// Marks a free entry.
 const FREE: u32 = u32::MAX;
 
 /// Seeds of the two hashes that make a permutation.
@@ -40,12 +40,13 @@ pub struct Maglev {
 }
 
 impl Maglev {
-    /// With a table of 65,537 entries.
+    /// Creates a placement with a table of 65,537 entries.
     pub fn of(nodes: &[Node]) -> Result<Self, Refused> {
         Self::sized(ENTRIES, nodes)
     }
 
-    /// With a table of this size, a prime. The paper recommends a hundred times the number of nodes.
+    /// Creates a placement with a table of this size, which must be a prime. The paper recommends a hundred
+    /// times the number of nodes.
     pub fn sized(size: u32, nodes: &[Node]) -> Result<Self, Refused> {
         let divides = |n: &u64| u64::from(size).is_multiple_of(*n);
         if size < 3 || (2..).take_while(|n| n * n <= u64::from(size)).any(|n| divides(&n)) {
@@ -64,7 +65,7 @@ impl Maglev {
         Ok(maglev)
     }
 
-    /// The table: for each entry, the index of a node in [`Placement::nodes`].
+    /// Returns the table: for each entry, the index of a node in [`Placement::nodes`].
     pub fn table(&self) -> &[u32] {
         &self.table
     }
@@ -79,7 +80,8 @@ impl Maglev {
     }
 }
 
-/// A table of `size` entries, a prime, for nodes with these offsets, skips and weights; empty if no node has a weight.
+/// Returns a table of `size` entries, a prime, for nodes with these offsets, skips and weights; empty if no
+/// node has a weight.
 pub fn fill(size: u32, nodes: &[(u32, u32, u32)]) -> Vec<u32> {
     let heaviest = nodes.iter().map(|(_, _, weight)| *weight).max().unwrap_or(0);
     if heaviest == 0 {
@@ -136,13 +138,14 @@ impl Placement for Maglev {
     }
 
     fn owner(&self, key: Key) -> Option<NodeId> {
-        // The remainder by multiplication: entry k covers the k-th part of all hashes.
+        // Reduce the hash by multiplication instead of a remainder: entry k covers the k-th part of all
+        // hashes.
         let at = (u128::from(key.0) * self.table.len() as u128) >> 64;
         self.table.get(at as usize).map(|number| self.nodes[*number as usize].id)
     }
 
-    /// The owner, then the owners of the entries for the key hashed repeatedly; nodes not found after many tries follow
-    /// by id.
+    /// Returns the owner, then the owners of the entries for the key hashed repeatedly; nodes not found after
+    /// many tries follow by id.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node> {
         let mut seen = alloc::vec![false; self.nodes.len()];
         let mut tries = 32 * self.nodes.len();

@@ -2,10 +2,11 @@
 //!
 //! # Preference lists
 //!
-//! "The list of nodes that is responsible for storing a particular key is called the preference list" (Dynamo, §4.6).
-//! Each method defines a *walk* for a key: all nodes, each once, the owner first. A preference list takes nodes from
-//! the walk, but a node whose zone is already in the list waits until every other zone has had its turn. So copies
-//! share a zone only if there are fewer zones than copies, and the first in the list is always the owner.
+//! "The list of nodes that is responsible for storing a particular key is called the preference list"
+//! (Dynamo, §4.6). Each method defines a *walk* for a key: all nodes, each once, the owner first. A
+//! preference list takes nodes from the walk, but a node whose zone is already in the list waits until every
+//! other zone has had its turn. So copies share a zone only if there are fewer zones than copies, and the
+//! first in the list is always the owner.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -19,7 +20,7 @@ use crate::hash::xxh64;
 pub struct Key(pub u64);
 
 impl Key {
-    /// The hash of these bytes.
+    /// Returns the hash of these bytes.
     pub fn of(bytes: &[u8]) -> Self {
         Key(xxh64(bytes, 0))
     }
@@ -32,13 +33,13 @@ pub struct Zone(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: NodeId,
-    /// Its share relative to the others. 0: it owns no keys and is in no list.
+    /// The node's share relative to the others. 0: it owns no keys and is in no list.
     pub weight: u32,
     pub zone: Zone,
 }
 
 impl Node {
-    /// A node of weight 1 in zone 0.
+    /// Returns a node of weight 1 in zone 0.
     pub fn new(id: u64) -> Self {
         Node { id: NodeId(id), weight: 1, zone: Zone(0) }
     }
@@ -84,27 +85,27 @@ impl core::error::Error for Refused {}
 
 /// A method of placing keys on nodes.
 pub trait Placement {
-    /// The name in tables.
+    /// The method's name in tables.
     const NAME: &'static str;
 
-    /// Returns true if it supports weights other than 1.
+    /// True if the method supports weights other than 1.
     const WEIGHTED: bool;
 
-    /// All nodes, including those of weight 0.
+    /// Returns all nodes, including those of weight 0.
     fn nodes(&self) -> &[Node];
 
     fn add(&mut self, node: Node) -> Result<(), Refused>;
 
-    /// Remove a node. Returns false if it was not there.
+    /// Removes a node. Returns false if it was not there.
     fn remove(&mut self, id: NodeId) -> bool;
 
-    /// The node responsible for a key; `None` if there are no nodes.
+    /// Returns the node responsible for a key; `None` if there are no nodes.
     fn owner(&self, key: Key) -> Option<NodeId>;
 
-    /// All nodes with a weight, each once, in this key's order of preference; the owner first.
+    /// Returns all nodes with a weight, each once, in this key's order of preference; the owner first.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node>;
 
-    /// The first `count` nodes for a key, spread over zones; fewer only if there are fewer.
+    /// Returns the first `count` nodes for a key, spread over zones; fewer only if there are fewer.
     fn preference(&self, key: Key, count: usize) -> Vec<NodeId> {
         let zones: BTreeSet<Zone> =
             self.nodes().iter().filter(|node| node.weight > 0).map(|node| node.zone).collect();
@@ -112,7 +113,7 @@ pub trait Placement {
     }
 }
 
-/// Take `count` nodes from a walk over nodes in this many zones.
+/// Takes `count` nodes from a walk over nodes in this many zones.
 fn spread(walk: impl Iterator<Item = Node>, zones: usize, count: usize) -> Vec<NodeId> {
     let mut chosen = Vec::with_capacity(count.min(64));
     let mut seen = BTreeSet::new();

@@ -1,18 +1,19 @@
 //! Rendezvous hashing, or highest random weight.
 //!
-//! Source: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (IEEE/ACM Transactions on
-//! Networking, 1998); the weights by logarithms as in Schindelhauer and Schomaker, "Weighted Distributed Hash
-//! Tables" (SPAA 2005).
+//! Source: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (IEEE/ACM Transactions
+//! on Networking, 1998); the weights by logarithms as in Schindelhauer and Schomaker, "Weighted Distributed
+//! Hash Tables" (SPAA 2005).
 //!
-//! Every node has a score for every key, a hash of both; the highest wins. So the keys of a node that leaves spread
-//! evenly over the others, and no other key moves. The price is that every lookup computes the scores of all nodes.
+//! Every node has a score for every key, a hash of both; the highest wins. So the keys of a node that leaves
+//! spread evenly over the others, and no other key moves. The price is that every lookup computes the scores
+//! of all nodes.
 //!
 //! # Weights
 //!
-//! With u = score / 2^64, the node with the least -ln(u)/w wins. These are exponential variables of rate w, and each is
-//! the least with probability w / Σw. If all weights are equal, the greatest u wins, and no logarithm is needed. The
-//! logarithm is computed from additions, multiplications and a division in a fixed order: platform implementations
-//! differ in the last bit, and two members must not.
+//! With u = score / 2^64, the node with the least -ln(u)/w wins. These are exponential variables of rate w,
+//! and each is the least with probability w / Σw. If all weights are equal, the greatest u wins, and no
+//! logarithm is needed. The logarithm is computed from additions, multiplications and a division in a fixed
+//! order: platform implementations differ in the last bit, and two members must not.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -28,7 +29,7 @@ pub struct Rendezvous {
     nodes: Vec<Node>,
     /// XXH64 of each node's id.
     hashes: Vec<u64>,
-    /// The common weight, if all are equal.
+    /// All nodes have the same weight.
     even: bool,
 }
 
@@ -43,7 +44,7 @@ impl Rendezvous {
         self.even = self.nodes.windows(2).all(|pair| pair[0].weight == pair[1].weight);
     }
 
-    /// The nodes with a weight, each with its score.
+    /// Returns the nodes with a weight, each with its score.
     fn scores(&self, key: Key) -> impl Iterator<Item = Score> {
         self.nodes.iter().zip(&self.hashes).filter(|(node, _)| node.weight > 0).map(move |(node, hash)| {
             let raw = mix(key.0 ^ hash);
@@ -71,17 +72,17 @@ impl Score {
     }
 }
 
-/// -ln(u) for u = (raw + ½) / 2^64, of which 53 bits are used.
+/// Returns -ln(u) for u = (raw + ½) / 2^64, of which 53 bits are used.
 fn waiting(raw: u64) -> f64 {
-    // In (0, 1): an odd multiple of 2^-54.
+    // An odd multiple of 2^-54, rounded to an `f64` in (0, 1].
     let uniform = ((raw >> 11) as f64 + 0.5) * (1.0 / 9_007_199_254_740_992.0);
     -ln(uniform)
 }
 
-/// The natural logarithm of a positive normal number, within a few units of the last place.
+/// Returns the natural logarithm of a positive normal number, within a few units of the last place.
 ///
-/// x = m · 2^e with m in √½..√2; ln m = 2 artanh(s) with s = (m-1)/(m+1), |s| < 0.172, so the eleventh term of
-/// artanh's series is below 2^-56 of the first.
+/// x = m · 2^e with m in √½..√2; ln m = 2 artanh(s) with s = (m-1)/(m+1), |s| < 0.172, so the eleventh term
+/// of artanh's series is below 2^-56 of the first.
 fn ln(x: f64) -> f64 {
     const MANTISSA: u64 = (1 << 52) - 1;
     let bits = x.to_bits();

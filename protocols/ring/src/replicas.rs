@@ -1,9 +1,9 @@
-//! The replicas of many groups on the nodes of a cluster, and who leads them.
+//! The replicas of many groups on the nodes of a cluster, and the choice of their leaders.
 //!
-//! Consistent hashing with bounded loads (see [`Bounded`](crate::Bounded)) for several nodes at a time: the replicas of a group
-//! are on the first nodes of its walk that have room, in different zones where there are enough. A replica that exists is data,
-//! so it stays where it is unless its node is to have none, or more than the bound. So this depends on history, and few replicas
-//! move.
+//! Consistent hashing with bounded loads (see [`Bounded`](crate::Bounded)) for several nodes at a time: the
+//! replicas of a group are on the first nodes of its walk that have room, in different zones where there are
+//! enough. An existing replica holds data, so it stays where it is unless its node should have no replicas,
+//! or exceeds the bound. So the placement depends on history, and few replicas move.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -19,26 +19,29 @@ use crate::ring::Ring;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub key: Key,
-    /// How many replicas it should have; fewer where there are fewer nodes.
+    /// How many replicas the group should have; fewer where there are fewer nodes.
     pub wanted: usize,
     pub replicas: Vec<NodeId>,
 }
 
-/// Move as few replicas as possible, so that every group has as many as it should, none is on a node without weight, and no node
-/// has more than `factor` times its share. Without any node with a weight, nothing changes.
+/// Moves as few replicas as possible, so that every group has as many as it should, none is on a node without
+/// weight, and no node has more than `factor` times its share. Without any node with a weight, nothing
+/// changes.
 pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
     bound(ring, groups, |replicas, weight, total| factor.capacity(replicas, weight, total));
 }
 
-/// [`rebalance`] so that each node has its share, rounded up or down, as far as zones allow. An upper bound alone leaves a node that
-/// joins only what the others have above it, which with few groups is much less than its share.
+/// Runs [`rebalance`] so that each node has its share, rounded up or down, as far as zones allow. With an
+/// upper bound alone, a joining node would get only the replicas that the others have above the bound, which
+/// with few groups is much less than its share.
 pub fn equalize(ring: &Ring, groups: &mut [Group]) {
     rebalance(ring, Factor::percent(100), groups);
-    // Those above the share, rounded down, give only to those below it.
+    // Nodes above their share, rounded down, give replicas only to nodes below it.
     bound(ring, groups, |replicas, weight, total| (replicas as u64 * u64::from(weight) / total) as usize);
 }
 
-/// `capacity`: of a node, given the number of all replicas, its weight, and the sum of all weights.
+/// Moves replicas to keep the nodes within their capacities. `capacity` computes a node's from the number of
+/// all replicas, its weight, and the sum of all weights.
 fn bound(ring: &Ring, groups: &mut [Group], capacity: impl Fn(usize, u32, u64) -> usize) {
     let nodes: BTreeMap<NodeId, Node> =
         ring.nodes().iter().filter(|node| node.weight > 0).map(|node| (node.id, *node)).collect();
@@ -80,15 +83,15 @@ impl Balance<'_> {
         self.room.get(&node).copied().unwrap_or(0)
     }
 
-    /// How many of these are in a node's zone.
+    /// Returns how many of these replicas are in the zone of `node`.
     fn neighbours(&self, node: NodeId, replicas: &[NodeId]) -> usize {
         let zone = |node: &NodeId| self.nodes.get(node).map(|node| node.zone);
         let own: Option<Zone> = zone(&node);
         replicas.iter().filter(|other| zone(other) == own).count()
     }
 
-    /// Where a group should have another replica: in a zone with as few as possible, on a node with room if there is one, and
-    /// of these the first on its walk.
+    /// Chooses the node for a group's next replica: in a zone with as few of its replicas as possible, with
+    /// room if there is such a node, and of these the first on the group's walk.
     fn choose(&self, key: Key, replicas: &[NodeId]) -> Option<NodeId> {
         let others = self.ring.walk(key).map(|node| node.id).filter(|node| !replicas.contains(node));
         others.min_by_key(|node| {
@@ -113,7 +116,7 @@ impl Balance<'_> {
         group.replicas.sort_unstable();
     }
 
-    /// Move replicas away from nodes that have too many, without putting more into one zone.
+    /// Moves replicas away from nodes that have too many, without putting more into one zone.
     fn relieve(&mut self, groups: &mut [Group]) {
         let full: Vec<NodeId> =
             self.room.iter().filter(|(_, room)| **room < 0).map(|(node, _)| *node).collect();
@@ -145,8 +148,9 @@ impl Balance<'_> {
     }
 }
 
-/// Which replica leads each group, so that no node leads more than `factor` times its share, where that is possible. Groups
-/// without replicas on the ring are not in the result. Independent of history.
+/// Chooses the replica that leads each group, so that no node leads more than `factor` times its share, where
+/// that is possible. Groups without replicas on the ring are not in the result. The result is independent of
+/// history.
 pub fn leaders(ring: &Ring, factor: Factor, groups: &[Group]) -> BTreeMap<Key, NodeId> {
     let replicas: BTreeMap<Key, BTreeSet<NodeId>> =
         groups.iter().map(|group| (group.key, group.replicas.iter().copied().collect())).collect();
@@ -160,7 +164,7 @@ pub fn leaders(ring: &Ring, factor: Factor, groups: &[Group]) -> BTreeMap<Key, N
         if leaders.contains_key(&key) {
             continue;
         }
-        // All of its replicas lead as many as they may.
+        // All nodes of this group already lead as many groups as they may.
         let candidates = ring.walk(key).map(|node| node.id).filter(|node| may_lead(key, *node));
         if let Some(node) = candidates.min_by_key(|node| loads.get(node).copied().unwrap_or(0)) {
             *loads.entry(node).or_default() += 1;

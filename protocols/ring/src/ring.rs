@@ -3,20 +3,20 @@
 //! Source: Karger and others (STOC 1997), §4; virtual nodes as in Stoica and others (SIGCOMM 2001), §6.1, and
 //! Dynamo (SOSP 2007), §6.2.
 //!
-//! Each node has tokens on a circle of 2^64 positions: its weight times the number of virtual nodes. A key belongs to
-//! the node of the first token at or after its hash. A node that joins takes its keys from the nodes after its tokens,
-//! and no other key moves; a node that leaves returns them.
+//! Each node has tokens on a circle of 2^64 positions: its weight times the number of virtual nodes. A key
+//! belongs to the node of the first token at or after its hash. A node that joins takes its keys from the
+//! nodes after its tokens, and no other key moves; a node that leaves returns them.
 //!
 //! # Balance
 //!
-//! With V tokens a node's share varies by about 1/√V of the mean: at V = 1 some node of a hundred has five times its
-//! share, at V = 100 a fifth more. `bounded` handles the remaining imbalance.
+//! With V tokens a node's share varies by about 1/√V of the mean: at V = 1 some node of a hundred has five
+//! times its share, at V = 100 a fifth more. `bounded` handles the remaining imbalance.
 //!
 //! # Lookup
 //!
-//! Tokens are sorted, and evenly spread, since they are hashes. So a table by their uppermost bits, with as many
-//! entries as tokens, gives the start of the search: one or two comparisons instead of a binary search's seventeen
-//! misses.
+//! Tokens are sorted, and evenly spread, since they are hashes. So a table by their uppermost bits, with as
+//! many entries as tokens, gives the start of the search: one or two comparisons instead of a binary search's
+//! seventeen misses.
 
 use alloc::vec::Vec;
 
@@ -25,7 +25,7 @@ use quorate_protocol::NodeId;
 use crate::hash::xxh64;
 use crate::placement::{Key, Node, Placement, Refused};
 
-/// The position of a node's n-th token: XXH64 of both, little-endian, with seed 0.
+/// Returns the position of a node's n-th token: XXH64 of both, little-endian, with seed 0.
 pub fn token(node: NodeId, n: u32) -> u64 {
     let mut bytes = [0; 12];
     bytes[..8].copy_from_slice(&node.0.to_le_bytes());
@@ -35,8 +35,8 @@ pub fn token(node: NodeId, n: u32) -> u64 {
 
 /// A ring of nodes.
 ///
-/// Invariants: `tokens` is sorted by place, then node; `starts[b]` is the first token whose uppermost bits are `b`
-/// or more.
+/// Invariants: `tokens` is sorted by place, then node; `starts[b]` is the first token whose uppermost bits
+/// are `b` or more.
 #[derive(Clone, Debug)]
 pub struct Ring {
     virtual_nodes: u32,
@@ -47,7 +47,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// An empty ring with this many tokens for a node of weight 1, at least one.
+    /// Creates an empty ring with this many tokens for a node of weight 1, at least one.
     pub fn new(virtual_nodes: u32) -> Self {
         let virtual_nodes = virtual_nodes.max(1);
         let mut ring =
@@ -66,7 +66,7 @@ impl Ring {
         Ok(ring)
     }
 
-    /// The tokens in order, with their nodes.
+    /// Returns the tokens in order, with their nodes.
     pub fn tokens(&self) -> &[(u64, NodeId)] {
         &self.tokens
     }
@@ -75,12 +75,13 @@ impl Ring {
         self.nodes.binary_search_by_key(&id, |node| node.id).ok().map(|at| self.nodes[at])
     }
 
-    /// The first node on a key's walk with space: bounded loads for a caller that knows the current loads.
+    /// Returns the first node on a key's walk that has room. This gives bounded loads to a caller that knows
+    /// the current loads.
     pub fn first_with_room(&self, key: Key, room: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         self.walk(key).map(|node| node.id).find(|id| room(*id))
     }
 
-    /// Add a node's tokens, unsorted.
+    /// Adds a node's tokens, unsorted.
     fn enter(&mut self, node: Node) -> Result<(), Refused> {
         let Err(at) = self.nodes.binary_search_by_key(&node.id, |node| node.id) else {
             return Err(Refused::Known(node.id));
@@ -93,7 +94,7 @@ impl Ring {
         Ok(())
     }
 
-    /// Rebuild the table by uppermost bits.
+    /// Rebuilds the table by uppermost bits.
     fn index(&mut self) {
         let bits = self.tokens.len().next_power_of_two().trailing_zeros().max(1);
         self.shift = 64 - bits;
@@ -107,7 +108,7 @@ impl Ring {
         self.starts.resize(1 << bits, self.tokens.len() as u32);
     }
 
-    /// The first token at or after a position; the number of tokens if there is none.
+    /// Returns the first token at or after a position; the number of tokens if there is none.
     fn seek(&self, place: u64) -> usize {
         let mut at = self.starts[(place >> self.shift) as usize] as usize;
         while self.tokens.get(at).is_some_and(|(token, _)| *token < place) {
@@ -127,7 +128,7 @@ impl Placement for Ring {
 
     fn add(&mut self, node: Node) -> Result<(), Refused> {
         self.enter(node)?;
-        // Nearly sorted: the stable sort merges the two runs.
+        // The tokens are nearly sorted: the stable sort merges the two runs.
         let old = self.tokens.len() - (node.weight * self.virtual_nodes) as usize;
         self.tokens[old..].sort_unstable();
         self.tokens.sort();

@@ -1,9 +1,10 @@
-//! How evenly keys fall, against the reference: a hundred nodes, a million keys, measured once elsewhere.
+//! How evenly keys are distributed, compared with a reference: a hundred nodes, a million keys, measured once
+//! elsewhere.
 //!
-//! The reference is one draw of each method's distribution. So it is compared with several draws of ours: it must be
-//! within four of *their* standard deviations of their mean, a fifth of a hundredth being granted for its rounding.
-//! And our mean must be what theory says: a deviation of √(1/V + n/m) for a ring of V virtual nodes, √(n/m) for what
-//! has no imbalance of its own but the sample's.
+//! The reference is one draw of each method's distribution. So it is compared with several draws of ours: it
+//! must be within four of *their* standard deviations of their mean, plus 0.002 for its rounding. And our
+//! mean must be what theory says: a deviation of √(1/V + n/m) for a ring of V virtual nodes, √(n/m) for a
+//! method whose only imbalance is that of the sample.
 
 use crate::common::{keys, loads, moments, nodes, spread};
 use quorate_protocol::NodeId;
@@ -12,14 +13,14 @@ use quorate_ring::{Jump, Maglev, Node, Placement, Rendezvous, Ring};
 const NODES: u64 = 100;
 const KEYS: u64 = 1_000_000;
 
-/// Draws: each set of nodes has other ids, so other hashes.
+/// The number of draws. Each set of nodes has different ids, and so different hashes.
 const DRAWS: u64 = 8;
 
 fn draw(number: u64) -> Vec<Node> {
     nodes((1..=NODES).map(|n| number * 1_000 + n))
 }
 
-/// Compares `DRAWS` draws with the reference (deviation, maximum) and with theory (deviation).
+/// Compares `draws` draws with the reference (deviation, maximum) and with theory (deviation).
 fn compare<P: Placement>(
     make: impl Fn(&[Node]) -> P,
     reference: (f64, Option<f64>),
@@ -32,7 +33,8 @@ fn compare<P: Placement>(
     let (deviation, error) = of(|drawn| drawn.0);
     println!("{}: sd/mean {deviation:.4} ± {error:.4}, max/mean {:.2}", P::NAME, of(|drawn| drawn.1).0);
     assert!((deviation - reference.0).abs() < 4.0 * error + 0.002, "{deviation} ± {error}, {reference:?}");
-    // The deviation of a mean of `draws`, with room for what few draws misjudge of their own error.
+    // The tolerance is that of a mean of `draws` samples, widened because few draws estimate their own error
+    // badly.
     assert!((deviation - theory).abs() < 6.0 * error / (draws as f64).sqrt() + 0.001, "{deviation} {theory}");
     if let Some(reference) = reference.1 {
         let (highest, error) = of(|drawn| drawn.1);
@@ -54,7 +56,7 @@ fn the_ring_is_as_even_as_predicted() {
 #[test]
 fn rendezvous_and_jump_are_as_even_as_the_sample() {
     compare(|nodes| Rendezvous::of(nodes).unwrap(), (0.009, Some(1.03)), theory(f64::INFINITY), 4);
-    // Jump knows only numbers: one draw is like another.
+    // Jump uses only the nodes' numbers, so all draws are equal.
     let (deviation, _) = spread(&loads(&Jump::of(&draw(0)).unwrap(), KEYS));
     let error = theory(f64::INFINITY) / (2.0 * NODES as f64).sqrt();
     assert!((deviation - 0.010).abs() < 4.0 * error, "{deviation}");

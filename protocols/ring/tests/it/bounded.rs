@@ -1,4 +1,5 @@
-//! Bounded loads: never exceeded, independent of history, and each key as near its beginning as may be.
+//! Bounded loads: never exceeded, independent of history, and each key as near the start of its walk as
+//! possible.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use proptest::prelude::*;
 use quorate_protocol::NodeId;
 use quorate_ring::{Bounded, Factor, Key, Move, Node, Placement, Ring};
 
-/// Every invariant of a directory.
+/// Checks every invariant of a directory.
 fn check(directory: &Bounded) {
     let ring = directory.ring();
     let loads: BTreeMap<NodeId, usize> =
@@ -27,7 +28,7 @@ fn check(directory: &Bounded) {
     }
 }
 
-/// Carries moves out over a map, and fails if they do not fit.
+/// Applies moves to a map of owners, and fails if they do not match it.
 fn carry_out(moves: &[Move], owners: &mut BTreeMap<Key, NodeId>) {
     for Move { key, from, to } in moves {
         assert_eq!(owners.remove(key), *from);
@@ -71,7 +72,7 @@ fn a_node_that_joins_moves_about_its_share() {
     directory.insert(keys(2_000));
     let moves = directory.add(Node::new(21)).unwrap();
     check(&directory);
-    // A twenty-first of the keys, and what the smaller capacities displace.
+    // The new node takes 1/21 of the keys, and the smaller capacities displace some more.
     assert!(moves.len() < 4 * 2_000 / 21, "{} moves", moves.len());
 }
 
@@ -126,7 +127,7 @@ proptest! {
         }
         let owned = |(key, owner): (Key, Option<NodeId>)| owner.map(|owner| (key, owner));
         prop_assert_eq!(&followed, &directory.owners().filter_map(owned).collect());
-        // The same at once.
+        // Building the directory in one step gives the same owners.
         let mut whole = Bounded::new(directory.ring().clone(), Factor::percent(percent));
         whole.insert(directory.owners().map(|(key, _)| key));
         prop_assert!(whole.owners().eq(directory.owners()));

@@ -8,7 +8,7 @@ use quorate_ring::{Node, Placement, Rendezvous, Ring, fill, jump, mix, token, xx
 
 #[test]
 fn the_hash_is_xxh64() {
-    // The specification's own: no bytes, and seed 0.
+    // The specification's test vector: no bytes, and seed 0.
     assert_eq!(xxh64(b"", 0), 0xef46_db37_51d8_e999);
     let bytes: Vec<u8> = (0..600u32).map(|n| mix(u64::from(n)) as u8).collect();
     for len in 0..bytes.len() {
@@ -27,7 +27,7 @@ fn jump_agrees_with_another_implementation() {
     }
 }
 
-/// A hasher for values that bring their hash along.
+/// A hasher for values that are their own hash.
 #[derive(Clone, Default)]
 struct AsIs(u64);
 
@@ -71,7 +71,7 @@ fn the_ring_agrees_with_another_implementation() {
     }
 }
 
-/// Our scores, for their nodes.
+/// Gives the other implementation this crate's scores for its nodes.
 struct OurScores;
 
 impl rendezvous_hash::NodeHasher<u64> for OurScores {
@@ -117,11 +117,11 @@ fn weighted_rendezvous_agrees_with_another_implementation() {
 fn the_table_is_the_papers() {
     // Maglev, table 1: offsets and skips (3, 4), (0, 2), (3, 1) in a table of seven.
     assert_eq!(fill(7, &[(3, 4, 1), (0, 2, 1), (3, 1, 1)]), [1, 0, 1, 0, 2, 2, 0]);
-    // The same without the second.
+    // The same table without the second node.
     assert_eq!(fill(7, &[(3, 4, 1), (3, 1, 1)]), [0, 0, 0, 0, 1, 1, 1]);
 }
 
-/// The hash function of that implementation: the standard library's, of a seed and the value.
+/// Hashes as the other implementation does: a seed and the value, with the standard library's hasher.
 fn seeded(seed: u32, value: &impl Hash) -> u64 {
     let mut hasher = std::collections::hash_map::DefaultHasher::new();
     hasher.write_u32(seed);

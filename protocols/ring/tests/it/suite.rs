@@ -8,20 +8,21 @@ use proptest::prelude::*;
 use quorate_protocol::NodeId;
 use quorate_ring::{Jump, Key, Maglev, Node, Placement, Refused, Rendezvous, Ring, Zone};
 
-/// Keys enough for shares of a tenth to be known to within a hundredth.
+/// Enough keys to measure a share of 0.1 to within 0.01.
 const KEYS: u64 = 100_000;
 
-/// Four standard deviations of how often an event of this probability happens in `KEYS` trials, as a share.
+/// Returns four standard deviations of how often an event of this probability happens in `KEYS` trials, as a
+/// share.
 fn error(p: f64) -> f64 {
     4.0 * (p * (1.0 - p) / KEYS as f64).sqrt()
 }
 
-/// The owners of the first keys.
+/// Returns the owners of the first keys.
 fn owners(placement: &impl Placement) -> Vec<NodeId> {
     keys(KEYS).map(|key| placement.owner(key).unwrap()).collect()
 }
 
-/// A node joins: of all keys, what share the newcomer took, and what share moved between the others.
+/// Adds a node. Returns the share of all keys that it took, and the share that moved between the other nodes.
 fn joined<P: Placement>(mut placement: P, node: Node) -> (f64, f64) {
     let before = owners(&placement);
     placement.add(node).unwrap();
@@ -32,7 +33,8 @@ fn joined<P: Placement>(mut placement: P, node: Node) -> (f64, f64) {
     (f64::from(taken) / KEYS as f64, f64::from(others) / KEYS as f64)
 }
 
-/// A node leaves: what share it had, and what share moved between the others.
+/// Removes a node. Returns the share of all keys that it had, and the share that moved between the other
+/// nodes.
 fn left<P: Placement>(mut placement: P, node: NodeId) -> (f64, f64) {
     let before = owners(&placement);
     assert!(placement.remove(node));
@@ -43,7 +45,7 @@ fn left<P: Placement>(mut placement: P, node: NodeId) -> (f64, f64) {
     (had / KEYS as f64, others / KEYS as f64)
 }
 
-/// The guarantees of every method for small sets of nodes.
+/// Checks the guarantees of every method for small sets of nodes.
 fn promises<P: Placement>(make: impl Fn(&[Node]) -> P) {
     let mut none = make(&[]);
     assert_eq!((none.owner(Key(7)), none.walk(Key(7)).count()), (None, 0));
@@ -61,7 +63,7 @@ fn promises<P: Placement>(make: impl Fn(&[Node]) -> P) {
     }
 }
 
-/// The invariants of a key's preference lists.
+/// Checks the invariants of a key's preference lists.
 fn preferences(placement: &impl Placement, key: Key) {
     let zone_of: BTreeMap<NodeId, Zone> = placement.nodes().iter().map(|node| (node.id, node.zone)).collect();
     let walk: Vec<NodeId> = placement.walk(key).map(|node| node.id).collect();
@@ -70,7 +72,8 @@ fn preferences(placement: &impl Placement, key: Key) {
         assert_eq!(list.len(), count.min(walk.len()));
         assert_eq!(list.first(), walk.first().filter(|_| count > 0), "the owner is first");
         assert_eq!(list.iter().collect::<BTreeSet<_>>().len(), list.len(), "each once");
-        // A naive twin: always the first on the walk of those in the zones that have been chosen least.
+        // A naive model: always take the first node on the walk among those whose zones have been chosen
+        // least.
         let (mut twin, mut left) = (Vec::new(), walk.clone());
         while twin.len() < list.len() {
             let chosen = |node: &NodeId| twin.iter().filter(|other| zone_of[other] == zone_of[node]).count();
@@ -79,7 +82,7 @@ fn preferences(placement: &impl Placement, key: Key) {
             let node = left.remove(at);
             twin.push(node);
         }
-        // Within a round the twin goes round by the walk, as the list does.
+        // Within a round the model follows the order of the walk, as the list does.
         assert_eq!(list, twin);
     }
 }
@@ -121,14 +124,15 @@ fn a_departure_moves_only_the_nodes_share() {
     let (had, others) = left(Jump::of(&ten).unwrap(), NodeId(10));
     assert!((had - share).abs() < error(share) && others == 0.0, "the last one leaves Jump like any other");
     let (_, others) = left(Jump::of(&ten).unwrap(), NodeId(4));
-    // Else the last one's keys move too, but for the ninth of them that fall on its new number.
+    // If another node leaves, the last node's keys move too, except the ninth of them that fall on its new
+    // number.
     let moved = share * 8.0 / 9.0;
     assert!((others - moved).abs() < error(moved), "{others}");
     let (_, others) = left(Maglev::of(&ten).unwrap(), NodeId(4));
     assert!(others > 0.0 && others < 0.02, "{others}");
 }
 
-/// The part of the circle that is a node's.
+/// Returns the part of the circle that a node owns.
 fn arc(ring: &Ring, node: NodeId) -> f64 {
     let tokens = ring.tokens();
     let mine = (0..tokens.len()).filter(|at| tokens[*at].1 == node);
@@ -182,7 +186,7 @@ fn weight_zero_owns_no_keys() {
 
 #[test]
 fn a_changed_weight_moves_the_fewest_keys() {
-    // All weights equal, no logarithm is taken; a node of another weight joins, and one is.
+    // With equal weights no logarithm is taken. Once a node of another weight joins, it is.
     let (taken, others) = joined(Rendezvous::of(&nodes(1..=10)).unwrap(), Node::new(77).weighing(5));
     assert!((taken - 5.0 / 15.0).abs() < error(5.0 / 15.0), "{taken}");
     assert_eq!(others, 0.0);
