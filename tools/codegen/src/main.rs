@@ -1,13 +1,13 @@
 //! Generates the Rust of etcd's protobuf files: `cargo xtask codegen`.
 //!
-//! The generated code is committed, so that building the workspace needs no generator: `store/api` has no build script.
-//! `protox` parses the `.proto` files in Rust (no `protoc`), `prost` writes the messages, and [`services`] the
-//! methods. Every `bytes` field becomes [`Bytes`](https://docs.rs/bytes), which shares the buffer a message arrived
-//! in instead of copying keys and values out of it. The files' descriptors are written beside them, for the JSON gateway and
-//! for gRPC reflection.
+//! The generated code is committed, so that building the workspace needs no generator: `store/api` has no
+//! build script. `protox` parses the `.proto` files in Rust (no `protoc`), `prost` writes the messages, and
+//! [`services`] the methods. Every `bytes` field becomes [`Bytes`](https://docs.rs/bytes), which shares the
+//! buffer a message arrived in instead of copying keys and values out of it. The files' descriptors are
+//! written beside them, for the JSON gateway and for gRPC reflection.
 //!
-//! `--check` generates into a temporary directory and compares. It fails if a `.proto` was edited without its Rust, if
-//! the Rust was edited by hand, or if the generator was upgraded without a new run.
+//! `--check` generates into a temporary directory and compares. It fails if a `.proto` was edited without its
+//! Rust, if the Rust was edited by hand, or if the generator was upgraded without a new run.
 //!
 //! The package is outside the workspace, so that `cargo test` does not compile the generators.
 #![forbid(unsafe_code)]

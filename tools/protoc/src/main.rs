@@ -1,9 +1,8 @@
 //! A stand-in for `protoc`, for machines that have Rust and nothing else.
 //!
 //! Some dependencies (the `etcd-client` crate, which tests use) run `protoc` in their build scripts, through
-//! `prost-build`. All that is asked of it there is to parse `.proto` files and write a descriptor set, which
-//! `protox` does in Rust. So this takes the arguments that `prost-build` passes, and refuses every other
-//! rather than guess:
+//! `prost-build`. There it only has to parse `.proto` files and write a descriptor set, which `protox` does
+//! in Rust. So this takes the arguments that `prost-build` passes, and refuses every other rather than guess:
 //!
 //! ```text
 //! protoc --include_imports --include_source_info -o FILE -I DIR ... FILE.proto ...
@@ -18,7 +17,8 @@ use std::process::ExitCode;
 
 use prost::Message;
 
-/// The version claimed; what is read from it is that proto3's `optional` needs no flag.
+/// The version that this program reports. Callers only conclude from it that proto3's `optional` needs no
+/// flag.
 const VERSION: &str = "libprotoc 29.0";
 
 /// A run's arguments.
@@ -53,7 +53,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Args, String> {
             "--version" => parsed.version = true,
             "--include_imports" => parsed.imports = true,
             "--include_source_info" => parsed.source_info = true,
-            // Always allowed here.
+            // Optional fields are always allowed here.
             "--experimental_allow_proto3_optional" => {}
             _ => {
                 if let Some(dir) = arg.strip_prefix("--proto_path=").or(arg.strip_prefix("-I")) {
@@ -104,7 +104,7 @@ mod tests {
         parse(line.split_whitespace().map(str::to_string))
     }
 
-    /// The very line that prost-build makes.
+    /// Parses exactly the command line that prost-build passes.
     #[test]
     fn takes_what_prost_build_passes() {
         let args = parsed("--include_imports --include_source_info -o set.bin -I a -I b x.proto y/z.proto");
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(args, Ok(wanted));
     }
 
-    /// The other spellings protoc knows for the same.
+    /// Parses the other spellings that protoc accepts for the same arguments.
     #[test]
     fn values_may_be_attached() {
         let spaced = parsed("-o set.bin -I a x.proto");
