@@ -1,7 +1,7 @@
 //! The fuzzer: libFuzzer, which calls one decoder again and again and prefers inputs that reach new code.
 //!
-//! `cargo xtask fuzz` builds this with instrumentation and runs it; `docs/checking.md` has the rest. `FUZZ_TARGET` names the
-//! decoder, `FUZZ_SEEDS` a directory for the inputs to begin with.
+//! `cargo xtask fuzz` builds this with instrumentation and runs it; `docs/checking.md` has the rest.
+//! `FUZZ_TARGET` names the decoder, `FUZZ_SEEDS` a directory for the inputs to begin with.
 #![no_main]
 
 mod memory;
@@ -15,7 +15,7 @@ use quorate_server::fuzzing::{TARGETS, Target};
 
 #[path = "../../store/quorate/src"]
 mod quorate {
-    // The binary uses all of it.
+    // The `quorate` binary uses all of this module; the fuzzer uses only a part.
     #[allow(dead_code, unused_imports)]
     pub mod flags;
 }

@@ -3,7 +3,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// What an input may take: as much as the largest buffers that are made for every connection, and in proportion to its size.
+/// The memory that any input may use: as much as the largest buffers that are allocated for every connection.
+/// An input may use `TIMES` its own size in addition.
 const BASE_BYTES: usize = 64 << 20;
 const TIMES: usize = 1000;
 

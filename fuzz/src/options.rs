@@ -5,7 +5,8 @@
 //! | 0 | lines: the arguments, and among them variables as `NAME=value` |
 //! | 1 | a file for `--config-file` |
 //!
-//! The flags are part of a binary. So `fuzz/` compiles them once more, and their own tests this file.
+//! The flags are part of a binary. So `fuzz/` compiles them once more, and the flags' own tests compile this
+//! file.
 
 use crate::flags::{Parsed, parse};
 
@@ -27,7 +28,7 @@ pub fn run(data: &[u8]) {
 }
 
 fn check(line: &[String], environment: Vec<(String, String)>) {
-    // An input may name files that are none: a pipe would never end.
+    // An input may name something that is not a regular file, and reading a pipe would never end.
     let names_file = |text: &String| text.contains("config-file") && !text.contains("/tmp/");
     if line.iter().chain(environment.iter().map(|(name, _)| name)).any(names_file) {
         return;
