@@ -1,14 +1,15 @@
-//! Calling cargo from a chore.
+//! Runs Cargo on behalf of a task.
 
 use std::process::{Command, Stdio};
 
 use crate::tree::root;
 
-/// Cargo's description of this program's package. Some build scripts look at these variables: with them, libraries would
-/// be compiled again whenever cargo is called from here after a call from a shell.
+/// Prefixes of the variables in which Cargo describes this program's package. Some build scripts look at
+/// these variables: with them, libraries would be compiled again whenever cargo is called from here after a
+/// call from a shell.
 const OWN: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
 
-/// Cargo with these arguments, at the root.
+/// Returns a command that runs Cargo with these arguments at the workspace's root.
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(root());
@@ -23,7 +24,7 @@ pub fn command(arguments: &[&str]) -> Command {
 /// Runs cargo at the root.
 ///
 /// # Errors
-/// It cannot be run, or fails.
+/// Cargo cannot be run, or fails.
 pub fn cargo(arguments: &[&str]) -> Result<(), String> {
     match command(arguments).status() {
         Ok(status) if status.success() => Ok(()),
@@ -54,7 +55,7 @@ mod tests {
 
     #[test]
     fn cargo_is_called_as_from_a_shell() {
-        // Set for tests, too.
+        // Cargo sets these variables for tests, too.
         assert!(std::env::var_os("CARGO_PKG_NAME").is_some());
         let command = command(&[]);
         let mut removed = command.get_envs().filter(|(_, value)| value.is_none()).map(|(name, _)| name);

@@ -5,16 +5,16 @@ use std::fmt;
 /// One finding. Printed as `path:line: what; remedy`, which editors can jump to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
-    /// Relative to the workspace's root, with slashes.
+    /// The file's path, relative to the workspace's root, with slashes.
     pub path: String,
-    /// From 1.
+    /// The line number, from 1.
     pub line: usize,
     pub what: String,
     pub remedy: String,
 }
 
 impl Finding {
-    /// A finding at a line of a file.
+    /// Creates a finding at a line of a file.
     pub fn new(path: &str, line: usize, what: impl Into<String>, remedy: impl Into<String>) -> Finding {
         Finding { path: path.to_owned(), line, what: what.into(), remedy: remedy.into() }
     }

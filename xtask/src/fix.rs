@@ -1,7 +1,7 @@
-//! `cargo xtask fix`: what a machine can put right.
+//! `cargo xtask fix`: the corrections that can be made automatically.
 //!
-//! Formats all workspaces, writes the generated code, and lowers the ratchet's entries to today's sizes. What
-//! needs thought it leaves to the reader of `verify`.
+//! Formats all workspaces, writes the generated code, and lowers the ratchet's entries to today's sizes. The
+//! other findings of `verify` must be fixed by hand.
 
 use std::fs;
 
@@ -9,10 +9,10 @@ use crate::cargo::cargo;
 use crate::tree::{Tree, root};
 use crate::{codegen, ratchet};
 
-/// Put right what can be.
+/// Applies all automatic corrections.
 ///
 /// # Errors
-/// A tool that fails, a file that cannot be written.
+/// A tool fails, or a file cannot be written.
 pub fn run() -> Result<(), String> {
     cargo(&["fmt", "--all"])?;
     cargo(&["fmt", "--manifest-path", "compute/Cargo.toml", "--all"])?;

@@ -1,7 +1,7 @@
 //! `cargo xtask fuzz`: runs the fuzzer in `fuzz/`, which is outside the workspace.
 //!
-//! libFuzzer needs to see which code an input reaches. The instrumentation for that is a part of LLVM that the stable compiler
-//! has, too; only the C++ compiler is needed beside it.
+//! libFuzzer needs to see which code an input reaches. The instrumentation for that is a part of LLVM that
+//! the stable compiler has, too; only the C++ compiler is needed beside it.
 
 use std::fs;
 use std::path::Path;
@@ -20,15 +20,15 @@ const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-cov
                                -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
                                -Cllvm-args=-sanitizer-coverage-pc-table -Cllvm-args=-sanitizer-coverage-trace-compares";
 
-/// Where everything is that the fuzzer writes.
+/// The folder for everything that the fuzzer writes.
 const OUTPUT: &str = "target/fuzz";
 
 const USAGE: &str = "usage: cargo xtask fuzz [TARGET…] [--seconds N]";
 
-/// Run each named target, or all, for some time.
+/// Runs each named target, or all targets, for some time.
 ///
 /// # Errors
-/// An input that does harm, or wrong arguments.
+/// An input makes a target fail, or the arguments are wrong.
 pub fn run(arguments: &[&str]) -> Result<(), String> {
     let (targets, seconds) = match arguments {
         [targets @ .., "--seconds", seconds] => (targets, seconds.parse().map_err(|_| USAGE)?),
@@ -58,7 +58,7 @@ fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
     let corpus_path = root().join(&corpus);
     fs::create_dir_all(&corpus_path).map_err(|error| format!("cannot create {corpus}: {error}"))?;
     let mut command = cargo::command(&["run", "--quiet", "--locked", "--manifest-path", "fuzz/Cargo.toml"]);
-    // With a target, the flags are not for build scripts and macros.
+    // With an explicit `--target`, the compiler flags do not apply to build scripts and macros.
     command.args(["--target", &host()?, "--target-dir", OUTPUT, "--", &corpus]);
     command.args(Some(&found).filter(|found| Path::new(&root().join(found)).exists()));
     command.arg(format!("-max_total_time={seconds}")).arg(format!("-artifact_prefix={OUTPUT}/{target}-"));
@@ -73,7 +73,7 @@ fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
     }
 }
 
-/// The name of this platform.
+/// Returns the target triple of this machine.
 fn host() -> Result<String, String> {
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let output = Command::new(rustc).args(["--print", "host-tuple"]).output();

@@ -1,6 +1,8 @@
-//! `cargo xtask lab`: the laboratory as a web page, in a folder that any web server can serve, and a server for this machine.
+//! `cargo xtask lab`: the laboratory as a web page, in a folder that any web server can serve, and a server
+//! for this machine.
 //!
-//! The page is hand-written (`web/lab`); the module in it is the simulator (`proof/web`), with the cores that serve in production.
+//! The page is hand-written (`web/lab`); the module in it is the simulator (`proof/web`), with the cores that
+//! serve in production.
 
 mod serve;
 
@@ -13,13 +15,14 @@ use crate::tree::root;
 
 const TARGET: &str = "wasm32-unknown-unknown";
 
-/// Where the page is built, apart from what Cargo builds.
+/// The folder in which the page is built, separate from Cargo's own output.
 const OUTPUT: &str = "target/lab-page";
 
-/// The parts of the page: a folder here, and one in the page.
+/// The parts of the page: each folder in the repository, and its name in the page.
 const FOLDERS: [(&str, &str); 2] = [("web/lab", "lab"), ("web/style", "style")];
 
-/// Where the page expects the module. It is not committed; the tests in `web/tests` use it there, too.
+/// The path at which the page expects the WebAssembly module. It is not committed; the tests in `web/tests`
+/// use it there, too.
 const MODULE: &str = "web/lab/lab.wasm";
 
 const PORT: u16 = 8931;

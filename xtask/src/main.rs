@@ -1,4 +1,4 @@
-//! The workspace's own chores, run as `cargo xtask <command>`.
+//! The workspace's maintenance tasks, run as `cargo xtask <command>`.
 //!
 //! | command | reads or writes | what |
 //! |---|---|---|

@@ -1,12 +1,12 @@
-//! `cargo xtask package`: what people install, below `target/package`.
+//! `cargo xtask package`: builds the installable packages, below `target/package`.
 //!
 //! | file | what |
 //! |---|---|
 //! | `quorate-VERSION-ARCH-linux.tar.gz` | a tree to unpack into `/usr/local` |
 //! | `quorate_VERSION_ARCH.deb` | the same tree in `/usr`, with the scripts and settings of `packaging/debian` |
 //!
-//! Man pages, completions and the list of licences are made here, from the binary and from what is linked into it. Nothing needs a
-//! network once Cargo has fetched the libraries.
+//! Man pages, completions and the list of licences are made here, from the binary and from what is linked
+//! into it. Nothing needs a network once Cargo has fetched the libraries.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -19,7 +19,7 @@ use crate::tree::root;
 mod debian;
 mod licences;
 
-/// Where everything is that this writes.
+/// The folder for everything that this command writes.
 const OUTPUT: &str = "target/package";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -98,7 +98,7 @@ fn fill(tree: &Path, binary: &Path) -> Result<(), String> {
     capture(&mut compress).map(drop)
 }
 
-/// Packs the tree, whose service starts the program where it is unpacked.
+/// Packs the tree into an archive, after pointing its systemd units to `/usr/local`, where it is unpacked.
 fn archive(output: &Path, name: &str) -> Result<(), String> {
     let units = output.join(name).join("lib/systemd/system");
     for unit in ["quorate.service", "quorate-backup.service"] {

@@ -7,7 +7,7 @@
 //! function 71 store/bench/src/run.rs run
 //! ```
 //!
-//! `verify` demands that what is past a limit stands in the table with exactly its size. Something new that is
+//! `verify` demands that every item above a limit is in the table with its exact size. Something new that is
 //! too large is a finding, something listed that grew is a finding, and so is something that shrank, until
 //! `fix` has lowered the entry: otherwise it could grow back unseen. `fix` never raises and never adds.
 
@@ -20,13 +20,13 @@ use crate::tree::Tree;
 
 pub const TABLE: &str = "xtask/ratchet.txt";
 
-/// Lines of a file, at most.
+/// The maximum number of lines in a file.
 const FILE_LINES: usize = 500;
 
-/// Lines of a function, at most: a screen.
+/// The maximum number of lines in a function: one screen.
 const FUNCTION_LINES: usize = 60;
 
-/// Something that has a size.
+/// A file or function whose size is limited.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     /// A file, by path.
@@ -35,7 +35,7 @@ pub enum Item {
     Function(String, String),
 }
 
-/// Sizes by item; and for what was measured, the line where it begins.
+/// The size of each item, and for a measured item the line where it begins.
 type Sizes = BTreeMap<Item, (usize, usize)>;
 
 impl Item {
@@ -62,7 +62,7 @@ impl fmt::Display for Item {
     }
 }
 
-/// Everything in the tree that is past its limit.
+/// Returns every item in the tree that exceeds its limit.
 fn measure(tree: &Tree) -> Sizes {
     let mut sizes = Sizes::new();
     let mut note = |item: Item, lines: usize, line: usize| {
@@ -80,7 +80,7 @@ fn measure(tree: &Tree) -> Sizes {
     sizes
 }
 
-/// The table; the second number is the line in it.
+/// Parses the table. The second number of each item is its line in the table.
 fn parse(text: &str) -> Result<Sizes, Finding> {
     let mut sizes = Sizes::new();
     for (at, line) in text.lines().enumerate() {
@@ -107,7 +107,7 @@ fn parse(text: &str) -> Result<Sizes, Finding> {
     Ok(sizes)
 }
 
-/// Compare the tree with the table.
+/// Compares the tree with the table.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let allowed = match parse(tree.text(TABLE).unwrap_or("")) {
         Ok(allowed) => allowed,
@@ -142,7 +142,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// The table with every entry lowered to what is true today, if that changes it.
+/// Returns the table with every entry lowered to the item's current size, if that changes the table.
 pub fn lowered(tree: &Tree) -> Result<Option<String>, String> {
     let Some(text) = tree.text(TABLE) else { return Ok(None) };
     let allowed = parse(text).map_err(|finding| finding.to_string())?;

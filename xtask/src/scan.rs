@@ -1,32 +1,32 @@
 //! Just enough of Rust's grammar to tell code from comments and literals, and to find functions.
 //!
 //! A parser would know more and cost more: these checks need to know that a brace in a string is not a brace
-//! and that a word in a comment is not a call. [`Source`] sorts every byte into one of three kinds; everything
-//! else is a search in one kind with the others blanked out.
+//! and that a word in a comment is not a call. [`Source`] sorts every byte into one of three kinds;
+//! everything else is a search in one kind with the others blanked out.
 //!
-//! Source: the Rust reference, chapters "Comments" and "Tokens" (string, raw string, byte string, C string and
-//! character literals; lifetimes).
+//! Source: the Rust reference, chapters "Comments" and "Tokens" (string, raw string, byte string, C string
+//! and character literals; lifetimes).
 //!
 //! Caveat: macros are read as if they were ordinary code, which is right for braces (they must balance).
 
 use std::ops::Range;
 
-/// A Rust file, sorted.
+/// A Rust file, split into code and comments.
 pub struct Source {
-    /// The code; comments and literals are blanks. As long as the text.
+    /// The code, with comments and literals blanked out. It has the length of the file's text.
     pub code: String,
-    /// The comments; all else is blanks. As long as the text.
+    /// The comments, with everything else blanked out. It has the length of the file's text.
     pub comments: String,
 }
 
 /// A function with a body.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Function {
-    /// Its name, as written.
+    /// The function's name, as written.
     pub name: String,
     /// The line of its `fn`, from 1.
     pub line: usize,
-    /// From that line to the closing brace's, both counted.
+    /// The number of lines from that line to the closing brace, inclusive.
     pub lines: usize,
 }
 
@@ -43,7 +43,7 @@ impl Source {
         let mut at = 0;
         while at < bytes.len() {
             let Some((kind, end)) = opaque(bytes, at) else {
-                // A word is passed whole, so that the `r` of `for"` is not taken for a raw string's.
+                // A word is skipped whole, so that the `r` of `for"` is not taken for a raw string's.
                 at += if is_word(bytes[at]) { word(bytes, at) } else { 1 };
                 continue;
             };
@@ -57,7 +57,7 @@ impl Source {
         Source { code: text(code), comments: text(comments) }
     }
 
-    /// The functions with bodies, in the order of their beginnings.
+    /// Returns the functions with bodies, in the order of their beginnings.
     pub fn functions(&self) -> Vec<Function> {
         let code = self.code.as_str();
         let mut found = Vec::new();
@@ -75,7 +75,7 @@ impl Source {
     }
 }
 
-/// Where a whole word occurs.
+/// Returns the offsets at which `word` occurs as a whole word.
 pub fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
     let bytes = text.as_bytes();
     text.match_indices(word).map(|(at, _)| at).filter(move |&at| {
@@ -85,12 +85,12 @@ pub fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 
     })
 }
 
-/// The line of a byte, from 1.
+/// Returns the line of a byte, from 1.
 pub fn line_of(text: &str, at: usize) -> usize {
     1 + text.as_bytes()[..at].iter().filter(|&&byte| byte == b'\n').count()
 }
 
-/// The body of the function or module that is declared at `at`, with its braces.
+/// Returns the body of the function or module that is declared at `at`, with its braces.
 pub fn block(code: &[u8], at: usize) -> Option<Range<usize>> {
     let mut nested = 0_usize;
     let open = (at..code.len()).find(|&here| {
@@ -117,7 +117,7 @@ pub fn block(code: &[u8], at: usize) -> Option<Range<usize>> {
     Some(open..close + 1)
 }
 
-/// The comment or literal that begins at `at`, and where it ends.
+/// Returns the comment or literal that begins at `at`, and where it ends.
 fn opaque(bytes: &[u8], at: usize) -> Option<(Kind, usize)> {
     let rest = &bytes[at..];
     if rest.starts_with(b"//") {
@@ -172,7 +172,7 @@ fn quoted(bytes: &[u8], from: usize, quote: u8) -> usize {
     (at + 1).min(bytes.len())
 }
 
-/// The end of the character literal at `at`, or nothing where it is a lifetime.
+/// Returns the end of the character literal at `at`, or nothing where it is a lifetime.
 fn character(bytes: &[u8], at: usize) -> Option<usize> {
     let first = *bytes.get(at + 1)?;
     if first == b'\\' {

@@ -1,7 +1,7 @@
 //! The work tree as the checks see it: every path, and the text of every file that people write.
 //!
 //! The tree is read once. The checks are functions of it and never touch the disk, so that a test can plant
-//! what it likes in a tree that exists only in memory.
+//! any fault in a tree that exists only in memory.
 //!
 //! Generated code is known by path only: nobody writes it, so no rule of style applies to it.
 
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Not ours to judge: build output, history, and what a generator or a tool wrote.
+/// Paths that are not checked: build output, history, and files that a generator or a tool wrote.
 const UNREAD: [&str; 5] = ["target", ".git", "compute/target", "store/api/src/generated", "web/node_modules"];
 
 /// The folders that hold the workspace's crates.
@@ -27,7 +27,7 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Read the workspace.
+    /// Reads the workspace.
     ///
     /// # Errors
     /// A directory or file that cannot be read.
@@ -48,7 +48,7 @@ impl Tree {
                     self.enter(&entry.path(), &format!("{path}/"))?;
                 }
             } else if !path.ends_with(LOCKS) {
-                // What is no text (a recorded file of bytes) is known by path only.
+                // A file that is not text (such as recorded bytes) is known by path only.
                 if let Ok(text) = fs::read_to_string(entry.path()) {
                     self.texts.insert(path.clone(), text);
                 }
@@ -58,7 +58,7 @@ impl Tree {
         Ok(())
     }
 
-    /// A tree of these files, for tests.
+    /// Creates a tree of these files, for tests.
     #[cfg(test)]
     pub fn planted(files: &[(&str, &str)]) -> Tree {
         let mut tree = Tree::default();
@@ -70,33 +70,33 @@ impl Tree {
         tree
     }
 
-    /// Whether a file or directory is there.
+    /// Returns true if a file or directory exists.
     pub fn has(&self, path: &str) -> bool {
         self.paths.contains(path.trim_end_matches('/'))
     }
 
-    /// The text of a file.
+    /// Returns the text of a file.
     pub fn text(&self, path: &str) -> Option<&str> {
         self.texts.get(path).map(String::as_str)
     }
 
-    /// Every text with its path, in order.
+    /// Returns every text with its path, in order.
     pub fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.texts.iter().map(|(path, text)| (path.as_str(), text.as_str()))
     }
 
-    /// The texts whose names end so, in order.
+    /// Returns the texts whose paths end with `end`, in order.
     pub fn ending(&self, end: &str) -> impl Iterator<Item = (&str, &str)> {
         self.texts().filter(move |(path, _)| path.ends_with(end))
     }
 
-    /// The packages of [`CRATE_FOLDERS`]: folder and name.
+    /// Returns the packages of [`CRATE_FOLDERS`]: folder and name.
     pub fn packages(&self) -> Vec<(&'static str, &str)> {
         let of = |folder| self.packages_of(folder).into_iter().map(move |name| (folder, name));
         CRATE_FOLDERS.into_iter().flat_map(of).collect()
     }
 
-    /// The names of the folders of a workspace that hold a package.
+    /// Returns the names of the folders of a workspace that hold a package.
     pub fn packages_of(&self, workspace: &str) -> Vec<&str> {
         let manifests = self.texts().filter_map(|(path, _)| path.strip_suffix("/Cargo.toml"));
         manifests.filter_map(|path| path.strip_prefix(workspace)).filter(|name| !name.contains('/')).collect()

@@ -27,7 +27,7 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 use crate::{codegen, ratchet};
 
-/// A rule: from the tree to what breaks it.
+/// A rule: a function from the tree to its violations.
 type Check = fn(&Tree) -> Vec<Finding>;
 
 const CHECKS: [Check; 8] = [
@@ -41,7 +41,7 @@ const CHECKS: [Check; 8] = [
     documents::check,
 ];
 
-/// Check everything, and print all that is found.
+/// Runs all checks, and prints their findings.
 ///
 /// # Errors
 /// Says how many findings there are, if any.

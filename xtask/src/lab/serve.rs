@@ -1,4 +1,5 @@
-//! Files over HTTP for a browser on this machine. Modules need a server: a browser does not load them from `file://`.
+//! Serves files over HTTP for a browser on this machine. Modules need a server: a browser does not load them
+//! from `file://`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -15,7 +16,7 @@ const TYPES: [(&str, &str); 6] = [
     ("wasm", "application/wasm"),
 ];
 
-/// A browser keeps connections open that it does not use.
+/// The timeout of an idle connection: a browser keeps connections open that it does not use.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// # Errors
@@ -26,7 +27,7 @@ pub fn until_stopped(folder: &Path, port: u16) -> Result<(), String> {
     println!("http://127.0.0.1:{port}/   (Ctrl-C ends it)");
     for socket in listener.incoming().flatten() {
         let folder = folder.to_owned();
-        // A browser that goes away is no reason to stop.
+        // Errors are ignored: a browser that disconnects must not stop the server.
         std::thread::spawn(move || drop(answer(&folder, socket)));
     }
     Ok(())
@@ -58,13 +59,13 @@ fn answer(folder: &Path, mut socket: TcpStream) -> std::io::Result<()> {
     socket.write_all(&body)
 }
 
-/// The file that a URL's path names, if that is below the folder.
+/// Returns the file that a URL's path names, if that is below the folder.
 fn below(folder: &Path, target: &str) -> Option<PathBuf> {
     let path = Path::new(target.trim_start_matches('/'));
     path.components().all(|part| matches!(part, Component::Normal(_))).then(|| folder.join(path))
 }
 
-/// The type and the content of a file of the page.
+/// Returns the type and the content of a file of the page.
 fn find(folder: &Path, target: &str) -> Option<(&'static str, Vec<u8>)> {
     let mut path = below(folder, target)?;
     if path.is_dir() {

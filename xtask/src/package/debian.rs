@@ -1,4 +1,5 @@
-//! The Debian package: the tree in `/usr`, the scripts and settings of `packaging/debian`, and what the binary depends on.
+//! The Debian package: the tree in `/usr`, the scripts and settings of `packaging/debian`, and what the
+//! binary depends on.
 
 use std::fs;
 use std::path::Path;
@@ -48,7 +49,7 @@ pub fn build(output: &Path, tree: &Path) -> Result<(), String> {
     fs::remove_dir_all(staged).map_err(|error| format!("cannot remove the tree: {error}"))
 }
 
-/// Paths that Debian has outside `/usr/local`.
+/// Adapts the staged tree to Debian's policy, whose paths differ from those in `/usr/local`.
 fn follow_policy(staged: &Path) -> Result<(), String> {
     copy(&root().join("packaging/debian/default"), &staged.join("etc/default/quorate"), false)?;
     let shared = staged.join("usr/share");
@@ -57,7 +58,7 @@ fn follow_policy(staged: &Path) -> Result<(), String> {
     copy(&root().join("CHANGELOG.md"), &changes, false)?;
     capture(Command::new("gzip").args(["--best", "--no-name"]).arg(changes))?;
     let moved = fs::rename(shared.join("zsh/site-functions"), shared.join("zsh/vendor-completions"))
-        // The file with the copyright names them.
+        // The `copyright` file names the licences, so their texts are removed.
         .and_then(|()| fs::remove_file(shared.join("doc/quorate/LICENSE-APACHE")))
         .and_then(|()| fs::remove_file(shared.join("doc/quorate/LICENSE-MIT")));
     moved.map_err(|error| format!("cannot arrange the tree: {error}"))

@@ -1,8 +1,8 @@
 //! The licences of all libraries that the binary contains, as their terms demand.
 //!
-//! The libraries are those of `cargo tree`, without what only runs at build time, and their texts are those in the sources that Cargo
-//! has unpacked. Equal texts are listed once. A library without a text has that of another from the same repository; failing that,
-//! the standard terms if it names the MIT licence.
+//! The libraries are those of `cargo tree`, without what only runs at build time, and their texts are those
+//! in the sources that Cargo has unpacked. Equal texts are listed once. A library without a text has that of
+//! another from the same repository; failing that, the standard terms if it names the MIT licence.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -57,7 +57,8 @@ pub fn collect() -> Result<String, String> {
     Ok(out)
 }
 
-/// For a library that is published without a text, and so without a copyright notice.
+/// Returns the standard MIT terms for a library that is published without a licence text, and so without a
+/// copyright notice. `None` for any other licence.
 fn standard_terms(licence: &str, repository: &str) -> Option<String> {
     let ours = include_str!("../../../LICENSE-MIT");
     let terms = &ours[ours.find("Permission is hereby granted").filter(|_| licence == "MIT")?..];
@@ -75,7 +76,7 @@ fn libraries(tree: &str) -> Vec<Library> {
     libraries
 }
 
-/// Where Cargo unpacks sources: a folder for each registry.
+/// Returns the folders in which Cargo unpacks sources, one for each registry.
 fn sources() -> Result<Vec<PathBuf>, String> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cargo")));
@@ -85,7 +86,7 @@ fn sources() -> Result<Vec<PathBuf>, String> {
     Ok(entries.flatten().map(|entry| entry.path()).collect())
 }
 
-/// `library`: such as `tokio v1.2.3`.
+/// Returns the source folder of a library, which is named like `tokio v1.2.3`.
 fn folder(sources: &[PathBuf], library: &str) -> Result<PathBuf, String> {
     let name = library.replace(" v", "-");
     let found = sources.iter().map(|registry| registry.join(&name)).find(|path| path.is_dir());
