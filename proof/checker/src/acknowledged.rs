@@ -1,13 +1,13 @@
 //! Property **Acknowledged**: no acknowledged write is lost, none is applied twice, none that failed appears.
 //!
-//! Source: etcd's API guarantees (durability): an operation that was answered is in the store for good.
+//! Source: etcd's API guarantees (durability): an operation that was answered is in the store permanently.
 //! Against the store's full event history:
 //!
 //! 1. Each acknowledged put (or successful compare-and-swap) has exactly one event with its key, revision and
 //!    value; each acknowledged delete that deleted has exactly one delete event with its key and revision.
 //! 2. A value is found in no more events of its key than there were operations that may have written it. With
-//!    a distinct value per put, as hosts should choose them, this is "applied at most once", retries through a
-//!    new leader included, and "a failed write has no effect".
+//!    a distinct value per put, as hosts should choose them, this is "applied at most once", retries through
+//!    a new leader included, and "a failed write has no effect".
 
 use crate::Violation;
 use crate::events::{Change, Event};
@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "Acknowledged";
 
-/// Events by key, revision and value (`None`: a delete), counted.
+/// The number of events for each key, revision and value (`None` for a delete).
 type EventCounts<'a> = BTreeMap<(&'a Bytes, u64, Option<&'a Bytes>), u64>;
 
 /// Checks the operations of all clients against the store's full history.

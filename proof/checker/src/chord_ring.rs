@@ -1,13 +1,13 @@
-//! Property **ChordRing**: every member has a live successor, and there are at least r + 1 principals. Hence there is
-//! one ring, in order, and every member leads to it.
+//! Property **ChordRing**: every member has a live successor, and there are at least r + 1 principals. Hence
+//! there is one ring, in order, and every member leads to it.
 //!
-//! Source: Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct" (IEEE Transactions on Software
-//! Engineering 2017). The invariant is her theorem's; its consequences are checked separately, so that a mistake in
-//! either shows. It holds as long as no live node is considered dead, and no node leaves or fails that would break it:
-//! see [`may_go`].
+//! Source: Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct" (IEEE Transactions on
+//! Software Engineering 2017). The invariant is her theorem's; its consequences are checked separately, so
+//! that a mistake in either shows. It holds as long as no live node is considered dead, and no node leaves or
+//! fails that would break it: see [`may_go`].
 //!
-//! Positions are numbers on a circle. A node changes its pointers after an answer, and until then does not reveal them:
-//! with messages in flight, pass the nodes as they will be when the answers have arrived.
+//! Positions are numbers on a circle. A node changes its pointers after an answer, and until then does not
+//! reveal them: with messages in flight, pass the nodes as they will be when the answers have arrived.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub struct Node {
     pub id: u64,
     /// Nodes that are not members are ignored.
     pub member: bool,
-    /// It is the only member, and its own successor.
+    /// True if the node is the only member, and its own successor.
     pub alone: bool,
     pub predecessor: Option<u64>,
     pub successors: Vec<u64>,
@@ -36,22 +36,22 @@ fn between(place: u64, from: u64, upto: u64) -> bool {
     place != from && place != upto && (from == upto || to(place) < to(upto))
 }
 
-/// Check the invariant and its consequences. `principals` is the required number: r + 1.
+/// Checks the invariant and its consequences. `principals` is the required number: r + 1.
 pub fn check(nodes: &[Node], principals: usize) -> Result<(), Violation> {
     let members = members(nodes);
     wrong(&members, principals).map_or(Ok(()), |what| Err(Violation::new(PROPERTY, what)))
 }
 
-/// Returns true if a member may fail or leave within the theorem's assumptions. `principals` is the required number
-/// without it.
+/// Returns true if a member may fail or leave within the theorem's assumptions. `principals` is the required
+/// number without it.
 pub fn may_go(nodes: &[Node], gone: u64, principals: usize) -> bool {
     let mut members = members(nodes);
     members.remove(&gone);
     best_successors(&members).is_ok() && count_principals(&members) >= principals
 }
 
-/// Check that the ring is ideal: all pointers are correct for the set of members. `limit` is the length of a complete
-/// successor list.
+/// Returns true if the ring is ideal: all pointers are correct for the set of members. `limit` is the length
+/// of a complete successor list.
 pub fn ideal(nodes: &[Node], limit: usize) -> bool {
     let members: Vec<&Node> = members(nodes).into_values().collect();
     let count = members.len();
@@ -83,7 +83,7 @@ fn wrong(members: &Members, principals: usize) -> Option<String> {
     ring_wrong(&next)
 }
 
-/// Check that a successor list is sorted, without duplicates and without its owner.
+/// Describes the fault in a successor list that is unsorted, has duplicates or contains its owner.
 fn list_wrong(node: &Node) -> Option<String> {
     let mut after = node.id;
     for place in &node.successors {
@@ -95,7 +95,7 @@ fn list_wrong(node: &Node) -> Option<String> {
     None
 }
 
-/// Each member's first live successor, which must exist.
+/// Returns each member's first live successor, which must exist.
 fn best_successors(members: &Members) -> Result<BTreeMap<u64, u64>, String> {
     let best = |(id, node): (&u64, &&Node)| {
         let live = node.successors.iter().copied().find(|id| members.contains_key(id));
@@ -107,7 +107,7 @@ fn best_successors(members: &Members) -> Result<BTreeMap<u64, u64>, String> {
     members.iter().map(best).collect()
 }
 
-/// The number of members that no extended successor list (a member and its list) skips.
+/// Counts the members that no extended successor list (a member and its list) skips.
 fn count_principals(members: &Members) -> usize {
     members.keys().filter(|id| !members.values().any(|node| skips(node, **id))).count()
 }
@@ -122,7 +122,8 @@ fn skips(node: &Node, id: u64) -> bool {
     })
 }
 
-/// Check that there is one ring, once around in order, that every member leads to.
+/// Describes the fault unless there is one ring that goes around once, in order, and every member leads to
+/// it.
 fn ring_wrong(next: &BTreeMap<u64, u64>) -> Option<String> {
     let step = |at: u64| next.get(&at).copied().unwrap_or(at);
     // After as many steps as there are members, every walk is in a cycle.

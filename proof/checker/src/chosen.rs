@@ -1,12 +1,14 @@
-//! Property **ChosenStays**: once a value is chosen in a slot, no node accepts another one there under a later ballot.
+//! Property **ChosenStays**: once a value is chosen in a slot, no node accepts another one there under a
+//! later ballot.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), §2.2, P2a: "if a proposal with value v is chosen, then every
-//! higher-numbered proposal accepted by any acceptor has value v". For Raft and Zab it follows from LeaderCompleteness;
-//! for Paxos it is the purpose of phase 1. It checks the writes of acceptors instead of the beliefs of leaders.
+//! higher-numbered proposal accepted by any acceptor has value v". For Raft and Zab it follows from
+//! LeaderCompleteness; for Paxos it is the purpose of phase 1. It checks the writes of acceptors instead of
+//! the beliefs of leaders.
 //!
-//! Fed with every entry that any node writes to its log, and with every commit. The ballot of a commit is the promise
-//! of the committing node when it learned of it, which is at or after the one under which the value was chosen; that
-//! makes the check weaker, never wrong. The order of feeding does not matter.
+//! Fed with every entry that any node writes to its log, and with every commit. The ballot of a commit is the
+//! promise of the committing node when it learned of it, which is at or after the one under which the value
+//! was chosen; that makes the check weaker, never wrong. The order of feeding does not matter.
 
 use crate::Violation;
 use crate::log::{Ballot, Entry};
@@ -36,7 +38,7 @@ impl ChosenStays {
         Self::default()
     }
 
-    /// `node` wrote this entry to its log.
+    /// Records that `node` wrote this entry to its log.
     pub fn observe_accept(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         let slot = self.slots.entry(entry.index).or_default();
         if !slot.accepted.iter().any(|(_, known)| known == entry) {
@@ -45,7 +47,7 @@ impl ChosenStays {
         agrees(slot, node, entry)
     }
 
-    /// A node that had promised `ballot` learned that this entry is chosen.
+    /// Records that a node that had promised `ballot` learned that this entry is chosen.
     pub fn observe_commit(&mut self, ballot: impl Into<Ballot>, entry: &Entry) -> Result<(), Violation> {
         let ballot = ballot.into();
         let slot = self.slots.entry(entry.index).or_default();

@@ -1,4 +1,5 @@
-//! Property **CommittedStable**: an index once committed, by any node, has the same entry on every node for ever.
+//! Property **CommittedStable**: an index once committed, by any node, has the same entry on every node for
+//! ever.
 //!
 //! Source: Raft, fig. 3, State Machine Safety (TLA+ `StateMachineSafety`; Paxos: at most one value is chosen
 //! per slot). It is the ghost log of the simulation: every node's every commit is fed in, also those repeated
@@ -20,7 +21,7 @@ struct First {
     digest: u64,
 }
 
-/// The ghost log of what was committed.
+/// The ghost log of committed entries.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
     entries: BTreeMap<u64, First>,
@@ -28,17 +29,18 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Ballot and contents must both agree (Raft, Zab).
+    /// Creates a checker that compares both ballots and contents (Raft, Zab).
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Only contents must agree (Paxos).
+    /// Creates a checker that compares only contents (Paxos).
     pub fn ignoring_ballots() -> Self {
         Self { ignore_ballots: true, ..Self::default() }
     }
 
-    /// `node` committed, at `index`, the entry of ballot `id` (round, node) with contents `digest`.
+    /// Records that `node` committed, at `index`, the entry of ballot `id` (round, node) with contents
+    /// `digest`.
     pub fn observe(&mut self, node: u64, index: u64, id: (u64, u64), digest: u64) -> Result<(), Violation> {
         let first = *self.entries.entry(index).or_insert(First { by: node, id, digest });
         if first.digest == digest && (self.ignore_ballots || first.id == id) {
@@ -51,7 +53,7 @@ impl Committed {
         Err(Violation::new(PROPERTY, detail))
     }
 
-    /// The highest index any node committed; 0 when none.
+    /// Returns the highest index that any node has committed, or 0.
     pub fn last_index(&self) -> u64 {
         self.entries.last_key_value().map_or(0, |(index, _)| *index)
     }

@@ -1,8 +1,8 @@
 //! Property **ElectionSafety**: at most one leader per round.
 //!
-//! Source: Raft, fig. 3, "at most one leader can be elected in a given term" (TLA+ `ElectionSafety`); Zab, at most one
-//! established leader per epoch. A Paxos ballot includes its node, so several nodes may lead the same round, and the
-//! property is about the whole ballot.
+//! Source: Raft, fig. 3, "at most one leader can be elected in a given term" (TLA+ `ElectionSafety`); Zab, at
+//! most one established leader per epoch. A Paxos ballot includes its node, so several nodes may lead the
+//! same round, and the property is about the whole ballot.
 //!
 //! A node that restarts and is seen leading the same round again is a violation only if it is another node: a
 //! leader never resumes a term after a restart, but that is the core's own invariant to assert.
@@ -25,7 +25,7 @@ impl Elections {
         Self::default()
     }
 
-    /// `node` leads `round`.
+    /// Records that `node` leads `round`.
     pub fn observe(&mut self, round: impl Into<Ballot>, node: u64) -> Result<(), Violation> {
         let round = round.into();
         let first = *self.leaders.entry(round).or_insert(node);
@@ -35,7 +35,7 @@ impl Elections {
         Err(Violation::new(PROPERTY, format!("round {round} is led by node {first} and by node {node}")))
     }
 
-    /// The number of rounds with a leader.
+    /// Returns the number of rounds with a leader.
     pub fn rounds(&self) -> usize {
         self.leaders.len()
     }

@@ -1,13 +1,14 @@
 //! The store's event history, and a check that it is well-formed.
 //!
-//! Property **EventHistory** (etcd's data model). The empty store is at revision 1. Each write transaction with a
-//! change takes the next revision, so the revisions in the full history are 2, 3, 4, … without a gap, and several
-//! events share one only as parts of one transaction. A key's first put has `version` 1 and `create_revision` equal to
-//! its own revision; each further put adds 1 to `version` and keeps `create_revision`; a delete ends the generation and
-//! requires a live key.
+//! Property **EventHistory** (etcd's data model). The empty store is at revision 1. Each write transaction
+//! with a change takes the next revision, so the revisions in the full history are 2, 3, 4, … without a gap,
+//! and several events share one only as parts of one transaction. A key's first put has `version` 1 and
+//! `create_revision` equal to its own revision; each further put adds 1 to `version` and keeps
+//! `create_revision`; a delete ends the generation and requires a live key.
 //!
-//! The history is the reference for [`crate::acknowledged`], [`crate::replay`] and [`crate::watch`]. Read it from the
-//! store's multi-version records (all revisions, before any compaction), not from a watch, which is itself under test.
+//! The history is the reference for [`crate::acknowledged`], [`crate::replay`] and [`crate::watch`]. Read it
+//! from the store's multi-version records (all revisions, before any compaction), not from a watch, which is
+//! itself under test.
 
 use crate::Violation;
 use crate::history::{Record, Short};
@@ -18,7 +19,8 @@ use core::fmt;
 
 const PROPERTY: &str = "EventHistory";
 
-/// A change of a key. A history is a slice of these ordered by revision, and by execution within one revision.
+/// A change of a key. A history is a slice of these ordered by revision, and by execution within one
+/// revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub revision: u64,
@@ -41,7 +43,7 @@ pub enum Change {
 }
 
 impl Event {
-    /// The record this event leaves behind.
+    /// Returns the key's record after this event.
     pub fn record(&self) -> Option<Record> {
         match &self.change {
             Change::Put { value, create_revision, version } => Some(Record {
@@ -70,7 +72,7 @@ impl fmt::Display for Event {
     }
 }
 
-/// Check that `events` is a possible full history of a store that was empty at first.
+/// Checks that `events` is a possible full history of a store that was empty at first.
 pub fn check(events: &[Event]) -> Result<(), Violation> {
     let mut revision = 1;
     let mut live: BTreeMap<&Bytes, (u64, u64)> = BTreeMap::new();

@@ -1,8 +1,8 @@
 //! Property **GlobalPrimaryOrder**: proposals of an earlier leader are delivered before those of a later one.
 //!
-//! Source: Junqueira and others, "Zab" (DSN 2011), §III: of two primaries of epochs i < j, "if a process delivers both (v, z)
-//! and (v', z'), then it must deliver (v, z) before (v', z')". Raft has it, too: terms never decrease along a log. In
-//! Multi-Paxos ballots are rewritten and it says nothing.
+//! Source: Junqueira and others, "Zab" (DSN 2011), §III: of two primaries of epochs i < j, "if a process
+//! delivers both (v, z) and (v', z'), then it must deliver (v, z) before (v', z')". Raft has it, too: terms
+//! never decrease along a log. In Multi-Paxos ballots are rewritten and it says nothing.
 //!
 //! Fed with every commit, of any node, in any order.
 
@@ -23,7 +23,7 @@ impl GlobalPrimaryOrder {
         Self::default()
     }
 
-    /// `node` learned that this entry is committed.
+    /// Records that `node` learned that this entry is committed.
     pub fn observe(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         self.delivered.insert(entry.index, *entry);
         let before = self.delivered.range(..entry.index).next_back();

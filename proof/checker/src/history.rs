@@ -1,22 +1,24 @@
 //! Client operations and their results.
 //!
-//! An [`Operation`] is one request of one client, with the times of invocation and response, and the result. Three
-//! outcomes must be distinguished:
+//! An [`Operation`] is one request of one client, with the times of invocation and response, and the result.
+//! Three outcomes must be distinguished:
 //!
-//! - [`Completion::Ok`]: the response arrived; the operation took effect once, at one instant between the two times.
-//! - [`Completion::Failed`]: the store refused the request and guarantees that nothing happened. It constrains nothing,
-//!   except that its effect must never be seen.
-//! - [`Completion::Ambiguous`]: a timeout, a lost connection, or an error without any guarantee. The operation may take
-//!   effect at any time after its invocation, even after the client's later operations, or never.
+//! - [`Completion::Ok`]: the response arrived; the operation took effect once, at one instant between the two
+//!   times.
+//! - [`Completion::Failed`]: the store refused the request and guarantees that nothing happened. It
+//!   constrains nothing, except that its effect must never be seen.
+//! - [`Completion::Ambiguous`]: a timeout, a lost connection, or an error without any guarantee. The
+//!   operation may take effect at any time after its invocation, even after the client's later operations, or
+//!   never.
 //!
 //! If unsure, record `Ambiguous`: the checks remain sound, only weaker.
 //!
-//! Times have any monotonic unit. Operation `a` precedes `b` if `a.answered < b.invoked`; equal times count as
-//! concurrent, so a host whose clock does not advance during a step should use a counter instead. [`Recorder`] does
-//! that.
+//! Times have any monotonic unit. Operation `a` precedes `b` if `a.answered < b.invoked`; equal times count
+//! as concurrent, so a host whose clock does not advance during a step should use a counter instead.
+//! [`Recorder`] does that.
 //!
-//! Record only linearizable reads. A serializable read may be stale: check it with [`crate::replay`]. Leave keys with a
-//! lease out of the linearizability check, since their deletion is not a client's operation.
+//! Record only linearizable reads. A serializable read may be stale: check it with [`crate::replay`]. Leave
+//! keys with a lease out of the linearizability check, since their deletion is not a client's operation.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -64,7 +66,7 @@ impl Call {
         }
     }
 
-    /// The value to write.
+    /// Returns the value that the call writes, if any.
     pub fn value(&self) -> Option<&Bytes> {
         match self {
             Self::Put { value, .. } | Self::Cas { value, .. } => Some(value),
@@ -73,8 +75,8 @@ impl Call {
     }
 }
 
-/// The result of a call. `revision` is that of the response header: the store's revision at the operation's instant,
-/// which for a write is its own revision.
+/// The result of a call. `revision` is that of the response header: the store's revision at the operation's
+/// instant, which for a write is its own revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Return {
     Put {
@@ -200,7 +202,7 @@ impl fmt::Display for Record {
     }
 }
 
-/// Display a record or its absence.
+/// Displays a record or its absence.
 struct DisplayRecord<'a>(Option<&'a Record>);
 
 impl fmt::Display for DisplayRecord<'_> {
@@ -212,7 +214,7 @@ impl fmt::Display for DisplayRecord<'_> {
     }
 }
 
-/// Display the beginning of a value, so that reports stay readable with large values.
+/// Displays the beginning of a value, so that reports stay readable with large values.
 pub(crate) struct Short<'a>(pub &'a [u8]);
 
 impl fmt::Display for Short<'_> {
@@ -242,7 +244,7 @@ impl Recorder {
         Self::default()
     }
 
-    /// Record the invocation of `call` by `client`.
+    /// Records the invocation of `call` by `client`.
     pub fn invoke(&mut self, client: u64, call: Call) -> Ticket {
         let invoked = self.now();
         let outcome = Completion::Ambiguous;
@@ -250,8 +252,8 @@ impl Recorder {
         Ticket(self.operations.len() - 1)
     }
 
-    /// Record the end of an operation. A second end of a ticket is ignored, as is `Ambiguous`, which is the initial
-    /// state.
+    /// Records the end of an operation. A second end of a ticket is ignored, as is `Ambiguous`, which is the
+    /// initial state.
     pub fn end(&mut self, ticket: Ticket, outcome: Completion) {
         let answered = self.now();
         if outcome == Completion::Ambiguous {
@@ -265,7 +267,7 @@ impl Recorder {
         }
     }
 
-    /// Everything recorded so far, in order of invocation.
+    /// Returns all operations recorded so far, in order of invocation.
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }

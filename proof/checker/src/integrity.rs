@@ -1,7 +1,9 @@
-//! Property **Integrity**: every delivered entry was proposed by a leader, under the ballot with which it is delivered.
+//! Property **Integrity**: every delivered entry was proposed by a leader, under the ballot with which it is
+//! delivered.
 //!
-//! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if some process delivers (v, z), then some process has broadcast
-//! (v, z)". It holds for Raft as well; not by whole ballots for Paxos, where a later leader proposes an old value again.
+//! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if some process delivers (v, z), then some process
+//! has broadcast (v, z)". It holds for Raft as well; not by whole ballots for Paxos, where a later leader
+//! proposes an old value again.
 //!
 //! Fed with what each leader writes under its own ballot, which is its broadcast, and with every commit.
 
@@ -14,7 +16,7 @@ const PROPERTY: &str = "Integrity";
 
 #[derive(Clone, Debug, Default)]
 pub struct Integrity {
-    /// By index, round and node of the ballot.
+    /// The proposed entries, by index and by the round and node of their ballot.
     proposed: BTreeMap<(u64, u64, u64), Entry>,
 }
 
@@ -23,12 +25,12 @@ impl Integrity {
         Self::default()
     }
 
-    /// The leader of the entry's ballot proposes it.
+    /// Records that the leader of the entry's ballot proposed the entry.
     pub fn observe_proposal(&mut self, entry: &Entry) {
         self.proposed.insert((entry.index, entry.round, entry.node), *entry);
     }
 
-    /// `node` learned that this entry is committed.
+    /// Records that `node` learned that this entry is committed.
     pub fn observe_commit(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         match self.proposed.get(&(entry.index, entry.round, entry.node)) {
             Some(proposed) if proposed.digest == entry.digest => Ok(()),

@@ -3,15 +3,15 @@
 //! Source: Raft, fig. 3, "if a log entry is committed in a given term, then that entry will be present in the
 //! logs of the leaders for all higher-numbered terms" (TLA+ `LeaderCompleteness`).
 //!
-//! Fed with commits and with each new leader's log at the time of its election. The order of feeding does not matter
-//! for the latest [`LEADERS_KEPT`] elections: a deposed leader may learn of a commit (from earlier acknowledgements)
-//! after its successor was elected. That entry must be in the successor's log, too, so those logs are kept and checked
-//! again at every later commit.
+//! Fed with commits and with each new leader's log at the time of its election. The order of feeding does not
+//! matter for the latest [`LEADERS_KEPT`] elections: a deposed leader may learn of a commit (from earlier
+//! acknowledgements) after its successor was elected. That entry must be in the successor's log, too, so
+//! those logs are kept and checked again at every later commit.
 //!
-//! It also holds for Zab (PrimaryIntegrity: a primary has delivered what earlier epochs delivered before it broadcasts)
-//! and for Multi-Paxos, where a leader with a quorum of promises has every chosen value (Lamport 2001, §3). There a
-//! later leader proposes the value again under its own ballot, so only contents must agree: use
-//! [`LeaderCompleteness::ignoring_ballots`].
+//! It also holds for Zab (PrimaryIntegrity: a primary has delivered what earlier epochs delivered before it
+//! broadcasts) and for Multi-Paxos, where a leader with a quorum of promises has every chosen value (Lamport
+//! 2001, §3). There a later leader proposes the value again under its own ballot, so only contents must
+//! agree: use [`LeaderCompleteness::ignoring_ballots`].
 //!
 //! Caveat: the round to give for a commit is the round in which the committing node *was* when it learned of
 //! it, which is at or after the round of the commit itself; that makes the check weaker, never wrong.
@@ -23,13 +23,13 @@ use alloc::format;
 
 const PROPERTY: &str = "LeaderCompleteness";
 
-/// Elections whose logs are kept for commits learned late.
+/// The number of elections whose logs are kept, to check commits that are learned late.
 pub const LEADERS_KEPT: usize = 16;
 
 /// Commits with their rounds, and elected leaders with their logs.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderCompleteness {
-    /// By index: the earliest round it was seen committed in, and the entry.
+    /// For each index, the earliest round in which it was seen committed, and the entry.
     committed: BTreeMap<u64, (Ballot, Entry)>,
     leaders: VecDeque<(Ballot, Log)>,
     ignore_ballots: bool,
@@ -40,12 +40,12 @@ impl LeaderCompleteness {
         Self::default()
     }
 
-    /// Only contents must agree (Paxos).
+    /// Creates a checker that compares only contents (Paxos).
     pub fn ignoring_ballots() -> Self {
         Self { ignore_ballots: true, ..Self::default() }
     }
 
-    /// A node in round `round` saw `entry` committed.
+    /// Records that a node in round `round` saw `entry` committed.
     pub fn observe_commit(&mut self, round: impl Into<Ballot>, entry: Entry) -> Result<(), Violation> {
         let round = round.into();
         let known = self.committed.entry(entry.index).or_insert((round, entry));
@@ -57,7 +57,7 @@ impl LeaderCompleteness {
         Ok(())
     }
 
-    /// The node of `log` became leader of `round` with this log.
+    /// Records that the node of `log` became leader of `round` with this log.
     pub fn observe_leader(&mut self, round: impl Into<Ballot>, log: Log) -> Result<(), Violation> {
         let round = round.into();
         for (committed, entry) in self.committed.values().filter(|(committed, _)| *committed < round) {

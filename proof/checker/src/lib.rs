@@ -1,9 +1,9 @@
 //! Safety properties checked from histories, one per file.
 //!
-//! A checker is an oracle outside the system: it takes the observations of clients and the actions of replicas, and
-//! decides whether a guarantee was violated. It shares no types with the cores or the state machine, so that it does
-//! not inherit their mistakes. The simulator and the tests with real processes translate their recordings into the
-//! small types of [`history`], [`events`] and [`log`].
+//! A checker is an oracle outside the system: it takes the observations of clients and the actions of
+//! replicas, and decides whether a guarantee was violated. It shares no types with the cores or the state
+//! machine, so that it does not inherit their mistakes. The simulator and the tests with real processes
+//! translate their recordings into the small types of [`history`], [`events`] and [`log`].
 //!
 //! | property | file | fed with | source |
 //! |---|---|---|---|
@@ -34,14 +34,14 @@
 //! | ChordRing | [`chord_ring`] | nodes of a ring | Zave 2017 |
 //!
 //! Zab's other properties have other names here: PrefixConsistency is LogMatching; PrimaryIntegrity is
-//! LeaderCompleteness; Agreement and Total Order are CommittedStable together with the order in which a replica applies
-//! committed entries, which the simulator checks as AppliedInOrder.
+//! LeaderCompleteness; Agreement and Total Order are CommittedStable together with the order in which a
+//! replica applies committed entries, which the simulator checks as AppliedInOrder.
 //!
-//! Every check returns `Result<(), Violation>`. Checks of a running cluster are structs that are fed with events as
-//! they occur; the others are functions over a complete recording.
+//! Every check returns `Result<(), Violation>`. Checks of a running cluster are structs that are fed with
+//! events as they occur; the others are functions over a complete recording.
 //!
-//! Invariants of this crate: it never panics on any history; its results do not depend on the iteration order of a hash
-//! map; and each property is shown to fail on a bad history in `tests/`.
+//! Invariants of this crate: it never panics on any history; its results do not depend on the iteration order
+//! of a hash map; and each property is shown to fail on a bad history in `tests/`.
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -1,9 +1,10 @@
-//! Property **LocalPrimaryOrder**: the proposals of one leader are delivered in the order in which it made them, and
-//! without gaps.
+//! Property **LocalPrimaryOrder**: the proposals of one leader are delivered in the order in which it made
+//! them, and without gaps.
 //!
-//! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if a primary broadcasts (v, z) before it broadcasts (v', z'), then
-//! a process that delivers (v', z') must also deliver (v, z) before (v', z')". Raft has it, too. Multi-Paxos has not: of two
-//! values in flight a later leader may find the second only (§II of that paper), and that is why Zab is not Paxos.
+//! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if a primary broadcasts (v, z) before it broadcasts
+//! (v', z'), then a process that delivers (v', z') must also deliver (v, z) before (v', z')". Raft has it,
+//! too. Multi-Paxos does not: of two values in flight a later leader may find the second only (§II of that
+//! paper), and that is why Zab is not Paxos.
 //!
 //! Fed with what each leader writes under its own ballot, in that order, and with every commit.
 
@@ -27,13 +28,14 @@ impl LocalPrimaryOrder {
         Self::default()
     }
 
-    /// The leader of the entry's ballot proposes it.
+    /// Records that the leader of the entry's ballot proposed the entry.
     pub fn observe_proposal(&mut self, entry: &Entry) {
         let ballot = Ballot { round: entry.round, node: entry.node };
         self.proposed.entry(ballot).or_default().push(*entry);
     }
 
-    /// `node` learned that this entry is committed, after all that is before it.
+    /// Records that `node` learned that this entry is committed. It must have learned of all earlier entries
+    /// first.
     pub fn observe_commit(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         if self.delivered.insert(entry.index, *entry).is_some() {
             return Ok(());

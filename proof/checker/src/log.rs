@@ -49,18 +49,18 @@ impl fmt::Display for Entry {
     }
 }
 
-/// A node's log: what a snapshot covers, then entries.
+/// A node's log: a prefix that a snapshot covers, followed by entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Log {
     pub node: u64,
     /// Entries up to and including this index were replaced by a snapshot; 0 when nothing was.
     pub snapshot_index: u64,
-    /// The entries after it, ascending by index. A core with a sparse log may leave gaps.
+    /// The entries after the snapshot, ascending by index. A core with a sparse log may leave gaps.
     pub entries: Vec<Entry>,
 }
 
 impl Log {
-    /// The entry at `index`, unless a snapshot replaced it.
+    /// Returns the entry at `index`, unless a snapshot replaced it.
     pub fn get(&self, index: u64) -> Option<&Entry> {
         let at = self.entries.binary_search_by_key(&index, |entry| entry.index).ok()?;
         self.entries.get(at)

@@ -1,8 +1,9 @@
 //! Property **LogMatching**: two logs that agree on one entry's id agree on everything before it.
 //!
-//! Source: Raft, fig. 3, "if two logs contain an entry with the same index and term, then the logs are identical
-//! in all entries up through the given index" (TLA+ `LogMatching`). Zab has it as PrefixConsistency. It does not
-//! hold for Multi-Paxos, whose logs are sparse and whose ballots are rewritten in place.
+//! Source: Raft, fig. 3, "if two logs contain an entry with the same index and term, then the logs are
+//! identical in all entries up through the given index" (TLA+ `LogMatching`). Zab has it as
+//! PrefixConsistency. It does not hold for Multi-Paxos, whose logs are sparse and whose ballots are rewritten
+//! in place.
 //!
 //! Checked per pair over the indices both hold as entries; what a snapshot replaced is [`crate::committed`]'s
 //! concern. Uncommitted entries are included: the property holds for them too.

@@ -1,14 +1,15 @@
-//! Property **Linearizability** of a bucket: its conditional changes, renames, reads and listings happen one at a time, each at
-//! an instant between its invocation and its response.
+//! Property **Linearizability** of a bucket: its conditional changes, renames, reads and listings happen one
+//! at a time, each at an instant between its invocation and its response.
 //!
-//! Source: Herlihy & Wing 1990; the search is that of Wing & Gong 1993, with Lowe's memoisation. Renames and listings concern
-//! several keys at once, so the bucket is one object and cannot be checked key by key as in [`crate::linearizable`].
+//! Source: Herlihy & Wing 1990; the search is that of Wing & Gong 1993, with Lowe's memoisation. Renames and
+//! listings concern several keys at once, so the bucket is one object and cannot be checked key by key as in
+//! [`crate::linearizable`].
 //!
 //! # Caveats
 //!
-//! The bucket is empty at first. There are no ambiguous operations: the host must find out whether a change without an answer
-//! was made, and record it with a time by which it was, or leave it out. The search is exponential in the number of changes
-//! that overlap.
+//! The bucket is empty at first. There are no ambiguous operations: the host must find out whether a change
+//! without an answer was made, and record it with a time by which it was, or leave it out. The search is
+//! exponential in the number of changes that overlap.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -39,13 +40,13 @@ pub enum Change {
         key: String,
         condition: Condition,
     },
-    /// The source must exist; the condition is about the destination.
+    /// Renames an object. The source must exist; the condition applies to the destination.
     Rename {
         from: String,
         to: String,
         condition: Condition,
     },
-    /// Of all keys with a prefix, of which there must be one.
+    /// Renames all keys with a prefix. At least one such key must exist.
     RenameFolder {
         from: String,
         to: String,
@@ -55,16 +56,16 @@ pub enum Change {
 /// An operation with its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// All of them were made, in order.
+    /// All of these changes were made, in order.
     Changed(Vec<Change>),
-    /// None was made, because one could not be.
+    /// None of these changes was made, because one of them was impossible.
     Refused(Vec<Change>),
     Read {
         key: String,
         value: Option<u64>,
     },
-    /// All pages together, ascending. With `has_folders`, keys that have a slash after the prefix are cut after it, and have no
-    /// value.
+    /// A listing: all its pages together, in ascending order. With `has_folders`, keys that have a slash
+    /// after the prefix are cut after it, and have no value.
     Listed {
         prefix: String,
         has_folders: bool,
@@ -72,7 +73,7 @@ pub enum Step {
     },
 }
 
-/// Times are those of [`crate::history`].
+/// A step with its times, which are defined as in [`crate::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     pub invoked: u64,
@@ -113,7 +114,7 @@ impl Change {
 }
 
 impl Step {
-    /// The objects afterwards, or `None` if this result is impossible.
+    /// Returns the objects after this step, or `None` if its result is impossible.
     fn after(&self, objects: &Objects) -> Option<Objects> {
         let apply = |changes: &[Change]| {
             changes.iter().try_fold(objects.clone(), |before, change| change.apply(before))
@@ -140,9 +141,9 @@ fn list(objects: &Objects, prefix: &str, has_folders: bool) -> Vec<(String, Opti
     entries
 }
 
-/// Check the operations on one bucket.
+/// Checks the operations on one bucket.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
-    // Each is the operations that are not ordered yet, and the objects after the others.
+    // Each stack entry holds the operations that are not ordered yet, and the objects after the ordered ones.
     let mut stack = vec![((0..operations.len()).collect::<Vec<_>>(), Objects::new())];
     let (mut seen, mut furthest) = (BTreeSet::new(), stack[0].clone());
     while let Some((left, objects)) = stack.pop() {
@@ -150,7 +151,7 @@ pub fn check(operations: &[Operation]) -> Result<(), Violation> {
         let ready = left.iter().filter(|at| operations[**at].invoked <= deadline);
         let mut next: Vec<_> =
             ready.filter_map(|at| Some((*at, operations[*at].step.after(&objects)?))).collect();
-        // What changes nothing and fits now need not be tried later.
+        // An operation that changes nothing and fits now need not be tried later.
         if let Some(read) = next.iter().position(|(at, _)| !matches!(operations[*at].step, Step::Changed(_)))
         {
             next = vec![next.swap_remove(read)];

@@ -1,10 +1,12 @@
 //! Property **OneValuePerBallot**: under one ballot, all nodes accept at most one value in a slot.
 //!
-//! Source: Lamport, "Paxos Made Simple" (2001), §2.2: a proposal is a number and a value, and "different proposals have
-//! different numbers"; so all acceptors of number n accept the same value. For Raft and Zab it is the part of
-//! LogMatching about an entry's index and ballot; LogMatching as a whole does not hold for Paxos.
+//! Source: Lamport, "Paxos Made Simple" (2001), §2.2: a proposal is a number and a value, and "different
+//! proposals have different numbers"; so all acceptors of number n accept the same value. For Raft and Zab it
+//! is the part of LogMatching about an entry's index and ballot; LogMatching as a whole does not hold for
+//! Paxos.
 //!
-//! Fed with every entry that any node writes to its log. A proposer that reuses a ballot after a restart violates it.
+//! Fed with every entry that any node writes to its log. A proposer that reuses a ballot after a restart
+//! violates it.
 
 use crate::Violation;
 use crate::log::Entry;
@@ -16,7 +18,7 @@ const PROPERTY: &str = "OneValuePerBallot";
 /// The value written under each ballot, with the first node that wrote it.
 #[derive(Clone, Debug, Default)]
 pub struct OneValuePerBallot {
-    /// By index, round and node of the ballot: the digest of the contents, and the first writer.
+    /// The digest of the contents and the first writer, by index and by the round and node of the ballot.
     values: BTreeMap<(u64, u64, u64), (u64, u64)>,
 }
 
@@ -25,7 +27,7 @@ impl OneValuePerBallot {
         Self::default()
     }
 
-    /// `node` wrote this entry to its log.
+    /// Records that `node` wrote this entry to its log.
     pub fn observe(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         let key = (entry.index, entry.round, entry.node);
         let (digest, by) = *self.values.entry(key).or_insert((entry.digest, node));

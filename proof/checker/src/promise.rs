@@ -1,12 +1,12 @@
 //! Property **PromiseKept**: a node's promise never decreases, and it makes one promise per ballot.
 //!
-//! Source: Lamport, "Paxos Made Simple" (2001), §2.2, P1a, for the acceptor's promise; Raft, fig. 2, for currentTerm,
-//! which increases, and votedFor, one per term; Junqueira and others, "Zab" (DSN 2011), §V, for acceptedEpoch and
-//! currentEpoch, of which the second never exceeds the first: a node adopts the history only of a leader to which it
-//! has made a promise.
+//! Source: Lamport, "Paxos Made Simple" (2001), §2.2, P1a, for the acceptor's promise; Raft, fig. 2, for
+//! currentTerm, which increases, and votedFor, one per term; Junqueira and others, "Zab" (DSN 2011), §V, for
+//! acceptedEpoch and currentEpoch, of which the second never exceeds the first: a node adopts the history
+//! only of a leader to which it has made a promise.
 //!
-//! Fed with each node's writes, and with its durable state at every start: writes that were not durable before a crash
-//! may be lost, and are no promise.
+//! Fed with each node's writes, and with its durable state at every start: writes that were not durable
+//! before a crash may be lost, and do not count as promises.
 
 use crate::Violation;
 use crate::log::Ballot;
@@ -32,22 +32,22 @@ pub struct PromiseKept {
 }
 
 impl PromiseKept {
-    /// A round is promised to one node (Raft, Zab).
+    /// Creates a checker for protocols that promise a round to one node (Raft, Zab).
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A round may be promised to several nodes, in ascending order (Paxos).
+    /// Creates a checker for protocols that may promise a round to several nodes, in ascending order (Paxos).
     pub fn of_whole_ballots() -> Self {
         Self { whole_ballots: true, ..Self::default() }
     }
 
-    /// `node` starts with this durable state.
+    /// Records that `node` starts with this durable state.
     pub fn restarted(&mut self, node: u64, found: Promise) {
         self.last.insert(node, found);
     }
 
-    /// `node` writes this.
+    /// Records that `node` writes this promise.
     pub fn observe(&mut self, node: u64, now: Promise) -> Result<(), Violation> {
         let Some(before) = self.last.insert(node, now) else { return Ok(()) };
         let fail = |what: &str| {

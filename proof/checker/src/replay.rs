@@ -1,11 +1,11 @@
 //! Property **Replay**: a read at a revision returns the result of the history up to that revision.
 //!
-//! Source: the state machine approach (Schneider 1990): state is a function of the sequence of commands. A response has
-//! its revision, so with the full event history each response can be recomputed exactly, without a search: a read (also
-//! a serializable, stale one) at header revision `h` returns the newest change of the key with revision `<= h`; a
-//! compare-and-swap and a delete depend on the state just before their own revision. Together with
-//! [`crate::revision_order`] this proves linearizability. Unlike [`crate::linearizable`] it trusts the store's history,
-//! so both are useful.
+//! Source: the state machine approach (Schneider 1990): state is a function of the sequence of commands. A
+//! response has its revision, so with the full event history each response can be recomputed exactly, without
+//! a search: a read (also a serializable, stale one) at header revision `h` returns the newest change of the
+//! key with revision `<= h`; a compare-and-swap and a delete depend on the state just before their own
+//! revision. Together with [`crate::revision_order`] this proves linearizability. Unlike
+//! [`crate::linearizable`] it trusts the store's history, so both are useful.
 
 use crate::Violation;
 use crate::events::Event;
@@ -20,7 +20,7 @@ const PROPERTY: &str = "Replay";
 /// Each key's changes, ascending.
 type Changes<'a> = BTreeMap<&'a Bytes, Vec<&'a Event>>;
 
-/// Check every response against the history at its revision.
+/// Checks every response against the history at its revision.
 pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation> {
     let changes = changes(events);
     for operation in operations {
@@ -47,7 +47,7 @@ pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation
     Ok(())
 }
 
-/// Check that `map`, a node's complete key-value state at `revision`, is the result of the history.
+/// Checks that `map`, a node's complete key-value state at `revision`, is the result of the history.
 pub fn check_map(revision: u64, map: &BTreeMap<Bytes, Record>, events: &[Event]) -> Result<(), Violation> {
     let changes = changes(events);
     for (key, record) in map {
@@ -76,7 +76,7 @@ fn changes(events: &[Event]) -> Changes<'_> {
     changes
 }
 
-/// The record of `key` when the store is at `revision`.
+/// Returns the record of `key` when the store is at `revision`.
 fn at(changes: &Changes<'_>, key: &Bytes, revision: u64) -> Option<Record> {
     let events = changes.get(key)?;
     let end = events.partition_point(|event| event.revision <= revision);

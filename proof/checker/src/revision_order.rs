@@ -1,16 +1,16 @@
 //! Property **RevisionOrder**: the order of the store's revisions agrees with real time.
 //!
-//! Source: etcd's API guarantees. Every response header has the store's revision at the operation's instant, so, across
-//! all keys:
+//! Source: etcd's API guarantees. Every response header has the store's revision at the operation's instant,
+//! so, across all keys:
 //!
 //! 1. If `a` was answered before `b` was invoked, `revision(a) <= revision(b)`; when `b` wrote,
-//!    `revision(a) < revision(b)`, for its revision is new. For a linearizable read this says that its header
-//!    is not older than any answer given before it was asked: the stale read shows here at once.
+//!    `revision(a) < revision(b)`, because its revision is new. For a linearizable read this says that its
+//!    header is not older than any answer given before it was asked: the stale read shows here at once.
 //! 2. No two transactions made the same revision.
 //! 3. A record read at header revision `h` has `create_revision <= mod_revision <= h`.
 //!
-//! This takes one pass over the history, in n log n, and determines the order of answered operations, which keeps the
-//! search in [`crate::linearizable`] short.
+//! This takes one pass over the history, in n log n, and determines the order of answered operations, which
+//! keeps the search in [`crate::linearizable`] short.
 
 use crate::Violation;
 use crate::history::{Operation, Return};

@@ -1,8 +1,9 @@
 //! Property **StateHash**: nodes that applied the same index have the same state.
 //!
-//! Source: Raft, fig. 3, State Machine Safety, extended: equal commands in equal order must lead to equal state, so the
-//! state machine must be deterministic and snapshots must restore exactly the state they captured. It detects what
-//! [`crate::committed`] cannot: a clock, a random number or the order of a hash map in `apply`.
+//! Source: Raft, fig. 3, State Machine Safety, extended: equal commands in equal order must lead to equal
+//! state, so the state machine must be deterministic and snapshots must restore exactly the state they
+//! captured. It detects what [`crate::committed`] cannot: a clock, a random number or the order of a hash map
+//! in `apply`.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;
@@ -21,7 +22,7 @@ impl StateHash {
         Self::default()
     }
 
-    /// `node`'s state after applying up to `index` hashes to `hash`.
+    /// Records that the state of `node` has this `hash` after applying up to `index`.
     pub fn observe(&mut self, node: u64, index: u64, hash: u64) -> Result<(), Violation> {
         let (by, first) = *self.hashes.entry(index).or_insert((node, hash));
         if first == hash {

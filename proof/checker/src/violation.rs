@@ -13,7 +13,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// A violation of `property`, with its evidence.
+    /// Creates a violation of `property`, with its evidence.
     pub fn new(property: &'static str, detail: impl Into<String>) -> Self {
         Self { property, detail: detail.into() }
     }
@@ -27,7 +27,8 @@ impl fmt::Display for Violation {
 
 impl core::error::Error for Violation {}
 
-/// A 64-bit digest (FNV-1a) of an entry's contents, for the checks that compare contents between nodes.
+/// Returns a 64-bit digest (FNV-1a) of an entry's contents, for the checks that compare contents between
+/// nodes.
 ///
 /// Not resistant to an adversary; accidental collisions are very unlikely.
 pub fn digest(bytes: &[u8]) -> u64 {

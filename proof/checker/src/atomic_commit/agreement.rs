@@ -20,7 +20,7 @@ impl Agreement {
         Self::default()
     }
 
-    /// `site` decides.
+    /// Records the decision of `site`, and checks it against earlier decisions.
     pub fn decided(&mut self, site: u64, txn: Txn, decision: Decision) -> Result<(), Violation> {
         let (first, known) = *self.first.entry(txn).or_insert((site, decision));
         if known == decision {
@@ -30,7 +30,7 @@ impl Agreement {
         Err(Violation::new(PROPERTY, detail))
     }
 
-    /// No site will decide on this transaction any more.
+    /// Forgets a transaction on which no site will decide any more.
     pub fn forget(&mut self, txn: Txn) {
         self.first.remove(&txn);
     }

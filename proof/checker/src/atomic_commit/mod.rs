@@ -1,7 +1,7 @@
 //! Atomic commitment: properties AC1 to AC5, and those of locks, revisions and client outcomes.
 //!
-//! Source: Bernstein, Hadzilacos and Goodman, "Concurrency Control and Recovery in Database Systems" (1987), §7.3, for
-//! AC1 to AC5; `docs/commit.md` for the others.
+//! Source: Bernstein, Hadzilacos and Goodman, "Concurrency Control and Recovery in Database Systems" (1987),
+//! §7.3, for AC1 to AC5; `docs/commit.md` for the others.
 //!
 //! | property | file | fed with |
 //! |---|---|---|
@@ -14,9 +14,9 @@
 //! | OneRevision | [`one_revision`] | applied transactions |
 //! | ToldIsDurable | [`told_is_durable`] | durable decisions, outcomes reported to clients |
 //!
-//! A site votes and decides as a unit: a process with a disk, or a group of replicas, where the restart of a replica
-//! does not matter. Sites are identified by numbers, transactions by [`Txn`]. Callers report when a transaction can be
-//! forgotten, to bound memory in long runs.
+//! A site votes and decides as a unit: a process with a disk, or a group of replicas, where the restart of a
+//! replica does not matter. Sites are identified by numbers, transactions by [`Txn`]. Callers report when a
+//! transaction can be forgotten, to bound memory in long runs.
 
 pub mod agreement;
 pub mod non_triviality;
@@ -34,7 +34,7 @@ use core::fmt;
 pub struct Txn {
     /// The coarse start time, if ids have one.
     pub epoch: u64,
-    /// The site that coordinates it.
+    /// The site that coordinates the transaction.
     pub coordinator: u64,
     pub number: u64,
 }
@@ -63,7 +63,7 @@ impl fmt::Display for Decision {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Vote {
-    /// It can still commit.
+    /// The participant is able to commit.
     Yes,
     No,
 }

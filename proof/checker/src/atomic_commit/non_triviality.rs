@@ -1,8 +1,8 @@
 //! Property **AC4**: if there are no failures and all participants voted yes, the decision is commit.
 //!
-//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC4. A failure is anything that excuses an abort: a process
-//! that went down, a message that was lost or exceeded the timeout. It excuses all transactions that are open at that
-//! time.
+//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC4. A failure is anything that excuses an abort: a
+//! process that went down, a message that was lost or exceeded the timeout. It excuses all transactions that
+//! are open at that time.
 
 use super::{Decision, Poll, Polls, Txn, Vote};
 use crate::Violation;
@@ -15,7 +15,7 @@ const PROPERTY: &str = "AC4";
 #[derive(Clone, Debug, Default)]
 pub struct NonTriviality {
     polls: Polls,
-    /// Those of `polls` that no failure excuses.
+    /// The transactions in `polls` that no failure excuses.
     unexcused: BTreeSet<Txn>,
     aborted: BTreeMap<Txn, u64>,
     broken: bool,
@@ -26,7 +26,7 @@ impl NonTriviality {
         Self::default()
     }
 
-    /// Record the participants of a transaction.
+    /// Records the participants of a transaction.
     pub fn begun(&mut self, txn: Txn, participants: impl IntoIterator<Item = u64>) {
         self.poll(txn).participants.extend(participants);
         if self.broken {
@@ -41,18 +41,18 @@ impl NonTriviality {
         })
     }
 
-    /// Record a failure that lasts until [`Self::healed`].
+    /// Records a failure that lasts until [`Self::healed`].
     pub fn failed(&mut self) {
         self.broken = true;
         self.unexcused.clear();
     }
 
-    /// All failures are repaired; transactions that were open meanwhile stay excused.
+    /// Records that all failures are repaired. Transactions that were open meanwhile stay excused.
     pub fn healed(&mut self) {
         self.broken = false;
     }
 
-    /// `site` votes.
+    /// Records the vote of `site`.
     pub fn voted(&mut self, site: u64, txn: Txn, vote: Vote) -> Result<(), Violation> {
         if vote == Vote::Yes {
             self.poll(txn).yes.insert(site);
@@ -60,7 +60,7 @@ impl NonTriviality {
         self.judge(txn)
     }
 
-    /// `site` decides.
+    /// Records the decision of `site`.
     pub fn decided(&mut self, site: u64, txn: Txn, decision: Decision) -> Result<(), Violation> {
         if decision == Decision::Abort {
             self.aborted.entry(txn).or_insert(site);
@@ -79,7 +79,7 @@ impl NonTriviality {
         Err(Violation::new(PROPERTY, detail))
     }
 
-    /// No site will vote or decide on this transaction any more.
+    /// Forgets a transaction on which no site will vote or decide any more.
     pub fn forget(&mut self, txn: Txn) {
         self.polls.remove(&txn);
         self.unexcused.remove(&txn);

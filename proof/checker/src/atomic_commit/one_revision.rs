@@ -1,8 +1,9 @@
-//! Property **OneRevision**: a transaction has exactly one revision at each participant, and each revision belongs to
-//! one transaction.
+//! Property **OneRevision**: a transaction has exactly one revision at each participant, and each revision
+//! belongs to one transaction.
 //!
-//! Source: etcd gives each transaction one revision (`docs/etcd.md`, Revisions), and so must a transaction over several
-//! sites. All replicas of a site must report the same one; a replica may report it more than once.
+//! Source: etcd gives each transaction one revision (`docs/etcd.md`, Revisions), and so must a transaction
+//! over several sites. All replicas of a site must report the same one; a replica may report it more than
+//! once.
 
 use super::Txn;
 use crate::Violation;
@@ -23,7 +24,7 @@ impl OneRevision {
         Self::default()
     }
 
-    /// `site` applied a transaction's writes as this revision.
+    /// Records that `site` applied a transaction's writes as this revision.
     pub fn applied(&mut self, site: u64, txn: Txn, revision: u64) -> Result<(), Violation> {
         let before = *self.of.entry((site, txn)).or_insert(revision);
         if before != revision {
@@ -39,7 +40,7 @@ impl OneRevision {
         Ok(())
     }
 
-    /// No replica of this site will apply this transaction any more.
+    /// Forgets a transaction that no replica of this site will apply any more.
     pub fn forget(&mut self, site: u64, txn: Txn) {
         if let Some(revision) = self.of.remove(&(site, txn)) {
             self.by.remove(&(site, revision));

@@ -1,8 +1,8 @@
 //! Property **NoOrphanLock**: every lock belongs to a transaction with an unresolved record at the site.
 //!
-//! Otherwise the lock would never be released; the site has forgotten its vote, or finished a transaction without
-//! releasing its locks. Conversely, a site that voted yes and has not decided must hold its locks: see `holders` in
-//! [`check`].
+//! Otherwise the lock would never be released; the site has forgotten its vote, or finished a transaction
+//! without releasing its locks. Conversely, a site that voted yes and has not decided must hold its locks:
+//! see `holders` in [`check`].
 
 use super::Txn;
 use crate::Violation;
@@ -11,9 +11,9 @@ use alloc::format;
 
 const PROPERTY: &str = "NoOrphanLock";
 
-/// Check one site, given the holders of locks and the unresolved transactions.
+/// Checks one site, given the holders of locks and the unresolved transactions.
 ///
-/// `need`: the unresolved transactions that must hold a lock, since they wrote or read something here.
+/// `need` lists the unresolved transactions that must hold a lock, since they wrote or read something here.
 pub fn check(
     site: u64,
     holders: impl IntoIterator<Item = Txn>,

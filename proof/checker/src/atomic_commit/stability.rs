@@ -1,7 +1,7 @@
 //! Property **AC2**: a site cannot reverse its decision after it has reached one.
 //!
-//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC2. A decision that was neither durable when its site went
-//! down nor sent to anyone does not count: feed only decisions that a site has written.
+//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC2. A decision that was neither durable when its
+//! site went down nor sent to anyone does not count: feed only decisions that a site has written.
 
 use super::{Decision, Txn};
 use crate::Violation;
@@ -21,7 +21,7 @@ impl Stability {
         Self::default()
     }
 
-    /// `site` decides, or recovers a decision.
+    /// Records a decision that `site` has made or recovered.
     pub fn decided(&mut self, site: u64, txn: Txn, decision: Decision) -> Result<(), Violation> {
         match self.decisions.insert((txn, site), decision) {
             Some(before) if before != decision => {
@@ -32,7 +32,7 @@ impl Stability {
         }
     }
 
-    /// All sites have forgotten this transaction.
+    /// Forgets a transaction that all sites have forgotten.
     pub fn forget(&mut self, txn: Txn) {
         let of: alloc::vec::Vec<(Txn, u64)> =
             self.decisions.range((txn, 0)..=(txn, u64::MAX)).map(|(key, _)| *key).collect();

@@ -1,7 +1,8 @@
-//! Property **AC5**: once all failures are repaired, and no new ones occur for long enough, every site reaches a decision.
+//! Property **AC5**: once all failures are repaired, and no new ones occur for long enough, every site
+//! reaches a decision.
 //!
-//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC5, with a limit for "long enough" in the host's unit of
-//! time.
+//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC5, with a limit for "long enough" in the host's
+//! unit of time.
 
 use super::Txn;
 use crate::Violation;
@@ -20,17 +21,17 @@ pub struct Termination {
 }
 
 impl Termination {
-    /// Without failures since time 0; `bound` is the maximum time for a decision.
+    /// Creates a checker that has seen no failures since time 0. `bound` is the maximum time for a decision.
     pub fn new(bound: u64) -> Self {
         Self { bound, open: BTreeMap::new(), healed: Some(0) }
     }
 
-    /// `site` takes part in a transaction, and needs its decision.
+    /// Records that `site` takes part in a transaction and needs its decision.
     pub fn involved(&mut self, now: u64, site: u64, txn: Txn) {
         self.open.entry((txn, site)).or_insert(now);
     }
 
-    /// `site` has decided, or is no longer involved.
+    /// Records that `site` has decided, or is no longer involved.
     pub fn decided(&mut self, site: u64, txn: Txn) {
         self.open.remove(&(txn, site));
     }
@@ -39,12 +40,12 @@ impl Termination {
         self.healed = None;
     }
 
-    /// All failures are repaired.
+    /// Records that all failures are repaired.
     pub fn healed(&mut self, now: u64) {
         self.healed = Some(now);
     }
 
-    /// Check that no site waits longer than allowed.
+    /// Checks that no site waits longer than allowed.
     pub fn check(&self, now: u64) -> Result<(), Violation> {
         let Some(healed) = self.healed else { return Ok(()) };
         let waits = |since: u64| now.saturating_sub(since.max(healed));
@@ -56,7 +57,7 @@ impl Termination {
         Err(Violation::new(PROPERTY, detail))
     }
 
-    /// The longest wait, counted from the last repair.
+    /// Returns the longest wait, counted from the last repair.
     pub fn longest(&self, now: u64) -> u64 {
         let Some(healed) = self.healed else { return 0 };
         self.open.values().map(|since| now.saturating_sub(healed.max(*since))).max().unwrap_or(0)

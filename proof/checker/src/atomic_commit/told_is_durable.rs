@@ -1,7 +1,7 @@
 //! Property **ToldIsDurable**: an outcome reported to a client is decided, and durable.
 //!
-//! A client that was told "committed" relies on it, so the decision must be durable and the same. "Aborted" may be
-//! reported without a durable decision, since presumed abort makes it true, but never against one.
+//! A client that was told "committed" relies on it, so the decision must be durable and the same. "Aborted"
+//! may be reported without a durable decision, since presumed abort makes it true, but never against one.
 
 use super::{Decision, Txn};
 use crate::Violation;
@@ -21,7 +21,7 @@ impl ToldIsDurable {
         Self::default()
     }
 
-    /// The decision is durable.
+    /// Records that a decision is durable.
     pub fn durable(&mut self, txn: Txn, decision: Decision) -> Result<(), Violation> {
         self.durable.entry(txn).or_insert(decision);
         match self.aborted.get(&txn) {
@@ -53,7 +53,7 @@ impl ToldIsDurable {
         }
     }
 
-    /// No client will get an outcome of this transaction any more.
+    /// Forgets a transaction whose outcome will not be reported to any client any more.
     pub fn forget(&mut self, txn: Txn) {
         self.durable.remove(&txn);
         self.aborted.remove(&txn);

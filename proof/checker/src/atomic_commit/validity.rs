@@ -1,7 +1,7 @@
 //! Property **AC3**: the decision can only be commit if all participants voted yes.
 //!
-//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC3. A participant votes once: changing a vote is a violation,
-//! too.
+//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC3. A participant votes once: changing a vote is a
+//! violation, too.
 
 use super::{Decision, Polls, Txn, Vote};
 use crate::Violation;
@@ -23,12 +23,12 @@ impl Validity {
         Self::default()
     }
 
-    /// Record the participants of a transaction.
+    /// Records the participants of a transaction.
     pub fn begun(&mut self, txn: Txn, participants: impl IntoIterator<Item = u64>) {
         self.polls.entry(txn).or_default().participants.extend(participants);
     }
 
-    /// `site` votes.
+    /// Records the vote of `site`.
     pub fn voted(&mut self, site: u64, txn: Txn, vote: Vote) -> Result<(), Violation> {
         if vote == Vote::Yes {
             self.polls.entry(txn).or_default().yes.insert(site);
@@ -42,7 +42,7 @@ impl Validity {
         }
     }
 
-    /// `site` decides.
+    /// Checks the decision of `site` against the votes.
     pub fn decided(&self, site: u64, txn: Txn, decision: Decision) -> Result<(), Violation> {
         if decision == Decision::Abort {
             return Ok(());
@@ -59,7 +59,7 @@ impl Validity {
         Err(Violation::new(PROPERTY, detail))
     }
 
-    /// No site will vote or decide on this transaction any more.
+    /// Forgets a transaction on which no site will vote or decide any more.
     pub fn forget(&mut self, txn: Txn) {
         if let Some(poll) = self.polls.remove(&txn) {
             for site in poll.participants.union(&poll.yes) {

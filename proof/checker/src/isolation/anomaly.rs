@@ -3,7 +3,7 @@
 use alloc::string::String;
 use core::fmt;
 
-/// In order of severity, the most severe first.
+/// The kinds of anomaly, the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// The history cannot be checked: a value is written twice, or a key is both list and register.
@@ -24,7 +24,8 @@ pub enum Kind {
     G1b,
     /// Adya's G1c, circular information flow: a cycle of ww and wr edges.
     G1c,
-    /// Two transactions read the same version of a key and both wrote it: one did not see the other. A case of G-single.
+    /// Two transactions read the same version of a key and both wrote it: one did not see the other. A case
+    /// of G-single.
     LostUpdate,
     /// Adya's G-single, read skew: a cycle with exactly one rw edge.
     GSingle,
@@ -57,7 +58,7 @@ impl Kind {
 /// The order that a cycle needs in addition to the data's own edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Time {
-    /// None: no order explains the reads.
+    /// The cycle needs no edges of time: no serial order explains the reads.
     None,
     /// The order of each process's own transactions.
     Process,

@@ -1,7 +1,8 @@
-//! Property **Bank**: transfers preserve the total, so every transaction that reads all accounts sees the same sum.
+//! Property **Bank**: transfers preserve the total, so every transaction that reads all accounts sees the
+//! same sum.
 //!
-//! Source: the bank workload of Kingsbury's Jepsen tests. It detects read skew (Adya 1999, G-single). Only reads of all
-//! accounts are needed, not the transfers.
+//! Source: the bank workload of Kingsbury's Jepsen tests. It detects read skew (Adya 1999, G-single). Only
+//! reads of all accounts are needed, not the transfers.
 
 use crate::Violation;
 use alloc::format;
@@ -9,8 +10,8 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "Bank";
 
-/// Check reads of all accounts, each with the reader's name. `accounts` is their number, `total` the sum of their
-/// balances. No balance may be below `least`.
+/// Checks reads of all accounts, each with the reader's name. `accounts` is their number, `total` the sum of
+/// their balances. No balance may be below `least`.
 pub fn check(
     reads: &[(u64, Vec<i64>)],
     accounts: usize,

@@ -1,13 +1,13 @@
 //! Cycles, and their kinds.
 //!
-//! All cycles of a graph are within its strongly connected components (Tarjan 1972); those of a correct history have
-//! one node each. In each component the most severe kind is searched first, with fewer kinds of edges: ww alone is G0;
-//! with wr, G1c; with exactly one rw, G-single; with several that are never adjacent, a long fork; anything else is
-//! G2-item. Edges of time are left out first, so that only cycles that need them are reported so. For each kind a short
-//! cycle is reported, by breadth-first search.
+//! All cycles of a graph are within its strongly connected components (Tarjan 1972); those of a correct
+//! history have one node each. In each component the most severe kind is searched first, with fewer kinds of
+//! edges: ww alone is G0; with wr, G1c; with exactly one rw, G-single; with several that are never adjacent,
+//! a long fork; anything else is G2-item. Edges of time are left out at first, so a reported cycle has them
+//! only if it needs them. For each kind a short cycle is reported, by breadth-first search.
 //!
-//! Every cycle is found. Its kind is subject to a limit of work; beyond it, a component that has only cycles with rw
-//! edges is reported as G2-item, the weakest claim.
+//! Every cycle is found. Its kind is subject to a limit of work; beyond it, a component that has only cycles
+//! with rw edges is reported as G2-item, the weakest claim.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -30,7 +30,7 @@ pub(super) struct Cycle {
     pub steps: Vec<(u32, Edge)>,
 }
 
-/// The most severe cycle of each component.
+/// Returns the most severe cycle of each component.
 pub(super) fn find(graph: &Graph, time: Mask) -> Vec<Cycle> {
     let all: Vec<u32> = (0..number(graph.edges.len())).collect();
     let mut inside = vec![true; all.len()];
@@ -57,7 +57,7 @@ pub(super) fn find(graph: &Graph, time: Mask) -> Vec<Cycle> {
 struct Search<'g> {
     graph: &'g Graph,
     inside: Vec<bool>,
-    /// The search that last reached a node, its predecessor, and the edge.
+    /// For each node, the search that last reached it. `from` holds its predecessor and the edge.
     stamp: Vec<u32>,
     now: u32,
     from: Vec<(u32, u32)>,
@@ -85,7 +85,7 @@ impl Search<'_> {
         })
     }
 
-    /// A short cycle of these edges.
+    /// Finds a short cycle that uses only the edges in `mask`.
     fn cycle(&mut self, component: &[u32], mask: Mask) -> Option<Steps> {
         let components = self.graph.components(component, &self.inside, mask);
         let smallest = components.iter().min_by_key(|component| component.len())?;
@@ -105,7 +105,7 @@ impl Search<'_> {
         best
     }
 
-    /// The shortest cycle through an rw edge whose rest this finds.
+    /// Finds the shortest cycle through an rw edge. `rest` finds the path that closes the cycle.
     fn through_rw(
         &mut self,
         component: &[u32],
@@ -127,7 +127,7 @@ impl Search<'_> {
         best
     }
 
-    /// The shortest path by these edges.
+    /// Finds the shortest path that uses only the edges in `mask`.
     fn path(&mut self, from: u32, to: u32, mask: Mask) -> Option<Steps> {
         self.now += 1;
         self.stamp[from as usize] = self.now;
@@ -160,10 +160,11 @@ impl Search<'_> {
         steps
     }
 
-    /// A path without adjacent rw edges, that neither starts nor ends with one, and visits no node twice.
+    /// Finds a path that has no adjacent rw edges, neither starts nor ends with one, and visits no node
+    /// twice.
     ///
-    /// Breadth first over pairs of a node and whether it was reached by an rw edge. Such a search may find a walk that
-    /// visits a node both ways; that is no cycle, and is rejected.
+    /// The search is breadth-first over pairs of a node and whether it was reached by an rw edge. Such a
+    /// search may find a walk that visits a node both ways; that is not a cycle, and is rejected.
     fn apart(&mut self, from: u32, to: u32, others: Mask) -> Option<Steps> {
         let mut reached: BTreeMap<State, Option<(State, Edge)>> = [((from, true), None)].into();
         let mut queue = VecDeque::from([(from, true)]);
@@ -174,7 +175,7 @@ impl Search<'_> {
                 if if rw { by_rw } else { !others.allows(&edge.why) } {
                     continue;
                 }
-                // A helper is in the middle of an rw edge.
+                // A helper node lies in the middle of an rw edge.
                 let state = (edge.to, rw || by_rw && matches!(edge.why, Why::After { .. }));
                 if reached.contains_key(&state) {
                     continue;

@@ -1,12 +1,13 @@
 //! Derives edges between transactions from the versions of keys.
 //!
-//! Every edge holds in every order of the transactions that explains the reads, so a cycle proves that there is none:
+//! Every edge holds in every order of the transactions that explains the reads, so a cycle proves that there
+//! is none:
 //!
 //! - the versions of a chain are in its order;
-//! - a transaction that reads a version and writes the key makes the *next* one, since nothing comes between its read
-//!   and its write;
-//! - elements of a list that are not in its longest read come after that read; writes to a register have no such
-//!   order.
+//! - a transaction that reads a version and writes the key makes the *next* one, since nothing comes between
+//!   its read and its write;
+//! - elements of a list that are not in its longest read come after that read; writes to a register have no
+//!   such order.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -17,7 +18,7 @@ use super::graph::{Graph, Mask, Why};
 use super::history::{Name, Status};
 use super::index::{Index, Key, Touch, Version, number};
 
-/// The graph of a history, with the edges of time that are asked for.
+/// Builds the graph of a history, with the edges of time that `mask` selects.
 pub(super) fn graph(index: &Index, anomalies: &mut Vec<Anomaly>, mask: Mask) -> Graph {
     let mut graph = Graph::new(index.history.len());
     for (at, key) in index.keys.iter().enumerate() {
@@ -41,7 +42,7 @@ struct KeyEdges<'a, 'h> {
     index: &'a Index<'h>,
     key: &'a Key<'h>,
     at: u32,
-    /// The next versions after a version, from transactions that read it and then wrote.
+    /// For each version, the update by the transaction that read that version and then wrote the key.
     next: BTreeMap<Version, Touch>,
     graph: &'a mut Graph,
 }
@@ -63,7 +64,7 @@ impl KeyEdges<'_, '_> {
         next
     }
 
-    /// The writer of a value, if its transaction happened.
+    /// Returns the writer of a value, if its transaction happened.
     fn writer(&self, value: u64) -> Option<u32> {
         let by = self.key.writes.get(&value)?.by;
         self.index.happened[by as usize].then_some(by)
@@ -73,7 +74,7 @@ impl KeyEdges<'_, '_> {
         self.key.writes.get(&value).is_some_and(|written| written.place.is_some())
     }
 
-    /// The next of a version in the chain.
+    /// Returns the successor of a version in the chain.
     fn in_chain_after(&self, version: Version) -> Option<u64> {
         let at = match version {
             None => 0,
@@ -94,12 +95,12 @@ impl KeyEdges<'_, '_> {
         known.windows(2).for_each(|pair| self.ww(pair[0], pair[1]));
     }
 
-    /// The version that precedes all those of unknown position.
+    /// Returns the version that precedes all versions of unknown position.
     fn floor(&self) -> Version {
         self.key.chain.last().copied().filter(|_| self.key.list)
     }
 
-    /// Writes of unknown position, from transactions that did not read the key.
+    /// Adds the edges for blind writes (by transactions that did not read the key) of unknown position.
     fn of_others(&mut self) {
         let blind = |touch: &&Touch| touch.seen.is_none();
         let others: Vec<(u32, u64)> = (self.key.touches.iter().filter(blind))
@@ -115,7 +116,8 @@ impl KeyEdges<'_, '_> {
             others.iter().for_each(|(_, value)| self.ww(base, *value));
         }
         if let Some(floor) = floor {
-            // An update of a list has its position; if it is not in the longest read, it also comes after that.
+            // An update of a list has a known position. If it is not in the longest read, it also comes after
+            // that read.
             let firsts = self.next.values().filter_map(|touch| touch.first);
             let updates: Vec<u64> = firsts.filter(|first| !self.placed(*first)).collect();
             updates.into_iter().for_each(|first| self.ww(floor, first));
@@ -151,7 +153,7 @@ impl KeyEdges<'_, '_> {
     }
 }
 
-/// A time line for each process. A transaction without a known end may take effect later than those after it.
+/// Adds a timeline for each process. A transaction without a known end may take effect after its successors.
 fn processes(index: &Index, graph: &mut Graph) {
     let mut of: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for at in (0..index.history.len()).filter(|at| index.happened[*at]) {
@@ -160,8 +162,8 @@ fn processes(index: &Index, graph: &mut Graph) {
     of.into_values().for_each(|own| line(index, graph, own, Why::Process));
 }
 
-/// A time line of completions: each completed transaction leads to its position, and the last position before a start
-/// leads to that transaction.
+/// Adds a timeline of completions: each completed transaction leads to its position, and the last position
+/// before a start leads to that transaction.
 fn line(index: &Index, graph: &mut Graph, mut of: Vec<usize>, why: Why) {
     let mut ends = of.clone();
     ends.retain(|at| index.history[*at].status == Status::Committed);

@@ -1,10 +1,10 @@
-//! Property **NoFracturedRead**: a reader that sees one write of a transaction sees, for each other key the transaction
-//! wrote, that write or a later one.
+//! Property **NoFracturedRead**: a reader that sees one write of a transaction sees, for each other key the
+//! transaction wrote, that write or a later one.
 //!
-//! Source: Bailis, Fekete, Hellerstein, Ghodsi and Stoica, "Scalable Atomic Visibility with RAMP Transactions" (SIGMOD
-//! 2014), §3.1, fractured reads. The order of versions is not needed if two writers wrote the *same two* keys, or if
-//! one did and the other version is the initial one: a reader that takes one key from each has missed half of the later
-//! write.
+//! Source: Bailis, Fekete, Hellerstein, Ghodsi and Stoica, "Scalable Atomic Visibility with RAMP
+//! Transactions" (SIGMOD 2014), §3.1, fractured reads. The order of versions is not needed if two writers
+//! wrote the *same two* keys, or if one did and the other version is the initial one: a reader that takes one
+//! key from each has missed half of the later write.
 
 use super::history::{Name, Op, Status, Transaction};
 use crate::Violation;

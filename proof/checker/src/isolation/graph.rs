@@ -1,8 +1,8 @@
 //! The precedence graph, and its strongly connected components.
 //!
-//! Nodes are the transactions that happened, and helper nodes that keep the number of edges linear: one for each
-//! completion, in a line along time, and again for each process; and one for each key, between the readers of its last
-//! known version and the writers of unknown position after it.
+//! Nodes are the transactions that happened, and helper nodes that keep the number of edges linear: one for
+//! each completion, in a line along time, and again for each process; and one for each key, between the
+//! readers of its last known version and the writers of unknown position after it.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -12,17 +12,18 @@ use super::index::Version;
 /// The reason for an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Why {
-    /// It wrote an earlier version of the key.
+    /// The source transaction wrote an earlier version of the key than the target.
     Ww { key: u32, before: u64, after: u64 },
-    /// It wrote what the other read.
+    /// The source wrote the value that the target read.
     Wr { key: u32, value: u64 },
-    /// It read a version that the other's write came after. Without `next` the edge leads to a key's helper.
+    /// The source read a version that precedes the target's write. Without `next` the edge leads to a key's
+    /// helper node.
     Rw { key: u32, seen: Version, next: Option<u64> },
-    /// From a key's helper.
+    /// The edge leads from a key's helper node to a writer of unknown position.
     After { key: u32, value: u64 },
-    /// The same process completed it before it invoked the other.
+    /// One process completed the source before it invoked the target.
     Process,
-    /// It was completed before the other was invoked.
+    /// The source was completed before the target was invoked.
     Time,
 }
 
@@ -82,16 +83,17 @@ impl Graph {
         super::index::number(self.edges.len() - 1)
     }
 
-    /// An edge, unless it leads back to where it begins.
+    /// Adds an edge, unless it is a self-loop.
     pub fn edge(&mut self, from: u32, to: u32, why: Why) {
         if from != to {
             self.edges[from as usize].push(Edge { to, why });
         }
     }
 
-    /// The components of more than one node, by these edges, among these nodes. `inside` says which these are.
+    /// Returns the strongly connected components with more than one node, using only `nodes` and the edges in
+    /// `mask`. `inside` is true for each of `nodes`.
     ///
-    /// Tarjan 1972, with a stack of its own.
+    /// This is Tarjan's algorithm (1972), with an explicit stack.
     pub fn components(&self, nodes: &[u32], inside: &[bool], mask: Mask) -> Vec<Vec<u32>> {
         let mut search = Tarjan {
             graph: self,
@@ -163,7 +165,7 @@ impl Tarjan<'_> {
         self.path.push(node);
     }
 
-    /// Remove the node's component from the path, if the node is its first.
+    /// Removes the node's component from the path, if the node is the component's root.
     fn leave(&mut self, node: u32) {
         if self.low[node as usize] != self.index[node as usize] {
             return;

@@ -1,16 +1,16 @@
 //! The operations and results of transactions, from which isolation is checked.
 //!
 //! A [`Transaction`] is one attempt of one client. Its keys are either *lists*, which it appends to and reads
-//! completely, or *registers*, which it overwrites and reads. Every value is written at most once to a key in a whole
-//! history, so a read identifies its writer. A list reveals more than a register, since a read shows the order of all
-//! earlier writes; prefer lists in a workload.
+//! completely, or *registers*, which it overwrites and reads. Every value is written at most once to a key in
+//! a whole history, so a read identifies its writer. A list reveals more than a register, since a read shows
+//! the order of all earlier writes; prefer lists in a workload.
 //!
-//! There are three outcomes. [`Status::Aborted`]: it certainly did not happen. [`Status::Unknown`]: it may have
-//! happened, at any time after its start, or may yet happen, or never. If unsure, record `Unknown`: the checks remain
-//! sound, only weaker. Leave out operations whose reads are unknown.
+//! There are three outcomes. [`Status::Aborted`]: it certainly did not happen. [`Status::Unknown`]: it may
+//! have happened, at any time after its start, or may yet happen, or never. If unsure, record `Unknown`: the
+//! checks remain sound, only weaker. Leave out operations whose reads are unknown.
 //!
-//! Times have any monotonic unit. A transaction precedes another if it was completed *before* the other was invoked;
-//! equal times count as concurrent.
+//! Times have any monotonic unit. A transaction precedes another if it was completed *before* the other was
+//! invoked; equal times count as concurrent.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -20,9 +20,9 @@ use core::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     Committed,
-    /// It did not commit, and never will.
+    /// The transaction did not commit, and never will.
     Aborted,
-    /// It may have committed, or may yet do so.
+    /// The transaction may have committed, or may yet do so.
     Unknown,
 }
 
@@ -32,7 +32,7 @@ pub enum Op {
     /// Append a value to a list.
     Append {
         key: Bytes,
-        /// Unique per key.
+        /// The value, which must be unique for its key.
         value: u64,
     },
     /// A read of a list.
@@ -43,18 +43,19 @@ pub enum Op {
     },
     Write {
         key: Bytes,
-        /// Unique per key.
+        /// The value, which must be unique for its key.
         value: u64,
-        /// The position of this value among all values of the key, if the store reports it: a number that increases
-        /// with each.
+        /// The position of this value among all values of the key, if the store reports it: a number that
+        /// increases with each.
         version: Option<u64>,
     },
     /// A read of a register.
     Read {
         key: Bytes,
-        /// Includes earlier writes of the same transaction. `None` if it was never written.
+        /// The value read, which reflects earlier writes of the same transaction. `None` if the key was never
+        /// written.
         value: Option<u64>,
-        /// As in [`Op::Write`], of the value read.
+        /// The position of the value read, as in [`Op::Write`].
         version: Option<u64>,
     },
 }
@@ -69,12 +70,12 @@ impl Op {
         }
     }
 
-    /// Whether its key is a list.
+    /// Returns true if the operation's key is a list.
     pub(super) fn of_list(&self) -> bool {
         matches!(self, Self::Append { .. } | Self::List { .. })
     }
 
-    /// The value it writes.
+    /// Returns the value that the operation writes, if any.
     pub(super) fn written(&self) -> Option<u64> {
         match self {
             Self::Append { value, .. } | Self::Write { value, .. } => Some(*value),
@@ -89,10 +90,10 @@ pub struct Transaction {
     pub id: u64,
     pub process: u64,
     pub invoked: u64,
-    /// Ignored if the outcome is unknown.
+    /// The time of completion. Ignored if the outcome is unknown.
     pub completed: u64,
     pub status: Status,
-    /// In execution order.
+    /// The operations, in execution order.
     pub ops: Vec<Op>,
 }
 
@@ -131,7 +132,7 @@ impl fmt::Display for Name<'_> {
     }
 }
 
-/// Display a list, or only its end if it is long.
+/// Displays a list, or only its end if it is long.
 struct Values<'a>(&'a [u64]);
 
 impl fmt::Display for Values<'_> {

@@ -1,15 +1,15 @@
 //! The writers and readers of all versions, and the known order of each key's versions.
 //!
-//! A version of a list is identified by its last element, one of a register by its value; `None` is the initial version
-//! of both. For both kinds of key there are:
+//! A version of a list is identified by its last element, one of a register by its value; `None` is the
+//! initial version of both. For both kinds of key there are:
 //!
-//! - the **chain**: the versions whose order is known. For a list, its longest read, of which all others must be
-//!   prefixes; for a register, the versions whose positions the store reported.
-//! - the **touches**: for each transaction that happened, the version it read before writing the key, and the first
-//!   and last value it wrote.
+//! - the **chain**: the versions whose order is known. For a list, its longest read, of which all others must
+//!   be prefixes; for a register, the versions whose positions the store reported.
+//! - the **touches**: for each transaction that happened, the version it read before writing the key, and the
+//!   first and last value it wrote.
 //!
-//! A transaction of unknown outcome happened if another one that happened has read its value. It then has a start but
-//! no end.
+//! A transaction of unknown outcome happened if another one that happened has read its value. It then has a
+//! start but no end.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -26,7 +26,7 @@ pub(super) type Version = Option<u64>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
     pub by: u32,
-    /// It is the writer's last value for this key: the version that others see.
+    /// True if this is the writer's last value for the key: the version that others see.
     pub last: bool,
     /// The position in the chain.
     pub place: Option<u32>,
@@ -36,9 +36,10 @@ pub(super) struct Written {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Touch {
     pub by: u32,
-    /// The version it read before its own writes.
+    /// The version that the transaction read before its own writes.
     pub seen: Option<Version>,
-    /// Its first write. For a register, its last one, since others are not versions.
+    /// The transaction's first write. For a register this is its last write, since the others are not
+    /// versions.
     pub first: Option<u64>,
     pub last: Option<u64>,
 }
@@ -88,7 +89,7 @@ impl<'h> Index<'h> {
         self.anomalies.push(Anomaly::new(kind, detail));
     }
 
-    /// The key of an operation.
+    /// Returns the key of an operation.
     fn key(&self, op: &Op) -> usize {
         self.names[&op.key()[..]] as usize
     }
@@ -135,10 +136,10 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Find the longest read of each list, and the transactions of unknown outcome that happened.
+    /// Finds the longest read of each list, and the transactions of unknown outcome that happened.
     fn collect_lists(&mut self) {
         let mut open: Vec<usize> = (0..self.history.len()).filter(|at| self.happened[*at]).collect();
-        // In the order of the history, so that reads grow and each element is checked once.
+        // Process the transactions in history order, so that reads grow and each element is checked once.
         open.reverse();
         while let Some(at) = open.pop() {
             for op in &self.history[at].ops {
@@ -161,7 +162,7 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// The part of a read that no earlier read had.
+    /// Compares a read with the longest one so far, and returns the part that no earlier read had.
     fn compare_with_longest(&mut self, key: usize, at: usize, values: &'h [u64]) -> &'h [u64] {
         let (longest, by) = self.keys[key].longest;
         if longest.starts_with(values) {
@@ -181,7 +182,7 @@ impl<'h> Index<'h> {
         values
     }
 
-    /// Check the values of a read on their own.
+    /// Checks the values of a read on their own.
     fn judge_values(&mut self, key: usize, at: usize, values: &[u64]) {
         let (txn, name) = (&self.history[at], Name(self.keys[key].name));
         let mut met = BTreeMap::new();
@@ -206,7 +207,7 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Process a transaction: its external reads, and its writes.
+    /// Processes a transaction: its external reads, and its writes.
     fn collect_touches(&mut self, by: u32) {
         let txn = &self.history[by as usize];
         let mut locals: Vec<(usize, Local)> = Vec::new();
@@ -240,7 +241,8 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Check the version that a transaction read. Other elements of a list are checked once, in the longest read.
+    /// Checks the version that a transaction read. Other elements of a list are checked once, in the longest
+    /// read.
     fn judge_seen(&mut self, key: usize, by: u32, value: u64) {
         if !self.keys[key].list {
             self.judge_values(key, by as usize, &[value]);
@@ -255,7 +257,7 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Build a key's chain.
+    /// Builds a key's chain.
     fn order(&mut self, key: usize) {
         let (longest, by) = self.keys[key].longest;
         self.judge_values(key, by as usize, longest);
@@ -292,7 +294,7 @@ impl<'h> Index<'h> {
 /// A key as one transaction sees it.
 #[derive(Default)]
 struct Local {
-    /// The content before its own writes: a list, or at most one value.
+    /// The content before the transaction's own writes: a list, or at most one value.
     base: Option<Vec<u64>>,
     own: Vec<u64>,
 }
@@ -323,7 +325,7 @@ impl Local {
     }
 }
 
-/// Histories are shorter than 2^32.
+/// Converts a position in the history to `u32`. Histories are shorter than 2^32.
 pub(super) fn number(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }

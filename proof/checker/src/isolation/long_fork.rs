@@ -1,9 +1,9 @@
 //! Property **NoLongFork**: for keys that are written once each, all readers agree on their order.
 //!
-//! Source: Sovran, Power, Aguilera and Li, "Transactional storage for geo-replicated systems" (SOSP 2011), §3, long
-//! fork; as a workload, Kingsbury's Jepsen tests. The keys that a reader saw written form a set; the sets of all
-//! readers of the same keys must be a chain, each a subset of the next. So sorting by size and comparing neighbours is
-//! sufficient.
+//! Source: Sovran, Power, Aguilera and Li, "Transactional storage for geo-replicated systems" (SOSP 2011),
+//! §3, long fork; as a workload, Kingsbury's Jepsen tests. The keys that a reader saw written form a set; the
+//! sets of all readers of the same keys must be a chain, each a subset of the next. So sorting by size and
+//! comparing neighbours is sufficient.
 
 use super::history::{Op, Status, Transaction};
 use crate::Violation;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "NoLongFork";
 
-/// Check the reads of registers by committed transactions that read two or more and write none.
+/// Checks the reads of registers by committed transactions that read two or more and write none.
 pub fn check(history: &[Transaction]) -> Result<(), Violation> {
     let mut groups: BTreeMap<Vec<&Bytes>, Vec<(BTreeSet<&Bytes>, &Transaction)>> = BTreeMap::new();
     for txn in history.iter().filter(|txn| txn.status == Status::Committed) {

@@ -1,16 +1,17 @@
 //! Properties **Serializable**, **SessionSerializable** and **StrictSerializable**: some serial order of the
-//! transactions explains all reads. The second property also requires the order of each process's own transactions, the
-//! third that of real time.
+//! transactions explains all reads. The second property also requires the order of each process's own
+//! transactions, the third that of real time.
 //!
-//! Sources: Adya, "Weak Consistency: A Generalized Theory and Optimistic Implementations for Distributed Transactions"
-//! (PhD thesis, MIT 1999), for the dependencies and the names of the anomalies; Kingsbury and Alvaro, "Elle: Inferring
-//! Isolation Anomalies from Experimental Observations" (VLDB 2020), for finding them in client observations;
-//! Papadimitriou, "The Serializability of Concurrent Database Updates" (1979), for why a search for the order itself is
-//! infeasible.
+//! Sources: Adya, "Weak Consistency: A Generalized Theory and Optimistic Implementations for Distributed
+//! Transactions" (PhD thesis, MIT 1999), for the dependencies and the names of the anomalies; Kingsbury and
+//! Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations" (VLDB 2020), for finding them
+//! in client observations; Papadimitriou, "The Serializability of Concurrent Database Updates" (1979), for
+//! why a search for the order itself is infeasible.
 //!
-//! Client observations determine which transaction must come before which (`edges`): writes to the same key (ww), reads
-//! of another's write (wr), and reads of a value that another then overwrote (rw). A cycle among these proves that no
-//! serial order explains the history, and is reported as such. Histories are [`Transaction`]s on lists and registers.
+//! Client observations determine which transaction must come before which (`edges`): writes to the same key
+//! (ww), reads of another's write (wr), and reads of a value that another then overwrote (rw). A cycle among
+//! these proves that no serial order explains the history, and is reported as such. Histories are
+//! [`Transaction`]s on lists and registers.
 //!
 //! | file | content |
 //! |---|---|
@@ -22,11 +23,12 @@
 //! | [`bank`], [`fractured`], [`long_fork`] | special cases that need no graph |
 //!
 //! Every reported anomaly is real: no order explains it (tested against all possible orders in
-//! `tests/it/isolation_twin.rs`). The converse holds for histories that are *fully observed*: a last transaction reads
-//! each list completely, or each version of a register has a position. Otherwise an anomaly may remain undetected.
+//! `tests/it/isolation_twin.rs`). The converse holds for histories that are *fully observed*: a last
+//! transaction reads each list completely, or each version of a register has a position. Otherwise an anomaly
+//! may remain undetected.
 //!
-//! Not checked: reads of transactions that did not happen, and ranges (phantoms); a workload that reads ranges should
-//! read a list of their content.
+//! Not checked: reads of transactions that did not happen, and ranges (phantoms); a workload that reads
+//! ranges should read a list of their content.
 
 mod anomaly;
 pub mod bank;
@@ -51,17 +53,17 @@ use graph::Mask;
 pub enum Level {
     /// A serial order exists.
     Serializable,
-    /// One exists that preserves the order of each process.
+    /// A serial order exists that preserves the order of each process.
     Session,
-    /// One exists that preserves real time.
+    /// A serial order exists that preserves real time.
     Strict,
 }
 
 /// The maximum number of reported anomalies.
 const TOLD: usize = 16;
 
-/// All anomalies with respect to a [`Level`], the most severe first. Of each component of the graph only the most
-/// severe cycle is reported.
+/// Returns all anomalies with respect to a [`Level`], the most severe first. Of each component of the graph
+/// only the most severe cycle is reported.
 pub fn anomalies(history: &[Transaction], level: Level) -> Vec<Anomaly> {
     let time = match level {
         Level::Serializable => Mask::NONE,
@@ -77,7 +79,7 @@ pub fn anomalies(history: &[Transaction], level: Level) -> Vec<Anomaly> {
     found
 }
 
-/// Check that the history satisfies a level.
+/// Checks that the history satisfies a level.
 pub fn check(history: &[Transaction], level: Level) -> Result<(), Violation> {
     let found = anomalies(history, level);
     let Some(worst) = found.first() else { return Ok(()) };

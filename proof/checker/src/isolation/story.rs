@@ -9,7 +9,7 @@ use super::graph::{Edge, Why};
 use super::history::Name;
 use super::index::Index;
 
-/// The cycle as an anomaly.
+/// Describes a cycle as an anomaly.
 pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
     // Start with a transaction: a helper is described with the edge before it.
     let transaction = |(node, _): &(u32, Edge)| (*node as usize) < index.history.len();
@@ -43,7 +43,7 @@ pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
     Anomaly { kind: cycle.kind, time: cycle.time, detail }
 }
 
-/// The reason for an edge as text.
+/// Formats the reason for an edge.
 fn reason(
     index: &Index,
     from: u32,

@@ -1,5 +1,5 @@
-//! Property **Linearizability**: each key behaves like one register whose operations happen one at a time, each at an
-//! instant between its invocation and its response.
+//! Property **Linearizability**: each key behaves like one register whose operations happen one at a time,
+//! each at an instant between its invocation and its response.
 //!
 //! Sources: Herlihy & Wing 1990 (the property, and its locality: a history is linearizable when it is so per
 //! object, so keys are searched one by one, Lowe's P-compositionality); Wing & Gong 1993 and Lowe 2017 (the
@@ -10,24 +10,25 @@
 //! etcd's responses contain more than those of a plain register: every header has the store's revision at the
 //! operation's instant. This has two consequences for the search.
 //!
-//! - *The order of answered operations is fixed* ([`order`]): by revision, and at one revision the write before the
-//!   reads, which commute. It only remains to compare that order with real time.
-//! - *Only ambiguous writes remain to be placed* ([`search`]). Each may go into any gap of the order that ends after
-//!   its invocation, or nowhere. A gap once open to it stays open, so ambiguous operations with equal effect are
-//!   interchangeable and only their number matters. Values that were never read are equivalent.
+//! - *The order of answered operations is fixed* ([`order`]): by revision, and at one revision the write
+//!   before the reads, which commute. It only remains to compare that order with real time.
+//! - *Only ambiguous writes remain to be placed* ([`search`]). Each may go into any gap of the order that
+//!   ends after its invocation, or nowhere. A gap once open to it stays open, so ambiguous operations with
+//!   equal effect are interchangeable and only their number matters. Values that were never read are
+//!   equivalent.
 //!
-//! The revision of an ambiguous write is unknown, so the register ([`model`]) is symbolic: its revisions are intervals
-//! that each response narrows, and a read makes them exact.
+//! The revision of an ambiguous write is unknown, so the register ([`model`]) is symbolic: its revisions are
+//! intervals that each response narrows, and a read makes them exact.
 //!
-//! The search inserts a write only if a response has no other explanation. Failed states are remembered, and so is
-//! every later arrival there with fewer ambiguous operations left.
+//! The search inserts a write only if a response has no other explanation. Failed states are remembered, and
+//! so is every later arrival there with fewer ambiguous operations left.
 //!
 //! # Caveats
 //!
-//! The store must be empty at the start of the history, and every change of a key must come from a recorded operation.
-//! The search is exponential only in ambiguous compare-and-swaps and in values written several times; a limit on its
-//! steps ends it with the violation text "undecided". The tests compare it with a brute-force implementation that
-//! enumerates orders and revisions.
+//! The store must be empty at the start of the history, and every change of a key must come from a recorded
+//! operation. The search is exponential only in ambiguous compare-and-swaps and in values written several
+//! times; a limit on its steps ends it with the violation text "undecided". The tests compare it with a
+//! brute-force implementation that enumerates orders and revisions.
 
 mod model;
 mod order;
@@ -41,7 +42,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "Linearizability";
 
-/// Check the operations on all keys, key by key in byte order.
+/// Checks the operations on all keys, key by key in byte order.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
     let mut keys: BTreeMap<&Bytes, Vec<&Operation>> = BTreeMap::new();
     for operation in operations.iter().filter(|operation| operation.outcome != Completion::Failed) {

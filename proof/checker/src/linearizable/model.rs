@@ -1,8 +1,8 @@
 //! One key's register, with revisions known only within bounds.
 //!
 //! Invariants of [`State`]: the store's revision is at least `floor`, and was exactly the header's after an
-//! answered operation; `modified.hi` is [`OPEN`] only while the newest write is an ambiguous one that no answer
-//! has bounded yet; `create + version - 1 <= modified` in every concrete state described.
+//! answered operation; `modified.hi` is [`OPEN`] only while the newest write is an ambiguous one that no
+//! answer has bounded yet; `create + version - 1 <= modified` in every concrete state described.
 
 /// The upper bound of an unbounded revision.
 pub(super) const OPEN: u64 = u64::MAX;
@@ -76,7 +76,8 @@ impl State {
     /// The empty store is at revision 1.
     pub const EMPTY: Self = Self { floor: 1, live: None };
 
-    /// The state right after an answer at header revision `revision` showed the record, or its absence.
+    /// Returns the state right after an answer at header revision `revision` showed the record, or its
+    /// absence.
     pub fn shown(action: Action, revision: u64) -> Self {
         let Action::Shows(shown) = action else { return Self { floor: revision, live: None } };
         let (create, modified) = (Span::exactly(shown.create), Span::exactly(shown.modified));
@@ -84,7 +85,8 @@ impl State {
         Self { floor: revision, live: Some(live) }
     }
 
-    /// The state after an answered action at header revision `revision`; `None` if the response is impossible.
+    /// Returns the state after an answered action at header revision `revision`; `None` if the response is
+    /// impossible.
     pub fn answered(self, action: Action, revision: u64) -> Option<Self> {
         if revision < self.floor || (action.writes() && revision == self.floor) {
             return None;
@@ -109,8 +111,8 @@ impl State {
         Some(Self { floor: revision, live })
     }
 
-    /// The state after an ambiguous write took effect, at some revision above the floor; `None` if it would have no
-    /// effect, which is the same as not happening.
+    /// Returns the state after an ambiguous write took effect, at some revision above the floor; `None` if it
+    /// would have no effect, which is the same as not happening.
     pub fn took_effect(self, action: Action) -> Option<Self> {
         match action {
             Action::Put { value } => {
@@ -133,7 +135,7 @@ impl State {
         Some(Live { value, create, modified: at, version: old.version.saturating_add(1) })
     }
 
-    /// The state, given that the key's mod_revision is `expect` (0: there is no key).
+    /// Narrows the state, given that the key's `mod_revision` is `expect` (0: there is no key).
     fn pin(self, expect: u64) -> Option<Self> {
         let Some(live) = self.live else { return (expect == 0).then_some(self) };
         if expect == 0 || !live.modified.contains(expect) {

@@ -23,13 +23,13 @@ pub(super) struct Step<'a> {
 /// The answered operations of one key in the only order their revisions allow.
 pub(super) struct Order<'a> {
     pub steps: Vec<Step<'a>>,
-    /// Numbers of the values some read showed, from 1.
+    /// The values that some read returned, numbered from 1.
     pub values: BTreeMap<&'a Bytes, usize>,
 }
 
 impl<'a> Order<'a> {
-    /// Order the operations. Fails if a response is impossible in itself, two writes share a revision, or the order
-    /// contradicts real time.
+    /// Orders the operations. Fails if a response is impossible in itself, two writes share a revision, or
+    /// the order contradicts real time.
     pub fn new(operations: &[&'a Operation]) -> Result<Self, Violation> {
         let mut values = BTreeMap::new();
         for record in operations.iter().filter_map(|operation| shown(operation.answer()?)) {

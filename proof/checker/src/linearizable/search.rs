@@ -1,20 +1,20 @@
 //! Places ambiguous writes between the answered operations.
 //!
-//! Depth first: at each gap, first take the next answered operation as it is, then try to insert one more ambiguous
-//! write before it. Three kinds of pruning keep the search short without losing a solution:
+//! Depth first: at each gap, first take the next answered operation as it is, then try to insert one more
+//! ambiguous write before it. Three kinds of pruning keep the search short without losing a solution:
 //!
-//! - *Look-ahead.* The next response with the record determines the creation, newest write and version that the
-//!   register must reach; a state that cannot reach them is dropped ([`doomed`]).
-//! - *No idle insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the one that
-//!   will be shown, to make a key exist that the next answer needs, or to be the value shown; a delete never
-//!   directly after an inserted put.
+//! - *Look-ahead.* The next response with the record determines the creation, newest write and version that
+//!   the register must reach; a state that cannot reach them is dropped ([`doomed`]).
+//! - *No idle insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the one
+//!   that will be shown, to make a key exist that the next answer needs, or to be the value shown; a delete
+//!   never directly after an inserted put.
 //! - *Reserved values.* When a value was shown at as many unexplained revisions as there are ambiguous writes
 //!   of it, all of them are needed there and none is free to serve elsewhere.
 //!
-//! The search runs twice, first section by section: a response with the record makes the register's state exact, so the
-//! history from there to the next such response must have an explanation by itself, with all ambiguous writes
-//! available. Nearly every violation shows here, early and next to its cause. The second search covers the whole
-//! history, where no write may be used twice.
+//! The search runs twice, first section by section: a response with the record makes the register's state
+//! exact, so the history from there to the next such response must have an explanation by itself, with all
+//! ambiguous writes available. Nearly every violation shows here, early and next to its cause. The second
+//! search covers the whole history, where no write may be used twice.
 //!
 //! A failed configuration is remembered with the ambiguous writes used so far; another arrival at the same
 //! place and state that has used those and perhaps more fails too.
@@ -31,7 +31,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt::Write as _;
 
-/// The maximum number of steps; then the key is undecided.
+/// The maximum number of search steps, after which the key is undecided.
 const STEPS_MAX: u64 = 2_000_000;
 /// The number of operations shown before the one without an explanation.
 const CONTEXT_SHOWN: usize = 8;
@@ -40,7 +40,7 @@ const CONTEXT_SHOWN: usize = 8;
 struct Class {
     action: Action,
     invoked: Vec<u64>,
-    /// Whether some of them may serve where their value is not shown.
+    /// Whether some of these writes may be placed where their value is not shown.
     free: bool,
 }
 
@@ -49,7 +49,8 @@ struct Frame {
     at: usize,
     state: State,
     inserted: Option<usize>,
-    /// 0: take the answered operation; `c + 1`: insert one of the c-th class to try here.
+    /// The next alternative to try. 0 takes the answered operation; `c + 1` inserts a write of the c-th
+    /// candidate class.
     choice: usize,
 }
 
@@ -62,7 +63,7 @@ pub(super) struct Search<'a> {
     classes: Vec<Class>,
     /// Classes to try in every gap.
     free: Vec<usize>,
-    /// The other classes by value, to try only where it is shown.
+    /// The other classes, by value. They are tried only where their value is shown.
     reserved: BTreeMap<usize, Vec<usize>>,
     used: Vec<u32>,
     stack: Vec<Frame>,
@@ -97,7 +98,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Find a placement that explains every response, or report the first one that none explains.
+    /// Finds a placement that explains every response, or reports the first one that none explains.
     pub fn run(mut self) -> Result<(), Violation> {
         self.enough_writers()?;
         let steps = &self.order.steps;
@@ -110,8 +111,9 @@ impl<'a> Search<'a> {
         self.explore(0, State::EMPTY, steps.len())
     }
 
-    /// Whether each value was shown at no more revisions than there are writes to account for them. The search
-    /// would find the same; said outright it reads better, and "applied twice" is a mistake worth naming.
+    /// Checks that no value was shown at more revisions than there are writes to account for them. The search
+    /// would find the same violation, but this check gives a clearer report, which names the mistake "applied
+    /// twice".
     fn enough_writers(&self) -> Result<(), Violation> {
         for (value, revisions) in unexplained(self.order) {
             let writes = |action: &Action| match action {
@@ -138,7 +140,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Explain the responses from `from`, where the register is in `state`, up to `to`.
+    /// Explains the responses from `from`, where the register is in `state`, up to `to`.
     fn explore(&mut self, from: usize, state: State, to: usize) -> Result<(), Violation> {
         self.used.fill(0);
         self.failed.clear();
@@ -209,7 +211,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The state after one of `class` took effect just before `step`, if that is possible and of use.
+    /// Returns the state after a write of `class` took effect just before `step`, if that is possible and
+    /// useful.
     fn insert(&self, at: usize, step: &Step<'_>, state: State, class: usize) -> Option<State> {
         let Class { action, invoked, free } = &self.classes[class];
         let open = invoked.partition_point(|invoked| *invoked <= step.deadline);
@@ -242,7 +245,7 @@ impl<'a> Search<'a> {
         is_shown || (free && (wanted || needed))
     }
 
-    /// The record as the nearest answer at or after `at` shows it, if one shows that it exists.
+    /// Returns the record as the nearest answer at or after `at` shows it, if one shows that it exists.
     fn shown_next(&self, at: usize) -> Option<Shown> {
         let next = self.order.steps.get(at)?.next_shown;
         match self.order.steps.get(next)?.action {
@@ -279,7 +282,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Whether `state` can no longer lead to the record that will be shown next.
+/// Returns true if `state` can no longer lead to the record that will be shown next.
 fn doomed(state: &State, target: Option<Shown>) -> bool {
     let Some(shown) = target else { return false };
     let Some(live) = state.live else { return state.floor >= shown.create };
@@ -287,7 +290,7 @@ fn doomed(state: &State, target: Option<Shown>) -> bool {
     live.create.lo > shown.create
         || live.modified.lo > shown.modified
         || (same_generation && live.version > shown.version)
-        // Each put still due takes a revision of its own.
+        // Each remaining put needs a revision of its own.
         || (same_generation && shown.version - live.version > shown.modified.saturating_sub(state.floor))
         || (state.floor >= shown.modified && live.modified.hi < shown.modified)
 }
@@ -322,7 +325,8 @@ fn classes(order: &Order<'_>, ambiguous: &[&Operation]) -> Vec<Class> {
     invoked.into_iter().map(class).collect()
 }
 
-/// Per value, the revisions at which it was shown and no answered write is known to have written it.
+/// Returns, for each value, the revisions at which it was shown and no answered write is known to have
+/// written it.
 fn unexplained(order: &Order<'_>) -> BTreeMap<usize, BTreeSet<u64>> {
     let answered: BTreeSet<u64> =
         order.steps.iter().filter(|step| step.action.writes()).map(|step| step.revision).collect();

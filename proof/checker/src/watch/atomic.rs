@@ -9,7 +9,7 @@ const PROPERTY: &str = "WatchAtomic";
 
 /// Checks that each response holds, for each revision in it, every matching event of that revision.
 ///
-/// A revision of which nothing came is a gap, and the concern of [`super::reliable`].
+/// A revision of which no event arrived is a gap, which [`super::reliable`] checks.
 pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     for delivery in stream.deliveries() {
         let Delivery::Events(events) = delivery else { continue };

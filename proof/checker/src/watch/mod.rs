@@ -11,12 +11,12 @@
 //! | WatchResumable | after a reconnect from a revision, all events from there come, none from before | [`resumable`] |
 //! | WatchBookmarkable | after progress at `R`, no event at or below `R` comes | [`bookmarkable`] |
 //!
-//! A [`Stream`] is one *logical* watcher: it keeps its range and filters across reconnects. A client that loses its
-//! connection within a series of fragments must discard them, since they are not a complete revision; the checks do the
-//! same ([`Stream::deliveries`]).
+//! A [`Stream`] is one *logical* watcher: it keeps its range and filters across reconnects. A client that
+//! loses its connection within a series of fragments must discard them, since they are not a complete
+//! revision; the checks do the same ([`Stream::deliveries`]).
 //!
-//! A reconnect may start from a revision that was received before. Events received again are not duplicates: every
-//! check forgets those at or above the requested revision.
+//! A reconnect may start from a revision that was received before. Events received again are not duplicates:
+//! every check forgets those at or above the requested revision.
 
 pub mod atomic;
 pub mod bookmarkable;
@@ -48,7 +48,8 @@ pub enum Received {
         /// The oldest available revision.
         compact_revision: u64,
     },
-    /// The connection was lost or the watch ended, and the client asks again from `start_revision` (0: from now).
+    /// The connection was lost or the watch ended, and the client asks again from `start_revision` (0: from
+    /// now).
     Reconnected { start_revision: u64 },
 }
 
@@ -65,7 +66,7 @@ pub struct Stream {
     pub no_delete: bool,
     /// First revision wanted; 0: from now.
     pub start_revision: u64,
-    /// In order of arrival.
+    /// The messages received, in order of arrival.
     pub received: Vec<Received>,
     /// The host waited until the watcher must have received everything up to this revision; 0 for none.
     pub complete_through: u64,
@@ -101,7 +102,7 @@ impl Stream {
         in_range && !filtered
     }
 
-    /// The stream as whole responses, with unfinished series of fragments dropped.
+    /// Returns the stream as whole responses, with unfinished series of fragments dropped.
     pub(crate) fn deliveries(&self) -> Vec<Delivery<'_>> {
         let mut deliveries = Vec::new();
         let mut asked = Some((self.start_revision, false));
@@ -142,7 +143,7 @@ impl Stream {
     }
 }
 
-/// Check all six guarantees of one watcher against the store's full history, in execution order.
+/// Checks all six guarantees of one watcher against the store's full history, in execution order.
 pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     ordered::check(stream, history)?;
     unique::check(stream, history)?;

@@ -2,8 +2,8 @@
 //!
 //! Checked per connection against the history: the events received are exactly the matching ones from the
 //! revision asked for to the newest revision an event or a progress response reached, and, on the last
-//! connection, to [`Stream::complete_through`]. The other direction is checked too: each event received is one
-//! the store made, in all its fields, and one this watcher asked for.
+//! connection, to [`Stream::complete_through`]. The other direction is checked too: each event received is
+//! one the store made, in all its fields, and one this watcher asked for.
 
 use super::{Delivery, Stream};
 use crate::Violation;

@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "WatchUnique";
 
-/// The identity of an event: a transaction may put and delete one key repeatedly, each put with another version.
+/// The identity of an event: a transaction may put and delete one key repeatedly, each put with another
+/// version.
 type Name<'a> = (u64, &'a Bytes, Option<(u64, u64)>);
 
 fn name(event: &Event) -> Name<'_> {
@@ -22,8 +23,8 @@ fn name(event: &Event) -> Name<'_> {
 
 /// Checks that no event is repeated, across connections too.
 ///
-/// A transaction that puts and deletes one key in turn can make events that look alike; as many as the history
-/// has of them may come.
+/// A transaction that puts and deletes one key in turn can make events that look alike; as many as the
+/// history has of them may come.
 pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     let mut seen: BTreeMap<Name<'_>, usize> = BTreeMap::new();
     for delivery in stream.deliveries() {
@@ -44,7 +45,7 @@ pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The number of events with this identity in the history.
+/// Returns the number of events with this identity in the history.
 fn made(event: &Event, history: &[Event]) -> usize {
     let start = history.partition_point(|known| known.revision < event.revision);
     let same = history.iter().skip(start).take_while(|known| known.revision == event.revision);

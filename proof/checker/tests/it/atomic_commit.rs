@@ -1,5 +1,5 @@
-//! Each property of atomic commitment accepts a correct history and fails on a planted bad one; forgotten transactions
-//! take no memory.
+//! Each property of atomic commitment accepts a correct history and fails on a planted bad one; forgotten
+//! transactions take no memory.
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ fn node(id: u64, predecessor: u64, successors: &[u64]) -> Node {
     Node { id, member: true, alone: false, predecessor: Some(predecessor), successors: successors.to_vec() }
 }
 
-/// 10, 30, 50 and 70, each with two successors, across zero.
+/// Returns a ring of the nodes 10, 30, 50 and 70, each with two successors, wrapping around zero.
 fn ring() -> Vec<Node> {
     vec![node(10, 70, &[30, 50]), node(30, 10, &[50, 70]), node(50, 30, &[70, 10]), node(70, 50, &[10, 30])]
 }

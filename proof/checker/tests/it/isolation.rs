@@ -1,4 +1,5 @@
-//! Each anomaly in its own history is found and classified; correct histories pass; a large one takes seconds.
+//! Each anomaly in its own history is found and classified; correct histories pass; a large one takes
+//! seconds.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ fn worst(history: &[Transaction], level: Level) -> Anomaly {
     anomalies(history, level).into_iter().next().expect("something is wrong")
 }
 
-/// This is the most severe anomaly, and it does not depend on time.
+/// Asserts that the most severe anomaly is of this kind, and does not depend on time.
 #[track_caller]
 fn is(kind: Kind, history: &[Transaction]) {
     let found = worst(history, Level::Serializable);
@@ -60,7 +61,7 @@ fn a_dirty_write_is_g0() {
     let told = worst(&history, Level::Serializable).detail;
     assert!(told.contains("ww: T2's 2 in x comes after T1's 1"), "{told}");
     assert!(told.contains("ww: T1's 1 in y comes after T2's 2"), "{told}");
-    // The same in registers, where the store tells the versions.
+    // The same anomaly on registers, whose versions the store reports.
     is(
         Kind::G0,
         &[
@@ -137,7 +138,7 @@ fn a_lost_update_is_found() {
 
 #[test]
 fn an_append_that_is_not_where_it_was_made_is_found() {
-    // T3 read all there was, and yet its append came after another's.
+    // T3 read the whole list, and yet its append came after another transaction's.
     let history = [
         txn(1, &[append("x", 1)]),
         txn(2, &[append("x", 2)]),
@@ -226,18 +227,18 @@ fn a_stale_read_needs_time() {
 fn unknown_transactions_may_have_happened() {
     let unseen = [during(1, 2, unknown(1, &[append("x", 1)])), during(5, 6, txn(2, &[list("x", &[])]))];
     fine(&unseen);
-    // Seen late: it took effect late.
+    // If its write is seen late, the transaction took effect late.
     fine(&[unseen[0].clone(), unseen[1].clone(), during(7, 8, txn(3, &[list("x", &[1])]))]);
-    // But all of it.
+    // It must still take effect atomically.
     is(
         Kind::GSingle,
         &[unknown(1, &[append("x", 1), append("y", 1)]), txn(2, &[list("x", &[1]), list("y", &[])])],
     );
-    // Not before it was asked for.
+    // It cannot take effect before its invocation.
     let early = [during(5, 6, unknown(1, &[append("x", 1)])), during(1, 2, txn(2, &[list("x", &[1])]))];
     check(&early, Level::Serializable).unwrap();
     assert_eq!(worst(&early, Level::Strict).time, Time::Realtime);
-    // Through another unknown one.
+    // It may be observed through another transaction of unknown outcome.
     is(
         Kind::GSingle,
         &[
@@ -257,7 +258,8 @@ fn a_bank_preserves_its_total() {
     assert!(bank::check(&[(3, vec![10])], 2, 10, None).is_err());
 }
 
-/// A history of a serial store: five operations each, on lists of up to fifty and on registers.
+/// Generates a history of a serial store: five operations per transaction, on lists of up to fifty and on
+/// registers.
 fn serial(count: u64) -> Vec<Transaction> {
     let mut lists: std::collections::HashMap<u64, Vec<u64>> = Default::default();
     let mut registers: std::collections::HashMap<u64, u64> = Default::default();
@@ -300,7 +302,7 @@ fn a_hundred_thousand_transactions_take_seconds() {
     println!("{took:?}");
     assert!(took < Duration::from_secs(10), "{took:?}");
 
-    // One stale read among them is found, and told in a few steps.
+    // One stale read among them is found, and reported in a few steps.
     let stale = history[50_000..].iter().find_map(|txn| {
         let long = |op: &Op| matches!(op, Op::List { values, .. } if values.len() > 6);
         let Op::List { key, values } = txn.ops.iter().find(|op| long(op))? else { return None };

@@ -1,7 +1,8 @@
-//! The search for cycles compared with brute force: all orders of all sets of transactions that may have happened,
-//! executed on a concrete store.
+//! The search for cycles compared with brute force: all orders of all sets of transactions that may have
+//! happened, executed on a concrete store.
 //!
-//! Histories come from a small faulty store: it serves some reads from old states and keeps some aborted writes.
+//! Histories come from a small faulty store: it serves some reads from old states and keeps some aborted
+//! writes.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +10,15 @@ use crate::txns::*;
 use proptest::prelude::*;
 use quorate_checker::isolation::{Level, Op, Status, Transaction, anomalies};
 
-/// Lists and registers by name; a register is a list of which only the last counts.
+/// Lists and registers by name; a register is a list of which only the last element counts.
 type Store = BTreeMap<String, Vec<u64>>;
 
 fn name(op: &Op) -> String {
     String::from_utf8(op.key().to_vec()).unwrap()
 }
 
-/// Run a transaction. Returns true if its reads match. `versions`: a register's version is its position.
+/// Runs a transaction. Returns true if its reads match. With `versions`, a register's version is its
+/// position.
 fn run(store: &mut Store, txn: &Transaction, versions: bool) -> bool {
     let begins: BTreeMap<String, usize> =
         txn.ops.iter().map(|op| (name(op), store.get(&name(op)).map_or(0, Vec::len))).collect();
@@ -28,7 +30,7 @@ fn run(store: &mut Store, txn: &Transaction, versions: bool) -> bool {
                 true
             }
             Op::Write { value, version, .. } => {
-                // Only what a transaction leaves behind counts.
+                // Only a transaction's last write counts.
                 values.truncate(begins[&name(op)]);
                 values.push(*value);
                 !versions || version.is_none_or(|version| version == values.len() as u64)
@@ -39,7 +41,7 @@ fn run(store: &mut Store, txn: &Transaction, versions: bool) -> bool {
     })
 }
 
-/// Returns true if some order of these explains their reads.
+/// Returns true if some order of these transactions explains their reads.
 fn explained(remaining: &[&Transaction], store: &Store, level: Level, versions: bool) -> bool {
     if remaining.iter().all(|txn| txn.status == Status::Unknown) {
         return true;
@@ -63,7 +65,7 @@ fn explained(remaining: &[&Transaction], store: &Store, level: Level, versions: 
     })
 }
 
-/// A transaction's operations, and its course.
+/// A transaction's operations, outcome and timing.
 #[derive(Clone, Debug)]
 struct Plan {
     /// Kind, key, and how many transactions back a read looks.
@@ -81,7 +83,7 @@ fn plans(most: usize) -> impl Strategy<Value = Vec<Plan>> {
     prop::collection::vec(plan, 2..=most)
 }
 
-/// A transaction's operations, reads served from these states; and what it wrote, by key.
+/// Executes a plan, with reads served from `states`. Returns the operations, and the writes by key.
 fn carry_out(plan: &Plan, states: &[Store], lists: bool, value: &mut u64) -> (Vec<Op>, Store) {
     let (mut ops, mut own) = (Vec::new(), Store::new());
     for (kind, key, back) in &plan.ops {
@@ -105,7 +107,8 @@ fn carry_out(plan: &Plan, states: &[Store], lists: bool, value: &mut u64) -> (Ve
     (ops, own)
 }
 
-/// Carries the plans out, on lists or on registers. `observed`: the last transaction reads all, and versions are told.
+/// Executes the plans, on lists or on registers. With `observed`, the last transaction reads all keys, and
+/// versions are reported.
 fn history(plans: &[Plan], lists: bool, observed: bool) -> Vec<Transaction> {
     let mut states: Vec<Store> = vec![Store::new()];
     let (mut history, mut value) = (Vec::new(), 0);
@@ -133,7 +136,8 @@ fn history(plans: &[Plan], lists: bool, observed: bool) -> Vec<Transaction> {
                 }
             }
         }
-        // What was aborted leaves nothing, but for a fault; what is unknown happens every other time.
+        // An aborted transaction has no effect, except by a fault. One of unknown outcome takes effect half
+        // of the time.
         if status == Status::Committed || plan.fate == 1 && !observed || plan.fate == 2 {
             states.push(now);
         }
@@ -177,7 +181,7 @@ proptest! {
     #[test]
     fn fully_observed_histories_are_checked_exactly(mut plans in plans(5), lists: bool) {
         for plan in plans.iter_mut().filter(|plan| !lists && [2, 3].contains(&plan.fate)) {
-            // A version told of what did not happen would be no place for the twin.
+            // The brute-force check cannot place a reported version whose transaction did not happen.
             plan.fate = 4;
         }
         let history = history(&plans, lists, true);
@@ -191,7 +195,7 @@ proptest! {
     fn serial_histories_pass(mut plans in plans(40), lists: bool, observed: bool) {
         for plan in &mut plans {
             plan.ops.iter_mut().for_each(|op| op.2 = 0);
-            // Ordered in time, and no aborted write stands.
+            // The transactions are ordered in time, and no aborted write survives.
             (plan.before, plan.after) = (0, 0);
             plan.fate = if plan.fate == 1 { 0 } else { plan.fate };
         }
@@ -200,7 +204,7 @@ proptest! {
     }
 }
 
-/// Check that there are both correct and incorrect histories.
+/// Checks that there are both correct and incorrect histories.
 #[test]
 fn the_random_histories_include_good_and_bad_ones() {
     use proptest::strategy::ValueTree;

@@ -34,7 +34,7 @@ fn concurrent_read_may_see_either_side() {
 fn stale_read_fails() {
     let stale = get((5, 6), 1, None);
     broken(check(&[put((1, 2), "a", 2), stale]), NAME, "answered already");
-    // The same with a header that lies.
+    // The same history with a false revision in the header.
     let lying = get((5, 6), 2, None);
     broken(check(&[put((1, 2), "a", 2), lying]), NAME, "no order explains\n  client 1 [5..6] get");
 }
@@ -74,7 +74,7 @@ fn ambiguous_write_may_take_effect_late_once_or_never() {
     let seen = |at: (u64, u64), revision| get(at, revision, Some(record("x", 3, 3, 1)));
     check(&[lost_put(1, "x"), get((5, 6), 2, None)]).unwrap();
     check(&[lost_put(1, "x"), get((5, 6), 2, None), seen((7, 8), 3)]).unwrap();
-    // Not before it was invoked, not twice.
+    // An ambiguous write cannot take effect before its invocation, or twice.
     broken(check(&[seen((5, 6), 3), lost_put(7, "x")]), NAME, "get");
     let twice = get((9, 10), 5, Some(record("x", 3, 5, 3)));
     let history = [lost_put(1, "x"), seen((3, 4), 3), put((5, 6), "y", 4), twice];
@@ -140,7 +140,8 @@ fn failed_operations_constrain_nothing_and_keys_are_separate() {
     broken(check(&hidden), NAME, "ghost");
 }
 
-/// A long history on one key: some clients time out, and what they wrote arrives late, in time, or never.
+/// Generates a long history on one key: some clients time out, and what they wrote arrives late, in time, or
+/// never.
 fn long_history(operations: u64, lose_one_in: u64, values: u64) -> Vec<Operation> {
     let mut recorder = Recorder::new();
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
@@ -220,7 +221,7 @@ fn long_histories_with_many_ambiguous_writes_are_decided_quickly() {
         let began = Instant::now();
         check(&history).unwrap();
         let good = began.elapsed();
-        // Corrupt the answer of a read near the end: the search has to exhaust what it could try.
+        // Corrupt the answer of a read near the end: the search has to exhaust all its alternatives.
         let mut bad = history.clone();
         let read = bad.iter_mut().rev().skip(50).find_map(|operation| match &mut operation.outcome {
             Completion::Ok(Return::Get { record: Some(record), .. }) => Some(record),

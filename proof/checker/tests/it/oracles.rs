@@ -1,5 +1,5 @@
-//! Revision order, event history, acknowledged writes and replay: each accepts a correct history and fails on planted
-//! bad ones.
+//! Revision order, event history, acknowledged writes and replay: each accepts a correct history and fails on
+//! planted bad ones.
 
 use crate::common::*;
 use quorate_checker::events::Event;
@@ -45,7 +45,7 @@ fn revision_order_fails_on_stale_reads_across_keys() {
     let stale = [put((1, 2), "a", 5), on("other", get((3, 4), 4, None))];
     broken(revision_order::check(&stale), "RevisionOrder", "older revision");
     revision_order::check(&[put((1, 3), "a", 5), on("other", get((3, 4), 4, None))]).unwrap();
-    // Many operations between the two must not hide it.
+    // Many operations between the two must not hide the violation.
     let mut far = vec![put((1, 2), "a", 9), get((20, 21), 8, None)];
     far.extend((3..18).map(|at| get((at, at + 1), 10, None)));
     broken(revision_order::check(&far), "RevisionOrder", "[20..21]");

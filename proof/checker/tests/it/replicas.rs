@@ -18,7 +18,7 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { index, round, node: round % 3, digest: index * 100 + round }
 }
 
-/// A node's log from the rounds of its entries, after a snapshot.
+/// Builds a node's log from the rounds of its entries, after a snapshot.
 fn log(node: u64, snapshot_index: u64, rounds: &[u64]) -> Log {
     let entries = (snapshot_index + 1..).zip(rounds).map(|(index, round)| entry(index, *round)).collect();
     Log { node, snapshot_index, entries }
@@ -95,7 +95,7 @@ fn logs_that_agree_late_and_differ_early_fail() {
     let mut other = log(2, 0, &[1, 1, 2]);
     other.entries[2].digest = 0;
     broken(log_matching::check(&[log(1, 0, &[1, 1, 2]), other]), name, "index 3");
-    // Snapshots take out of sight what they cover; the rest still counts.
+    // A snapshot hides the entries that it covers; the others are still checked.
     log_matching::check(&[log(1, 0, &[1, 1, 2]), log(2, 2, &[2])]).unwrap();
     let all = [log(3, 9, &[]), log(1, 1, &[1, 2, 2]), log(2, 0, &[1, 2, 2, 2])];
     broken(log_matching::check(&all), name, "nodes 1 and 2");
@@ -188,11 +188,11 @@ fn chosen_values_stay() {
     chosen.observe_accept(2, &accepted(1, 2, 20)).unwrap();
     let early = chosen.clone();
     chosen.observe_commit(ballot(1, 2), &accepted(1, 2, 20)).unwrap();
-    // Late for an early ballot, and again under a later one.
+    // A late accept under an earlier ballot is allowed, and so is the same value under a later one.
     chosen.observe_accept(3, &accepted(1, 1, 10)).unwrap();
     chosen.observe_accept(1, &accepted(2, 1, 20)).unwrap();
     broken(chosen.clone().observe_accept(1, &accepted(1, 3, 10)), name, "node 1 accepted");
-    // Whatever is learned first.
+    // The violation is found whichever is observed first, the accept or the commit.
     let mut late = early.clone();
     late.observe_accept(1, &accepted(3, 1, 10)).unwrap();
     broken(
@@ -200,12 +200,12 @@ fn chosen_values_stay() {
         name,
         "digest 0000000000000014 was chosen",
     );
-    // Who learns of it later knows of a later ballot, which says less.
+    // A node that learns of the commit later reports a later ballot, which is a weaker claim.
     chosen.observe_commit(ballot(9, 1), &accepted(1, 2, 20)).unwrap();
     broken(chosen.clone().observe_accept(1, &accepted(2, 2, 10)), name, "by ballot 1 of node 2");
     chosen.forget_below(8);
     chosen.observe_accept(1, &accepted(2, 2, 10)).unwrap();
-    // Where a round has one leader it is the round that counts.
+    // If a round has only one leader, only the round counts.
     let mut rounds = ChosenStays::new();
     rounds.observe_commit(2, &accepted(1, 2, 20)).unwrap();
     rounds.observe_accept(1, &accepted(2, 1, 10)).unwrap();
@@ -225,7 +225,7 @@ fn promises_are_kept() {
     broken(kept.clone().observe(1, promise(ballot(3, 2), 3)), name, "node 1 promises a round twice");
     broken(kept.clone().observe(1, promise(ballot(4, 2), 2)), name, "goes from epoch 3 to 2");
     broken(kept.clone().observe(1, promise(ballot(4, 2), 5)), name, "goes from epoch 3 to 5");
-    // What was not durable is no promise.
+    // A write that was not durable is not a promise.
     kept.restarted(1, promise(ballot(2, 0), 0));
     kept.observe(1, promise(ballot(2, 2), 0)).unwrap();
     let mut whole = PromiseKept::of_whole_ballots();

@@ -1,5 +1,5 @@
-//! The linearizability check compared with brute force: all orders, all subsets of the ambiguous operations, and all
-//! their possible revisions, tried one after the other on a concrete store.
+//! The linearizability check compared with brute force: all orders, all subsets of the ambiguous operations,
+//! and all their possible revisions, tried one after the other on a concrete store.
 
 use crate::common::b;
 use proptest::prelude::*;
@@ -102,7 +102,8 @@ fn twin(operations: &[Operation]) -> bool {
     brute(&operations, &Store { revision: 1, live: None }, newest.unwrap_or(0))
 }
 
-/// One client's operation: the call, how long it takes before and after its effect, and whether it is answered.
+/// One client's operation: the call, how long it takes before and after its effect, and whether it is
+/// answered.
 #[derive(Clone, Debug)]
 struct Plan {
     kind: u8,
@@ -148,7 +149,7 @@ fn execute(mut plans: Vec<Plan>, values_differ: bool) -> Vec<Operation> {
         let answered = u64::from(plan.instant + plan.after) + 1;
         store.revision += u64::from(plan.elsewhere == 0);
         let outcome = match plan.fate {
-            // Never took effect, unknown to the client.
+            // The operation never took effect, but the client does not know that.
             0 => Completion::Ambiguous,
             1 => {
                 store.run(&call, store.revision + 1);

@@ -27,7 +27,7 @@ pub fn nothing(name: &str) -> Op {
     Op::Read { key: key(name), value: None, version: None }
 }
 
-/// A register's operation with its version.
+/// Adds a version to an operation on a register.
 pub fn at(version: u64, mut op: Op) -> Op {
     if let Op::Write { version: place, .. } | Op::Read { version: place, .. } = &mut op {
         *place = Some(version);
@@ -35,7 +35,7 @@ pub fn at(version: u64, mut op: Op) -> Op {
     op
 }
 
-/// A committed transaction, concurrent with all that are made like this; its own process.
+/// Returns a committed transaction with a process of its own, concurrent with all others from this function.
 pub fn txn(id: u64, ops: &[Op]) -> Transaction {
     Transaction {
         id,

@@ -1,4 +1,5 @@
-//! The six guarantees of a watch: a correct stream satisfies them, and each planted fault violates the expected one.
+//! The six guarantees of a watch: a correct stream satisfies them, and each planted fault violates the
+//! expected one.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -98,7 +99,7 @@ fn ordered_fails() {
     swapped.reverse();
     broken(run(vec![given(swapped)]), "WatchOrdered", "out of order");
     broken(run(vec![events(5..=5), reconnected(6), events(4..=4)]), "WatchOrdered", "out of order");
-    // Going back on purpose.
+    // The client resumes from an earlier revision on purpose.
     run(vec![events(3..=5), reconnected(4), events(4..=8)]).unwrap();
 }
 
@@ -141,7 +142,7 @@ fn reliable_fails() {
     broken(run(vec![given(vec![event(3, "b", "other", 3, 1)])]), "WatchReliable", "never made");
     let outside = history().into_iter().filter(|event| event.key == b("z")).collect();
     broken(run(vec![given(outside)]), "WatchReliable", "outside the range");
-    // Nothing is claimed beyond the last seen, unless the host claims it.
+    // Nothing is required beyond the last revision seen, unless the host says so.
     let short = stream(vec![events(3..=5)]);
     reliable::check(&short, &history()).unwrap();
     let claimed = Stream { complete_through: 7, ..short };
@@ -162,14 +163,14 @@ fn reliable_starts_after_creation_when_watching_from_now() {
 #[test]
 fn resumable_fails() {
     let run = |received| resumable::check(&stream(received), &history());
-    // The planted bug of the server: one revision late.
+    // The server's planted bug: it resumes one revision late.
     broken(
         run(vec![events(3..=3), reconnected(4), events(5..=5)]),
         "WatchResumable",
         "was due\n  revision 4",
     );
     broken(run(vec![events(3..=4), reconnected(5), events(4..=4)]), "WatchResumable", "first event is");
-    // The client's: asks for too late a revision.
+    // The client's planted bug: it asks for too late a revision.
     broken(
         run(vec![events(3..=3), reconnected(5), events(5..=5)]),
         "WatchResumable",
