@@ -1,8 +1,9 @@
 //! The five experiments of the Chord paper (SIGCOMM 2001, §6), and the cost of two common mistakes.
 //!
-//! The tolerances are ours: 0.15 nodes for mean path lengths, 5 % for the 99th percentile of the load, and 15 % for the
-//! maximum. After a share of the nodes has failed, the same share of lookups must fail, within the sampling error.
-//! Under churn only the shape is compared, since the paper does not say how often its simulator refreshed which finger.
+//! The tolerances are ours: 0.15 nodes for mean path lengths, 5 % for the 99th percentile of the load, and 15
+//! % for the maximum. After a share of the nodes has failed, the same share of lookups must fail, within the
+//! sampling error. Under churn only the shape is compared, since the paper does not say how often its
+//! simulator refreshed which finger.
 
 mod measure;
 #[cfg(test)]
@@ -29,7 +30,7 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
     churning(effort, report);
 }
 
-/// §6.3, figure 10.
+/// Measures path lengths (§6.3, figure 10).
 fn path_lengths(effort: Effort, report: &mut Report) {
     let lookups = effort.of(20_000).max(2_000) as usize;
     let (mut fingers, mut both) = (Vec::new(), Vec::new());
@@ -81,7 +82,7 @@ fn path_lengths(effort: Effort, report: &mut Report) {
     );
 }
 
-/// The cost of two common mistakes.
+/// Measures the cost of two common mistakes.
 fn mistakes(effort: Effort, report: &mut Report) {
     let lookups = effort.of(2_000) as usize;
     for nodes in [256, 1_024] {
@@ -101,13 +102,13 @@ fn mistakes(effort: Effort, report: &mut Report) {
     }
 }
 
-/// The mean of several samples.
+/// Returns the mean of several samples.
 fn mean(draw: impl Fn(u64) -> Loads) -> Loads {
     let sum = (1..=DRAWS).map(draw).fold((0.0, 0.0), |sum, load| (sum.0 + load.p99, sum.1 + load.most));
     Loads { p99: sum.0 / DRAWS as f64, most: sum.1 / DRAWS as f64 }
 }
 
-/// §6.2, figures 8 and 9.
+/// Measures the load balance (§6.2, figures 8 and 9).
 fn load(effort: Effort, report: &mut Report) {
     let (nodes, keys) = if effort == Effort::Full { (10_000, 500_000) } else { (2_000, 100_000) };
     let one = mean(|seed| loads(nodes, keys, seed));
@@ -152,7 +153,7 @@ fn load(effort: Effort, report: &mut Report) {
     );
 }
 
-/// §6.4, figure 11.
+/// Measures lookups after simultaneous failures (§6.4, figure 11).
 fn sudden_failures(effort: Effort, report: &mut Report) {
     let (nodes, lookups) = if effort == Effort::Full { (10_000, 10_000) } else { (400, 1_000) };
     let mut points = Vec::new();
@@ -188,7 +189,7 @@ fn sudden_failures(effort: Effort, report: &mut Report) {
     );
 }
 
-/// §6.5, figure 12.
+/// Measures lookups under churn (§6.5, figure 12).
 fn churning(effort: Effort, report: &mut Report) {
     let seconds = effort.of(10_000);
     let share = |churn: Churn| 100.0 * churn.failed as f64 / churn.lookups.max(1) as f64;
@@ -200,7 +201,7 @@ fn churning(effort: Effort, report: &mut Report) {
         basic.push((rate, paper));
         ours.push((rate, own));
         report.rows.push(Row {
-            // Within a factor of three.
+            // The numbers must agree within a factor of three.
             agrees: Some(paper >= known / 3.0 && paper <= known * 3.0),
             what: format!("Chord, failed lookups with {rate} joins and failures per second, 500 nodes"),
             published: format!("{known} %"),

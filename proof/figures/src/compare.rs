@@ -1,7 +1,7 @@
 //! Compares the consensus protocols under equal conditions.
 //!
-//! All numbers are measured on the cores that serve clients, in the minimal host ([`crate::world`]), with equal delays,
-//! timeouts and random seeds.
+//! All numbers are measured on the cores that serve clients, in the minimal host ([`crate::world`]), with
+//! equal delays, timeouts and random seeds.
 //!
 //! | table | module | content |
 //! |---|---|---|
@@ -17,10 +17,10 @@
 //!
 //! # Caveats
 //!
-//! Disks are instant, and a message takes one millisecond in each direction, whatever its size. `quorate bench`
-//! measures real processes. With random delays of disks the counts would not be exact, and the protocols differ in the
-//! writes that a commit waits for only during elections and synchronisation. The bytes are those of the messages of the
-//! cores, without frames and addresses.
+//! Disks are instant, and a message takes one millisecond in each direction, whatever its size.
+//! `quorate bench` measures real processes. With random delays of disks the counts would not be exact, and
+//! the protocols differ in the writes that a commit waits for only during elections and synchronisation. The
+//! bytes are those of the messages of the cores, without frames and addresses.
 
 mod cost;
 mod crash;
@@ -48,7 +48,7 @@ pub(crate) struct Contender {
 }
 
 impl Contender {
-    /// The protocol of this core.
+    /// Creates the contender for this core's protocol.
     pub fn of<C: Consensus>() -> Self {
         Contender {
             name: C::NAME,
@@ -85,7 +85,7 @@ pub struct Comparison {
     pub drawings: Vec<Drawing>,
 }
 
-/// All tables, one after the other.
+/// Prints all tables, one after the other.
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.tables.iter().try_for_each(|table| write!(f, "{table}"))
@@ -131,13 +131,13 @@ fn chart(file: &'static str, title: &'static str, axes: (Axis, Axis), lines: Vec
     Drawing { file, svg: chart.to_svg() }
 }
 
-/// Median and 99th percentile.
+/// Formats the median and the 99th percentile.
 fn spread(times: &Times) -> String {
     let shown = |value: Option<f64>| value.map_or("never".to_string(), |value| format!("{value:.2}"));
     format!("{} / {}", shown(times.quantile(0.5)), shown(times.quantile(0.99)))
 }
 
-/// An axis from 0 to 1.
+/// Returns an axis from 0 to 1.
 fn share(label: &'static str) -> Axis {
     Axis::linear(label, 0.0..1.0, 0.2, "")
 }

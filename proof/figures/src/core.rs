@@ -1,10 +1,10 @@
 //! The cores that are measured, and their variants.
 //!
-//! The papers measured the basic algorithm of Raft: a follower starts a term as soon as its timeout expires, refusing a
-//! vote does not reset the timer, and each experiment chooses its range of timeouts. The core as shipped uses PreVote
-//! (dissertation §9.6), resets its timer whenever a later term begins, and draws timeouts between one and two times the
-//! shortest. All three are methods of [`Rules`], so the same core can be measured both ways. Of the modules for
-//! consensus, this is the only one that names a protocol.
+//! The papers measured the basic algorithm of Raft: a follower starts a term as soon as its timeout expires,
+//! refusing a vote does not reset the timer, and each experiment chooses its range of timeouts. The core as
+//! shipped uses PreVote (dissertation §9.6), resets its timer whenever a later term begins, and draws
+//! timeouts between one and two times the shortest. All three are methods of [`Rules`], so the same core can
+//! be measured both ways. Of the modules for consensus, this is the only one that names a protocol.
 
 use quorate_paxos::Paxos;
 use quorate_protocol::{Index, Random};
@@ -33,7 +33,7 @@ impl<const SPREAD: u32> Rules for Basic<SPREAD> {
     }
 }
 
-/// The same timeouts, with PreVote.
+/// The timeouts of the basic algorithm, with PreVote.
 struct PreVoting<const SPREAD: u32>;
 
 impl<const SPREAD: u32> Rules for PreVoting<SPREAD> {
@@ -54,7 +54,7 @@ pub(crate) enum Variant {
     PreVote,
 }
 
-/// One election with timeouts spread over `SPREAD` ticks.
+/// Runs one election with timeouts spread over `SPREAD` ticks.
 pub(crate) fn election<const SPREAD: u32>(variant: Variant, setup: &Election, seed: u64) -> ElectionResult {
     match variant {
         Variant::Basic => elect::<Raft<Basic<SPREAD>>>(setup, seed),
@@ -62,12 +62,12 @@ pub(crate) fn election<const SPREAD: u32>(variant: Variant, setup: &Election, se
     }
 }
 
-/// The protocols that are compared.
+/// Returns the protocols that are compared.
 pub(crate) fn contenders() -> Vec<Contender> {
     vec![Contender::of::<Raft>(), Contender::of::<Paxos>(), Contender::of::<Zab>()]
 }
 
-/// Time per operation with one outstanding, in nanoseconds.
+/// Measures the time per operation with one operation outstanding, in nanoseconds.
 pub(crate) fn time_per_op(timing: &Timing, ops: u64, seed: u64) -> f64 {
     one_at_a_time::<Raft>(timing, ops, seed)
 }

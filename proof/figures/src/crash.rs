@@ -1,31 +1,33 @@
 //! Downtime after the leader crashes (Raft, extended version, §9.3 and figure 16).
 //!
-//! Five servers have logs of different lengths, so that some of them cannot win. The leader sends a heartbeat to all
-//! others and crashes at a random time within the next heartbeat interval, which is half the shortest timeout. The
-//! downtime lasts until there is a new leader. "The measurements were taken on a cluster of five servers with a
-//! broadcast time of roughly 15 ms": the time to send a request to all servers and to receive their replies.
+//! Five servers have logs of different lengths, so that some of them cannot win. The leader sends a heartbeat
+//! to all others and crashes at a random time within the next heartbeat interval, which is half the shortest
+//! timeout. The downtime lasts until there is a new leader. "The measurements were taken on a cluster of five
+//! servers with a broadcast time of roughly 15 ms": the time to send a request to all servers and to receive
+//! their replies.
 //!
 //! # What the paper leaves open
 //!
-//! The paper does not say how these 15 ms divide. Votes are split depending on the time that a request needs to *reach*
-//! the other servers and reset their timers, not on the round trip. If a request took half of the 15 ms, all timeouts
-//! of 150–155 ms would expire before the first request arrives, and an election would take more than a second; the
-//! paper found a median of 287 ms. So most of the 15 ms must pass after the request has arrived, perhaps while the vote
-//! is written to disk. This experiment varies the time until the request arrives; the reply takes the rest of the 15
-//! ms. The table has the result of each assumption for all four lines of the paper. One value ([`ARRIVAL`]) nearly
-//! reproduces all four, and the charts use it.
+//! The paper does not say how these 15 ms divide. Votes are split depending on the time that a request needs
+//! to *reach* the other servers and reset their timers, not on the round trip. If a request took half of the
+//! 15 ms, all timeouts of 150–155 ms would expire before the first request arrives, and an election would
+//! take more than a second; the paper found a median of 287 ms. So most of the 15 ms must pass after the
+//! request has arrived, perhaps while the vote is written to disk. This experiment varies the time until the
+//! request arrives; the reply takes the rest of the 15 ms. The table has the result of each assumption for
+//! all four lines of the paper. One value ([`ARRIVAL`]) nearly reproduces all four, and the charts use it.
 //!
 //! # Refused votes
 //!
-//! The core as shipped resets its election timer whenever it enters a later term, even if it refuses the vote. Without
-//! PreVote, candidates that cannot win would then delay those that can: with timeouts of 150–200 ms the worst of a
-//! thousand elections takes 2 s. The servers of the paper keep their timers running (figure 2), so its algorithm is
-//! measured with `Rules::resets_timeout_on_refusal` off. With PreVote it makes no difference, since such a candidate does
-//! not start a term.
+//! The core as shipped resets its election timer whenever it enters a later term, even if it refuses the
+//! vote. Without PreVote, candidates that cannot win would then delay those that can: with timeouts of
+//! 150–200 ms the worst of a thousand elections takes 2 s. The servers of the paper keep their timers running
+//! (figure 2), so its algorithm is measured with `Rules::resets_timeout_on_refusal` off. With PreVote it
+//! makes no difference, since such a candidate does not start a term.
 //!
 //! # The worst case
 //!
-//! The paper's worst value is from a thousand trials; the measured one is the median of the worst of a thousand.
+//! The paper's worst value is from a thousand trials; the measured one is the median of the worst of a
+//! thousand.
 
 use quorate_protocol::Random;
 
@@ -49,7 +51,7 @@ const ARRIVAL: Time = 3 * MS;
 /// A little more than the range of the paper's upper chart.
 const TIME_LIMIT: Time = 11_000 * MS;
 
-/// Trials of which the paper reports the worst.
+/// The number of trials of which the paper reports the worst.
 const BATCH: usize = 1_000;
 
 /// A range of election timeouts, in ticks.
@@ -66,7 +68,8 @@ const fn timeouts<const RANGE: u32>(name: &'static str, least_ticks: u32) -> Tim
 }
 
 impl Timeouts {
-    /// Fewer trials where nearly every vote is split, since these last until the time limit.
+    /// Returns the number of trials. There are fewer where nearly every vote is split, since those run until
+    /// the time limit.
     fn trials(&self, effort: Effort) -> u64 {
         match self.range_ticks {
             0 => 50,
@@ -93,7 +96,7 @@ const LOWER: [Timeouts; 5] = [
     timeouts::<600>("150–300 ms", 600),
 ];
 
-/// Downtimes in milliseconds.
+/// Measures downtimes, in milliseconds.
 fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Times {
     let setup = Election {
         nodes: 5,
@@ -115,7 +118,7 @@ fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Tim
     Times::new(trials(n, trial))
 }
 
-/// The median of the worst downtimes of batches of a thousand trials.
+/// Returns the median of the worst downtimes of batches of a thousand trials.
 fn worst_of_a_batch(times: &Times) -> Option<f64> {
     times.quantile(0.5_f64.powf(1.0 / BATCH as f64))
 }
@@ -148,8 +151,8 @@ impl Four {
         ]
     }
 
-    /// Compares the shape: no leader without randomness, medians and means within 25 %, the worst of a thousand within
-    /// 50 %.
+    /// Compares the shape: no leader without randomness, medians and means within 25 %, the worst of a
+    /// thousand within 50 %.
     fn agrees(&self) -> [bool; 4] {
         let near = |value: Option<f64>, published: f64, by: f64| {
             value.is_some_and(|value| (1.0 - by..=1.0 + by).contains(&(value / published)))

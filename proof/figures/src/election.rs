@@ -1,7 +1,8 @@
 //! One election after the leader has crashed.
 //!
-//! The leader, node 1, sends a last heartbeat to all others at time 0 and crashes; other nodes may be down, too. The
-//! result is the time from this heartbeat until there is a new leader, and whether the first new term elected one.
+//! The leader, node 1, sends a last heartbeat to all others at time 0 and crashes; other nodes may be down,
+//! too. The result is the time from this heartbeat until there is a new leader, and whether the first new
+//! term elected one.
 
 use quorate_protocol::{Config, NodeId, Random};
 
@@ -22,7 +23,7 @@ pub(crate) struct Election {
     pub heartbeat: Delay,
     pub request: Delay,
     pub reply: Delay,
-    /// The logs of the followers have different lengths, so not all of them can win.
+    /// Whether the logs of the followers have different lengths, so that not all of them can win.
     pub uneven_logs: bool,
     pub time_limit: Time,
 }
@@ -31,7 +32,7 @@ pub(crate) struct Election {
 pub(crate) struct ElectionResult {
     /// The time of the election, unless the time limit passed before.
     pub elected: Option<Time>,
-    /// The first new term had no leader.
+    /// True if the first new term had no leader.
     pub split: bool,
 }
 

@@ -6,14 +6,14 @@ use quorate_protocol::{
 
 /// The experiments' requirements of a core besides the contract.
 pub(crate) trait ExperimentCore: Consensus {
-    /// The heartbeat that the leader of round 1 sends.
+    /// Returns the heartbeat that the leader of round 1 sends.
     fn heartbeat() -> Self::Message;
 
-    /// Whether a message is a request and not a reply.
+    /// Returns true if a message is a request and not a reply.
     fn is_request(message: &Self::Message) -> bool;
 }
 
-/// A node that followed node 1 in round 1 and has `entries` entries of that round.
+/// Creates a node that followed node 1 in round 1 and has `entries` entries of that round.
 pub(crate) fn node<C: Consensus>(config: Config, entries: u64, random: Random) -> C {
     let ballot = Ballot { round: 1, node: NodeId(1) };
     let entry = |index| Entry {

@@ -1,12 +1,13 @@
-//! One operation after the other: the gain of a leader that sends entries before its own disk has synced them.
+//! Sequential operations: the gain of a leader that sends entries before its own disk has synced them.
 //!
-//! A client of a group of three nodes proposes an entry, waits for the commit, and proposes the next. The leader either
-//! syncs first and then sends, or does both in parallel (dissertation §10.2.1) as the core does. The first variant is
-//! the same core with a host that delays every message until all previous writes are durable.
+//! A client of a group of three nodes proposes an entry, waits for the commit, and proposes the next. The
+//! leader either syncs first and then sends, or does both in parallel (dissertation §10.2.1) as the core
+//! does. The first variant is the same core with a host that delays every message until all previous writes
+//! are durable.
 //!
-//! With a constant sync time f and a one-way delay n, an operation takes 2f+2n with the first variant and f+2n with the
-//! second. If the sync time varies, both change slightly: the first depends on the faster of two followers, the second
-//! on the second fastest of three nodes.
+//! With a constant sync time f and a one-way delay n, an operation takes 2f+2n with the first variant and
+//! f+2n with the second. If the sync time varies, both change slightly: the first depends on the faster of
+//! two followers, the second on the second fastest of three nodes.
 
 use bytes::Bytes;
 use quorate_protocol::{Config, Event, NodeId, Random};
@@ -21,7 +22,7 @@ pub(crate) struct Timing {
     pub syncs_before_sending: bool,
 }
 
-/// The mean time of an operation in nanoseconds.
+/// Measures the mean time of an operation in nanoseconds.
 pub(crate) fn one_at_a_time<C: ExperimentCore>(timing: &Timing, ops: u64, seed: u64) -> f64 {
     let mut random = Random::new(seed);
     let voters: Vec<NodeId> = (1..=3).map(NodeId).collect();

@@ -1,10 +1,10 @@
 //! Repeats the published experiments of the papers on Quorate's protocol cores.
 //!
-//! The numbers in a paper follow from the rules of its protocol. A core that deviates slightly, such as one that draws
-//! its timeouts from another range or resets a timer in the wrong place, gives other numbers. So this crate repeats the
-//! experiments of the Raft paper, of Ongaro's dissertation and of the Chord paper with the cores that serve clients, in
-//! a minimal host ([`world`]): an event queue with delays, without a log and without a state machine. It also compares
-//! the balance of the hashing methods with a reference.
+//! The numbers in a paper follow from the rules of its protocol. A core that deviates slightly, such as one
+//! that draws its timeouts from another range or resets a timer in the wrong place, gives other numbers. So
+//! this crate repeats the experiments of the Raft paper, of Ongaro's dissertation and of the Chord paper with
+//! the cores that serve clients, in a minimal host ([`world`]): an event queue with delays, without a log and
+//! without a state machine. It also compares the balance of the hashing methods with a reference.
 //!
 //! | experiment | module | source |
 //! |---|---|---|
@@ -19,8 +19,8 @@
 //! # Invariants
 //!
 //! 1. A number depends on the number of trials only, not on threads, clocks or addresses.
-//! 2. No parameter is tuned to fit. Where a paper leaves a parameter open, several values are shown. Where a core
-//!    differs from the algorithm in the paper, such as by PreVote, both are measured.
+//! 2. No parameter is tuned to fit. Where a paper leaves a parameter open, several values are shown. Where a
+//!    core differs from the algorithm in the paper, such as by PreVote, both are measured.
 //!
 //! # Caveats
 //!

@@ -1,9 +1,10 @@
 //! Syncing while sending (dissertation §10.2.1), with our own measurements of disk and network.
 //!
-//! On the machine that this was developed on, a write with fdatasync takes 92 µs in the median and rarely less than 80
-//! µs, a round trip over loopback 13 µs, and a switch to another thread and back 7 µs. A minimal prototype with three
-//! replicas made 4,400 sequential operations a second if the leader synced while it sent, and 2,600 if it synced first:
-//! a factor of 1.75. Both were slower than the sum of these parts, so the simulated factor is slightly higher.
+//! On the machine that this was developed on, a write with fdatasync takes 92 µs in the median and rarely
+//! less than 80 µs, a round trip over loopback 13 µs, and a switch to another thread and back 7 µs. A minimal
+//! prototype with three replicas made 4,400 sequential operations a second if the leader synced while it
+//! sent, and 2,600 if it synced first: a factor of 1.75. Both were slower than the sum of these parts, so the
+//! simulated factor is slightly higher.
 
 use crate::Effort;
 use crate::core::time_per_op;
@@ -18,10 +19,10 @@ const DELAY: Time = 6_500;
 /// A switch to the thread of the log and back.
 const HANDOVER: Time = 7 * US;
 
-/// At least 80 µs, 92 µs in the median.
+/// The duration of a sync: at least 80 µs, 92 µs in the median.
 const SYNC: Delay = Delay::Tail(80 * US + HANDOVER, 12 * US);
 
-/// The speedup of operations if the leader syncs while it sends.
+/// Measures the speedup of operations if the leader syncs while it sends.
 pub(crate) fn gain(network: Delay, sync: Delay, ops: u64) -> f64 {
     let time = |syncs_before_sending| time_per_op(&Timing { network, sync, syncs_before_sending }, ops, 7);
     time(true) / time(false)

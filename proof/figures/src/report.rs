@@ -12,9 +12,10 @@ pub struct Row {
     pub published: String,
     /// The allowed deviation.
     pub tolerance: &'static str,
-    /// With the algorithm of the paper: no PreVote; lookups use fingers only.
+    /// The result with the algorithm of the paper: no PreVote; lookups use fingers only.
     pub measured: String,
-    /// With the core as shipped: with PreVote; lookups use successor lists and retry. Empty if this does not apply.
+    /// The result with the core as shipped: with PreVote; lookups use successor lists and retry. Empty if
+    /// this does not apply.
     pub as_shipped: String,
     /// Whether `measured` is within the tolerance. `None` if there is no published number.
     pub agrees: Option<bool>,
@@ -38,13 +39,14 @@ impl Report {
         self.drawings.push(Drawing { file, svg: chart.to_svg() });
     }
 
-    /// Whether all numbers are within their tolerances. Rows with the tolerance "shape" are shown but do not count.
+    /// Returns true if all numbers are within their tolerances. Rows with the tolerance "shape" are shown but
+    /// do not count.
     pub fn agrees(&self) -> bool {
         self.rows.iter().all(|row| row.agrees != Some(false) || row.tolerance == "shape")
     }
 }
 
-/// The table, in Markdown.
+/// Prints the table in Markdown.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "| experiment | published | tolerance | measured | as shipped | agrees |")?;

@@ -1,7 +1,9 @@
-//! The balance of the hashing methods, compared with a published reference for a hundred nodes and a million keys.
+//! The balance of the hashing methods, compared with a published reference for a hundred nodes and a million
+//! keys.
 //!
-//! The reference is one sample of the distribution of each method. So it is compared with several samples, and must be
-//! within four of their standard deviations of their mean, plus a tolerance for the rounding of the reference.
+//! The reference is one sample of the distribution of each method. So it is compared with several samples,
+//! and must be within four of their standard deviations of their mean, plus a tolerance for the rounding of
+//! the reference.
 
 use quorate_protocol::NodeId;
 use quorate_ring::{Jump, Key, Maglev, Node, Placement, Rendezvous, Ring, mix};
@@ -12,7 +14,7 @@ use crate::svg::{Axis, Chart, Line, Scale, Stroke};
 
 const NODES: u64 = 100;
 
-/// Every sample has other node ids, and so other hashes.
+/// Returns the nodes of a sample. Every sample has other node ids, and so other hashes.
 fn nodes(draw: u64) -> Vec<Node> {
     (1..=NODES).map(|number| Node::new(draw * 1_000 + number)).collect()
 }
@@ -21,7 +23,7 @@ fn keys(count: u64) -> impl Iterator<Item = Key> {
     (1..=count).map(|number| Key(mix(number.wrapping_mul(0x9e37_79b9_7f4a_7c15))))
 }
 
-/// The standard deviation and the maximum of the keys per node, relative to the mean.
+/// Returns the standard deviation and the maximum of the keys per node, relative to the mean.
 fn spread(placement: &impl Placement, count: u64) -> (f64, f64) {
     let mut loads: std::collections::BTreeMap<NodeId, u64> =
         placement.nodes().iter().map(|node| (node.id, 0)).collect();
@@ -34,7 +36,7 @@ fn spread(placement: &impl Placement, count: u64) -> (f64, f64) {
     (square.sqrt() / mean, most / mean)
 }
 
-/// Mean and standard deviation of a sample.
+/// Returns the mean and standard deviation of a sample.
 fn moments(sample: &[f64]) -> (f64, f64) {
     let mean = sample.iter().sum::<f64>() / sample.len() as f64;
     let square =
@@ -108,7 +110,7 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
     draw(report, points, count);
 }
 
-/// The share of keys that move between the remaining nodes when one is removed.
+/// Returns the share of keys that move between the remaining nodes when one is removed.
 fn extra_moves(draw: u64, count: u64) -> Option<f64> {
     let nodes = nodes(draw);
     let (before, mut after) = (Maglev::of(&nodes).ok()?, Maglev::of(&nodes).ok()?);

@@ -1,26 +1,28 @@
 //! The frequency of split votes (dissertation §9.3).
 //!
-//! The timers of all followers start when the last heartbeat arrives, and messages take a constant time. A vote is
-//! split if the term has no leader, because other nodes became candidates before they received the first candidate's
-//! request. The result depends on the ratio of the message delay to the range of the timeouts, and on the number of
-//! votes that a candidate can do without.
+//! The timers of all followers start when the last heartbeat arrives, and messages take a constant time. A
+//! vote is split if the term has no leader, because other nodes became candidates before they received the
+//! first candidate's request. The result depends on the ratio of the message delay to the range of the
+//! timeouts, and on the number of votes that a candidate can do without.
 //!
 //! # Calculation
 //!
-//! Let the timeouts be uniform over a range of 1, and let a message take λ. The vote is split if more followers than
-//! can be missed time out within λ after the first. If m can be missed, the gap between the first and the (m+2)-th of s
-//! timeouts decides. It has a Beta distribution: the probability is that of more than m successes in s trials with
-//! probability λ ([`expected`]). This gives the published numbers to the last digit.
+//! Let the timeouts be uniform over a range of 1, and let a message take λ. The vote is split if more
+//! followers than can be missed time out within λ after the first. If m can be missed, the gap between the
+//! first and the (m+2)-th of s timeouts decides. It has a Beta distribution: the probability is that of more
+//! than m successes in s trials with probability λ ([`expected`]). This gives the published numbers to the
+//! last digit.
 //!
 //! # As shipped
 //!
-//! PreVote makes no difference here: a follower starts its term one round trip after its timeout. A second follower splits
-//! the vote only if its own PreVote replies arrive before the first candidate's request, so if its timeout expires within λ
-//! of the first, as before. If the delays vary, this is only approximately true.
+//! PreVote makes no difference here: a follower starts its term one round trip after its timeout. A second
+//! follower splits the vote only if its own PreVote replies arrive before the first candidate's request, so
+//! if its timeout expires within λ of the first, as before. If the delays vary, this is only approximately
+//! true.
 //!
-//! But followers also take turns: each campaigns after its turn at the latest. That avoids split votes if turns are
-//! further apart than λ and sooner than the drawn timeouts. In this experiment they are half of the range apart, so that
-//! drawn timeouts come between them, and some more votes are split.
+//! But followers also take turns: each campaigns after its turn at the latest. That avoids split votes if
+//! turns are further apart than λ and sooner than the drawn timeouts. In this experiment they are half of the
+//! range apart, so that drawn timeouts come between them, and some more votes are split.
 
 use crate::Effort;
 use crate::core::{Variant, election};
@@ -30,14 +32,14 @@ use crate::stats::trials;
 use crate::svg::{Axis, Chart, Line, Stroke};
 use crate::world::{Delay, Time};
 
-/// The range of the timeouts and the shortest one, in ticks. The ticks of each node have a random phase, so timeouts
-/// are uniform over the range although each is a whole number of ticks.
+/// The range of the timeouts and the shortest one, in ticks. The ticks of each node have a random phase, so
+/// timeouts are uniform over the range although each is a whole number of ticks.
 const RANGE: u32 = 100;
 
 /// The length of a tick. It determines only the resolution of the phases.
 const TICK: Time = 100_000;
 
-/// The share of split votes with five voters, of which `down` are down.
+/// Measures the share of split votes with five voters, of which `down` are down.
 pub(crate) fn measured(variant: Variant, down: u64, ratio: f64, n: u64) -> f64 {
     let delay = Delay::Fixed((ratio * f64::from(RANGE) * TICK as f64) as Time);
     let setup = Election {
@@ -55,14 +57,15 @@ pub(crate) fn measured(variant: Variant, down: u64, ratio: f64, n: u64) -> f64 {
     split.iter().filter(|split| **split).count() as f64 / n as f64
 }
 
-/// The calculated share if a candidate can miss the votes of `missable` out of `up` followers.
+/// Calculates the share of split votes if a candidate can miss the votes of `missable` out of `up` followers.
 pub(crate) fn expected(up: u64, missable: u64, ratio: f64) -> f64 {
     let choose = |k: u64| (0..k).fold(1.0, |product, i| product * (up - i) as f64 / (i + 1) as f64);
     let exactly = |k: u64| choose(k) * ratio.powi(k as i32) * (1.0 - ratio).powi((up - k) as i32);
     (missable + 1..=up).map(exactly).sum()
 }
 
-/// The followers that are up if `down` of five voters are down, and the number of votes that a candidate can miss.
+/// Returns the number of followers that are up if `down` of five voters are down, and the number of votes
+/// that a candidate can miss.
 fn left(down: u64) -> (u64, u64) {
     (5 - down, 5 - down - 3)
 }
@@ -125,12 +128,14 @@ mod tests {
         }
     }
 
-    /// The share that is split if followers also take turns, by drawing timeouts only.
+    /// Estimates the share of split votes if followers also take turns, by drawing timeouts without running
+    /// nodes.
     fn expected_in_turn(up: u64, missable: u64, ratio: f64) -> f64 {
         const DRAWS: u64 = 50_000;
         let mut random = Random::new(1);
         let mut is_split = || {
-            // Half a heartbeat interval after the shortest timeout, and then one interval after the other.
+            // The first turn is half a heartbeat interval after the shortest timeout; the others follow one
+            // interval apart.
             let timeout = |turn: u64| (random.below(10_000) as f64 / 10_000.0).min(0.25 + 0.5 * turn as f64);
             let timeouts: Vec<f64> = (0..up).map(timeout).collect();
             let first = timeouts.iter().copied().fold(f64::INFINITY, f64::min);
@@ -139,8 +144,9 @@ mod tests {
         (0..DRAWS).filter(|_| is_split()).count() as f64 / DRAWS as f64
     }
 
-    /// With 2,000 trials the standard deviation is 0.9 points at 18 % and 1.1 at 49 %; the tolerances are five standard
-    /// deviations. Twice the range of timeouts would give 5 % and 27 %, half the range 52 % and 78 %.
+    /// With 2,000 trials the standard deviation is 0.9 points at 18 % and 1.1 at 49 %; the tolerances are
+    /// five standard deviations. Twice the range of timeouts would give 5 % and 27 %, half the range 52 % and
+    /// 78 %.
     #[test]
     fn votes_are_split_as_often_as_calculated() {
         for variant in [Variant::Basic, Variant::PreVote] {

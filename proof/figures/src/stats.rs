@@ -9,7 +9,7 @@ use std::thread;
 /// The number of trials that a thread takes at once.
 const CHUNK: u64 = 256;
 
-/// The results of trials `0..n`, in order.
+/// Runs trials `0..n` and returns their results in order.
 pub(crate) fn trials<T: Send>(n: u64, trial: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let next = AtomicU64::new(0);
     let work = || {
@@ -56,23 +56,24 @@ impl Times {
         self.never
     }
 
-    /// The number of trials.
+    /// Returns the number of trials.
     pub fn len(&self) -> usize {
         self.sorted.len() + self.never
     }
 
-    /// The mean time, without the trials in which the event never happened.
+    /// Returns the mean time, without the trials in which the event never happened.
     pub fn mean(&self) -> f64 {
         self.sorted.iter().sum::<f64>() / self.sorted.len() as f64
     }
 
-    /// Trials in which the event never happened count as infinite; the result is `None` if it is infinite.
+    /// Returns a quantile. Trials in which the event never happened count as infinite; the result is `None`
+    /// if it is infinite.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let rank = (share * self.len() as f64).ceil() as usize;
         self.sorted.get(rank.max(1) - 1).copied()
     }
 
-    /// About `n` points of the cumulative distribution.
+    /// Returns about `n` points of the cumulative distribution.
     pub fn distribution(&self, n: usize) -> Vec<(f64, f64)> {
         let step = (self.sorted.len() / n).max(1);
         let ranks = (0..self.sorted.len()).step_by(step).chain(self.sorted.len().checked_sub(1));

@@ -1,8 +1,8 @@
 //! Line charts as SVG.
 //!
-//! A chart has a transparent background, and its text and axes are a grey with equal contrast to white and black. The
-//! colours are based on the palette of Okabe and Ito, which colour-blind people can distinguish; paired lines also have
-//! different dashes. Numbers have few digits, so equal measurements give equal files.
+//! A chart has a transparent background, and its text and axes are a grey with equal contrast to white and
+//! black. The colours are based on the palette of Okabe and Ito, which colour-blind people can distinguish;
+//! paired lines also have different dashes. Numbers have few digits, so equal measurements give equal files.
 
 use std::fmt::Write;
 
@@ -43,7 +43,7 @@ impl Axis {
         Axis { label, scale, ticks }
     }
 
-    /// A linear axis with a tick at every `step`.
+    /// Creates a linear axis with a tick at every `step`.
     pub fn linear(label: &'static str, range: std::ops::Range<f64>, step: f64, unit: &str) -> Self {
         // Rounded, so that three steps of 0.1 are 0.3.
         let ticks = (0..).map(|count| ((range.start + f64::from(count) * step) * 1e6).round() / 1e6);
@@ -78,7 +78,7 @@ pub(crate) struct Chart {
     pub title: &'static str,
     pub x: Axis,
     pub y: Axis,
-    /// In the order of the legend.
+    /// The lines, in the order of the legend.
     pub lines: Vec<Line>,
 }
 
@@ -178,8 +178,8 @@ impl Chart {
         writeln!(out, "\"/>")
     }
 
-    /// At the lower right for cumulative distributions, at the upper left for other rising lines, else at the upper
-    /// right.
+    /// Draws the legend: at the lower right for cumulative distributions, at the upper left for other rising
+    /// lines, else at the upper right.
     fn legend(&self, out: &mut String) -> std::fmt::Result {
         let widest = self.lines.iter().map(|line| line.name.chars().count()).max().unwrap_or(0);
         let (wide, high) = (widest as f64 * 7.0 + 44.0, self.lines.len() as f64 * 19.0);
@@ -214,7 +214,7 @@ impl Chart {
     }
 }
 
-/// At most four decimals, without trailing zeros.
+/// Formats a number with at most four decimals, without trailing zeros.
 fn number(value: f64) -> String {
     let text = format!("{value:.4}");
     text.trim_end_matches('0').trim_end_matches('.').to_string()

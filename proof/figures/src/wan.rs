@@ -1,9 +1,9 @@
 //! Elections over a wide area (dissertation §9.5).
 //!
-//! Of five voters one or two are down, the leader among them. Messages take 30 to 40 ms, timeouts are 300 to 600 ms.
-//! The time is counted from the last heartbeat of the leader, which reaches all nodes at once, as in the other
-//! simulations of the dissertation. The published means are a few percent longer; they may include more than the time
-//! until the winner has its votes, which is measured here.
+//! Of five voters one or two are down, the leader among them. Messages take 30 to 40 ms, timeouts are 300 to
+//! 600 ms. The time is counted from the last heartbeat of the leader, which reaches all nodes at once, as in
+//! the other simulations of the dissertation. The published means are a few percent longer; they may include
+//! more than the time until the winner has its votes, which is measured here.
 
 use crate::Effort;
 use crate::core::{Variant, election};
@@ -19,7 +19,7 @@ const RANGE: u32 = 150;
 /// The length of a tick.
 const TICK: Time = 2 * MS;
 
-/// In milliseconds.
+/// Measures the durations of elections, in milliseconds.
 pub(crate) fn times(variant: Variant, down: u64, n: u64) -> Times {
     let delay = Delay::Uniform(30 * MS, 40 * MS);
     let setup = Election {
@@ -83,8 +83,8 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
 mod tests {
     use super::*;
 
-    /// With 1,000 trials the standard deviation of the means is about 5 and 11 ms. Twice the range of timeouts would
-    /// add about 55 and 30 ms.
+    /// With 1,000 trials the standard deviation of the means is about 5 and 11 ms. Twice the range of
+    /// timeouts would add about 55 and 30 ms.
     #[test]
     fn elections_take_as_long_as_published() {
         for (down, mean, band) in [(1, 473.0, 30.0), (2, 645.0, 60.0)] {

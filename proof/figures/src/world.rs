@@ -1,18 +1,19 @@
 //! A minimal host for the cores: an event queue with delays, and ticks.
 //!
-//! It has no log and no state machine, like the simulations of the papers: a write becomes durable after a delay, a
-//! message arrives after a delay, and nothing is lost. `proof/sim` simulates faults; this host is for measurements,
-//! and runs a hundred thousand elections in seconds.
+//! It has no log and no state machine, like the simulations of the papers: a write becomes durable after a
+//! delay, a message arrives after a delay, and nothing is lost. `proof/sim` simulates faults; this host is
+//! for measurements, and runs a hundred thousand elections in seconds.
 //!
 //! # Time
 //!
-//! Times are in nanoseconds. The ticks of each node have a random phase, so the difference between the timeouts of two
-//! nodes can have any value, and the length of a tick changes a timeout by less than one tick.
+//! Times are in nanoseconds. The ticks of each node have a random phase, so the difference between the
+//! timeouts of two nodes can have any value, and the length of a tick changes a timeout by less than one
+//! tick.
 //!
 //! # Disks
 //!
-//! Like the log thread of a real node, a node syncs its writes in groups: writes that are made during a sync wait for
-//! the next one. With a delay of 0 a write is durable at once.
+//! Like the log thread of a real node, a node syncs its writes in groups: writes that are made during a sync
+//! wait for the next one. With a delay of 0 a write is durable at once.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -20,7 +21,7 @@ use std::collections::{BTreeSet, BinaryHeap};
 use quorate_protocol::codec::Writer;
 use quorate_protocol::{Consensus, Effect, Effects, Event, NodeId, Outbox, Random, Role, Seq};
 
-/// Nanoseconds.
+/// A time or a duration, in nanoseconds.
 pub(crate) type Time = u64;
 
 /// One millisecond.
@@ -32,9 +33,9 @@ pub(crate) const US: Time = 1_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Delay {
     Fixed(Time),
-    /// Uniform between the first and the second.
+    /// A delay that is uniform between the two values.
     Uniform(Time, Time),
-    /// The first plus an exponentially distributed time with this median.
+    /// The first value plus an exponentially distributed time whose median is the second.
     Tail(Time, Time),
 }
 
@@ -71,9 +72,9 @@ pub(crate) struct Environment<M> {
 /// Messages and bytes sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Traffic {
-    /// Includes messages that did not arrive.
+    /// The number of messages, including those that did not arrive.
     pub messages: u64,
-    /// The encoded messages, without frames and addresses.
+    /// The size of the encoded messages, without frames and addresses.
     pub bytes: u64,
 }
 
@@ -128,7 +129,8 @@ pub(crate) struct World<C: Consensus> {
     random: Random,
     /// Pairs of nodes without a connection, the lower id first.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    /// Counted only on request, since encoding a message takes longer than delivering it.
+    /// The traffic, which is counted only on request, since encoding a message takes longer than delivering
+    /// it.
     traffic: Option<Traffic>,
     /// The number of times that a node became leader.
     elections: u64,
@@ -136,7 +138,7 @@ pub(crate) struct World<C: Consensus> {
 }
 
 impl<C: Consensus> World<C> {
-    /// Messages to nodes that are not in `cores` are dropped.
+    /// Creates a world. Messages to nodes that are not in `cores` are dropped.
     pub fn new(
         environment: Environment<C::Message>,
         cores: impl IntoIterator<Item = (NodeId, C)>,
@@ -181,7 +183,7 @@ impl<C: Consensus> World<C> {
         self.traffic.unwrap_or_default()
     }
 
-    /// The number of times that a node became leader.
+    /// Returns the number of times that a node became leader.
     pub fn elections(&self) -> u64 {
         self.elections
     }
@@ -217,12 +219,12 @@ impl<C: Consensus> World<C> {
         self.nodes.iter().position(|(node, _)| *node == id).expect("the node exists")
     }
 
-    /// The highest round that a node has reported.
+    /// Returns the highest round that a node has reported.
     pub fn round(&self) -> u64 {
         self.nodes.iter().map(|(_, node)| node.round).max().unwrap_or(0)
     }
 
-    /// The leader of the highest round.
+    /// Returns the leader of the highest round.
     pub fn leader(&self) -> Option<NodeId> {
         let round = self.round();
         let leads = |node: &Node<C>| node.role == Role::Leader && node.round == round;
@@ -267,7 +269,7 @@ impl<C: Consensus> World<C> {
         true
     }
 
-    /// Drops the event if its node is down or its connection is cut.
+    /// Delivers an event, or drops it if its node is down or its connection is cut.
     fn dispatch(&mut self, due: Scheduled<C::Message>) {
         let (id, node) = &self.nodes[due.node];
         let lost = match due.event {
@@ -330,8 +332,8 @@ impl<C: Consensus> World<C> {
         self.deliver(self.nodes[at].0, to, message, delay);
     }
 
-    /// Starts a sync if there are unsynced writes and no sync is running. Returns the last write that is durable at
-    /// once.
+    /// Starts a sync if there are unsynced writes and no sync is running. Returns the last write that is
+    /// durable at once.
     fn sync(&mut self, at: usize) -> Option<Seq> {
         let node = &mut self.nodes[at].1;
         if node.syncing.is_some() || node.written <= node.durable {

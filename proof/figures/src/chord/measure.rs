@@ -7,11 +7,11 @@
 //! | simultaneous failures | [`failures`] | §6.4, figure 11 |
 //! | lookups under churn | [`churn`] | §6.5, figure 12 |
 //!
-//! A number depends only on the parameters of its function, including the seed. No parameter is tuned to fit. The
-//! lookups of the paper use fingers only and never retry; both variants are measured.
+//! A number depends only on the parameters of its function, including the seed. No parameter is tuned to fit.
+//! The lookups of the paper use fingers only and never retry; both variants are measured.
 //!
-//! The identifiers of the nodes are random, like hashes of their addresses. A message takes one tick and is never lost;
-//! a failed node does not reply.
+//! The identifiers of the nodes are random, like hashes of their addresses. A message takes one tick and is
+//! never lost; a failed node does not reply.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -58,7 +58,7 @@ impl Rules for Predecessor {
     }
 }
 
-/// Nodes are numbered from 0; node n has the address n + 1.
+/// A network of Chord nodes. Nodes are numbered from 0; node n has the address n + 1.
 struct Net<R: Rules> {
     nodes: Vec<Option<Chord<R>>>,
     random: Random,
@@ -78,7 +78,7 @@ fn index(node: NodeId) -> usize {
 }
 
 impl<R: Rules> Net<R> {
-    /// A stable ring.
+    /// Creates a stable ring.
     fn stable(count: usize, seed: u64, config: impl Fn(Peer) -> Config) -> Self {
         let mut random = Random::new(seed);
         let peers: Vec<Peer> =
@@ -155,17 +155,17 @@ impl<R: Rules> Net<R> {
     }
 }
 
-/// The member that is responsible for this key.
+/// Returns the member that is responsible for this key.
 fn owner(members: &BTreeMap<Id, NodeId>, key: Id) -> Option<NodeId> {
     members.range(key..).next().or_else(|| members.iter().next()).map(|(_, node)| *node)
 }
 
-/// Without maintenance.
+/// Returns a configuration without periodic maintenance.
 fn static_config(own: Peer, successors: usize) -> Config {
     Config { stabilise_ticks: 0, finger_ticks: 0, ..Config::new(own, successors) }
 }
 
-/// The length of successor lists: twice the binary logarithm of the number of nodes.
+/// Returns the length of successor lists: twice the binary logarithm of the number of nodes.
 fn list_length(nodes: usize) -> usize {
     2 * nodes.next_power_of_two().trailing_zeros() as usize
 }
@@ -242,7 +242,7 @@ pub fn loads(nodes: usize, keys: usize, seed: u64) -> Loads {
     of_loads(loads)
 }
 
-/// The loads with `each` virtual nodes per node, calculated without running them.
+/// Calculates the loads with `each` virtual nodes per node, without running the nodes.
 pub fn virtual_loads(nodes: usize, each: usize, keys: usize, seed: u64) -> Loads {
     let mut random = Random::new(seed);
     let members: BTreeMap<Id, NodeId> =
@@ -256,8 +256,8 @@ pub fn virtual_loads(nodes: usize, each: usize, keys: usize, seed: u64) -> Loads
     of_loads(loads)
 }
 
-/// Some of the nodes fail simultaneously; the others stabilise. Returns the share of lookups that do not find the
-/// previous owner, and the share that do not find the current one.
+/// Makes some of the nodes fail simultaneously, and lets the others stabilise. Returns the share of lookups
+/// that do not find the previous owner, and the share that do not find the current one.
 pub fn failures(nodes: usize, percent: u64, lookups: usize, seed: u64) -> (f64, f64) {
     let successors = list_length(nodes);
     let config = |own| Config { tries: 1, timeout_ticks: 3, ..Config::new(own, successors) };
@@ -288,15 +288,16 @@ pub fn failures(nodes: usize, percent: u64, lookups: usize, seed: u64) -> (f64, 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Churn {
     pub lookups: u64,
-    /// Without a result, or with a node that was not the owner when the result arrived.
+    /// Lookups without a result, or whose result was not the owner when it arrived.
     pub failed: u64,
-    /// Without a result.
+    /// Lookups without a result.
     pub unanswered: u64,
 }
 
-/// Nodes join and fail, each `rate` times per second, and there is one lookup per second. A tick is 50 ms, which is
-/// also the delay of a message. A node that does not reply within 500 ms counts as failed. Every node stabilises every
-/// 30 s, and refreshes each finger about as often. The number of nodes stays about the same.
+/// Measures lookups under churn. Nodes join and fail, each `rate` times per second, and there is one lookup
+/// per second. A tick is 50 ms, which is also the delay of a message. A node that does not reply within 500
+/// ms counts as failed. Every node stabilises every 30 s, and refreshes each finger about as often. The
+/// number of nodes stays about the same.
 pub fn churn<R: Rules>(nodes: usize, rate: f64, seconds: u64, seed: u64) -> Churn {
     const TICKS: u64 = 20;
     let successors = list_length(nodes);

@@ -1,7 +1,8 @@
 //! The cost of an operation without faults.
 //!
-//! A client proposes an entry, waits until its node knows that the entry is committed, and proposes the next one. With
-//! many entries at once, these share messages. Times are in message delays, each in one direction: a round trip is two.
+//! A client proposes an entry, waits until its node knows that the entry is committed, and proposes the next
+//! one. With many entries at once, these share messages. Times are in message delays, each in one direction:
+//! a round trip is two.
 
 use quorate_protocol::{Consensus, Event, NodeId};
 
@@ -9,7 +10,7 @@ use super::setup::{DELAY, ELECTION, command, with_leader};
 use super::{Contender, Table};
 use crate::world::{Delay, Time};
 
-/// Operations of one measurement.
+/// The number of operations in one measurement.
 const OPERATIONS: u64 = 1_000;
 
 /// The load.
@@ -18,7 +19,7 @@ pub(crate) struct Setting {
     nodes: u64,
     /// Entries that are proposed at once.
     batch: u64,
-    /// The client's node is a follower, which forwards the proposals.
+    /// Whether the client's node is a follower, which forwards the proposals.
     through_follower: bool,
 }
 

@@ -1,10 +1,10 @@
 //! Downtime after the leader crashes.
 //!
-//! The leader crashes at a random time between two heartbeats. The downtime lasts until an entry is committed again,
-//! and is given in shortest election timeouts (timeouts are drawn between one and two of these). Either the other nodes
-//! notice broken connections, as when a process ends, or they have to wait for an election timeout, as when a machine
-//! loses power. In a third setting messages take up to a fifth of the range of the timeouts, so candidates often
-//! compete: votes are split, and proposers duel.
+//! The leader crashes at a random time between two heartbeats. The downtime lasts until an entry is committed
+//! again, and is given in shortest election timeouts (timeouts are drawn between one and two of these).
+//! Either the other nodes notice broken connections, as when a process ends, or they have to wait for an
+//! election timeout, as when a machine loses power. In a third setting messages take up to a fifth of the
+//! range of the timeouts, so candidates often compete: votes are split, and proposers duel.
 
 use quorate_protocol::{Consensus, Random};
 
@@ -20,7 +20,7 @@ const LIMIT: Time = 50 * ELECTION;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setting {
-    /// The other nodes notice that their connections to the leader are broken.
+    /// Whether the other nodes notice that their connections to the leader are broken.
     noticed: bool,
     delay: Delay,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Setting {
 /// The results of all trials.
 #[derive(Clone, Debug)]
 pub(crate) struct Failover {
-    /// In election timeouts.
+    /// The downtimes, in election timeouts.
     downtime: Times,
     /// The share of elections with more than one round.
     contested: f64,

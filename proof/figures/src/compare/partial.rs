@@ -1,16 +1,16 @@
-//! Partial partitions: some links fail, and others work (Ng, Haridi and Carbone, "Omni-Paxos: Breaking the Barriers of
-//! Partial Connectivity", EuroSys 2023, §2).
+//! Partial partitions: some links fail, and others work (Ng, Haridi and Carbone, "Omni-Paxos: Breaking the
+//! Barriers of Partial Connectivity", EuroSys 2023, §2).
 //!
-//! * *Quorum loss*: five nodes, one of which, the hub, is connected with all others; no other link works. The leader is
-//!   not the hub, and has lost its quorum. Only the hub can become leader.
-//! * *Constrained election*: the same, but the old leader is connected with no node, and the hub lacks entries that
-//!   other nodes have. Only the hub can be elected.
-//! * *Chained*: three nodes in a row with the leader at one end. The leader has a quorum; the node at the other end
-//!   receives no heartbeats.
+//! * *Quorum loss*: five nodes, one of which, the hub, is connected with all others; no other link works. The
+//!   leader is not the hub, and has lost its quorum. Only the hub can become leader.
+//! * *Constrained election*: the same, but the old leader is connected with no node, and the hub lacks
+//!   entries that other nodes have. Only the hub can be elected.
+//! * *Chained*: three nodes in a row with the leader at one end. The leader has a quorum; the node at the
+//!   other end receives no heartbeats.
 //!
-//! Clients propose at every node. Measured are the time until an entry is committed again, up to fifty election
-//! timeouts, and the number of leaders elected in these fifty timeouts, since a protocol whose leaders depose each
-//! other has not recovered.
+//! Clients propose at every node. The experiment measures the time until an entry is committed again, up to
+//! fifty election timeouts, and the number of leaders elected in these fifty timeouts, since a protocol whose
+//! leaders depose each other has not recovered.
 
 use quorate_protocol::{Consensus, NodeId};
 

@@ -1,9 +1,9 @@
 //! Recovery: the work of a new leader for entries that may or may not be committed.
 //!
-//! A leader has replicated many entries, and crashes before it learns that any of them is committed. The next leader
-//! must commit them. Raft does so with the first entry of its own term, and sends nothing again. Zab first synchronizes
-//! the histories of the followers, which are already equal. Paxos proposes every entry again under its own ballot:
-//! Lamport's phase 1 covers all slots at once, phase 2 does not.
+//! A leader has replicated many entries, and crashes before it learns that any of them is committed. The next
+//! leader must commit them. Raft does so with the first entry of its own term, and sends nothing again. Zab
+//! first synchronizes the histories of the followers, which are already equal. Paxos proposes every entry
+//! again under its own ballot: Lamport's phase 1 covers all slots at once, phase 2 does not.
 //!
 //! A second experiment measures how a follower that missed entries catches up.
 
@@ -23,7 +23,7 @@ pub(crate) struct RecoveryCost {
     delays: f64,
 }
 
-/// A new leader commits this number of uncertain entries.
+/// Measures how a new leader commits this number of uncertain entries.
 pub(super) fn recover<C: Consensus>(entries: u64) -> RecoveryCost {
     let (mut world, leader) = with_leader::<C>(3, Delay::Fixed(DELAY), 1);
     let known = world.commit(leader);
@@ -45,7 +45,7 @@ pub(super) fn recover<C: Consensus>(entries: u64) -> RecoveryCost {
     RecoveryCost { messages: traffic.messages, bytes: traffic.bytes, delays }
 }
 
-/// A follower that missed this number of entries catches up.
+/// Measures how a follower that missed this number of entries catches up.
 pub(super) fn catch_up<C: Consensus>(entries: u64) -> RecoveryCost {
     let (mut world, leader) = with_leader::<C>(3, Delay::Fixed(DELAY), 1);
     let away = world.up().into_iter().find(|&node| node != leader).expect("there are three nodes");
@@ -68,7 +68,7 @@ pub(super) fn catch_up<C: Consensus>(entries: u64) -> RecoveryCost {
     RecoveryCost { messages: traffic.messages, bytes: traffic.bytes, delays }
 }
 
-/// Entries in doubt, in the table and along the chart.
+/// The numbers of uncertain entries that the table and the chart show.
 const SIZES: [u64; 5] = [1, 10, 100, 1_000, 10_000];
 
 pub(super) fn table(contenders: &[Contender], head: Vec<String>) -> (Table, Drawing) {

@@ -14,15 +14,15 @@ const ELECTION_TICKS: u32 = 100;
 /// The shortest election timeout.
 pub(super) const ELECTION: Time = ELECTION_TICKS as Time * TICK;
 
-/// A message in one direction.
+/// The one-way delay of a message.
 pub(super) const DELAY: Time = MS;
 
-/// A command of 256 bytes.
+/// Returns a command of 256 bytes.
 pub(super) fn command() -> Bytes {
     Bytes::from_static(&[7; 256])
 }
 
-/// New voters with empty logs.
+/// Creates voters with empty logs.
 pub(super) fn voters<C: Consensus>(count: u64, delay: Delay, mut random: Random) -> World<C> {
     let voters: Vec<NodeId> = (1..=count).map(NodeId).collect();
     let core = |&id: &NodeId| {
@@ -43,7 +43,7 @@ pub(super) fn voters<C: Consensus>(count: u64, delay: Delay, mut random: Random)
     World::new(environment, cores, random)
 }
 
-/// A group with a leader, in which every node has committed the same entries.
+/// Creates a group with a leader, in which every node has committed the same entries.
 pub(super) fn with_leader<C: Consensus>(count: u64, delay: Delay, seed: u64) -> (World<C>, NodeId) {
     let mut world = voters::<C>(count, delay, Random::new(seed));
     let settled = |world: &World<C>| {
@@ -62,7 +62,7 @@ pub(super) fn propose<C: Consensus>(world: &mut World<C>, node: NodeId) {
     world.inject(node, Event::Propose(vec![command()]));
 }
 
-/// The highest committed index of all running nodes.
+/// Returns the highest committed index of all running nodes.
 pub(super) fn committed<C: Consensus>(world: &World<C>) -> u64 {
     world.up().into_iter().map(|node| world.commit(node)).max().unwrap_or(0)
 }
