@@ -3,7 +3,7 @@
 use crate::chaos::chaos;
 use crate::{CoreAdapter, Detail, Planted, Script};
 
-/// Seeds within which a bug must be caught.
+/// The number of seeds within which a bug must be caught.
 const SEEDS: u64 = 1_000;
 
 /// Asserts that a random run violates one of these properties, before any other is.
@@ -26,15 +26,16 @@ fn assert_names(violation: Option<String>, properties: &[&str]) {
     assert!(properties.iter().any(|property| what.contains(property)), "caught, but as: {what}");
 }
 
-/// A script of the crate under test.
+/// Reads a script of the crate under test.
 pub fn read_script(name: &str) -> String {
     std::fs::read_to_string(format!("tests/scripts/{name}")).expect("the script is there")
 }
 
-/// Defines the enum `Bug` and the type `Broken`: the published rules, except for the one that the bug on this thread breaks.
+/// Defines the enum `Bug` and the type `Broken`: the published rules, except for the one that the bug on this
+/// thread breaks.
 ///
-/// The bug is chosen at run time, with `BUG.set(…)`. A type for each bug would compile the whole core once more for each.
-/// Needs the core's `Rules`, `Paper` and `Adapter` in scope.
+/// The bug is chosen at run time, with `BUG.set(…)`. A type for each bug would compile the whole core once
+/// more for each. Needs the core's `Rules`, `Paper` and `Adapter` in scope.
 #[macro_export]
 macro_rules! broken_rules {
     ($(fn $rule:ident($($argument:ident: $type:ty),*) -> $answer:ty {

@@ -1,10 +1,10 @@
 //! A seeded run of a cluster with random faults, and its recovery.
 //!
-//! The run delivers, loses, repeats and reorders messages, cuts links, breaks connections, crashes and restarts
-//! replicas with their unsynced writes lost, compacts logs, delays snapshots, changes the membership, transfers the
-//! leadership, damages logs (one at a time, until it is repaired), and meanwhile proposes and reads. Every property of
-//! this crate is checked after every step. Then all faults end, and the cluster must recover: one leader, every new
-//! proposal applied everywhere, every read served.
+//! The run delivers, loses, repeats and reorders messages, cuts links, breaks connections, crashes and
+//! restarts replicas with their unsynced writes lost, compacts logs, delays snapshots, changes the
+//! membership, transfers the leadership, damages logs (one at a time, until it is repaired), and meanwhile
+//! proposes and reads. Every property of this crate is checked after every step. Then all faults end, and the
+//! cluster must recover: one leader, every new proposal applied everywhere, every read served.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +14,16 @@ use crate::cluster::{Cluster, Planted, Settings};
 use crate::node::ReadState;
 use crate::{CoreAdapter, Detail};
 
-/// Steps of a run with faults.
+/// The number of steps of a run with faults.
 const STEPS: usize = 2_000;
 
 /// Ticks within which the cluster must recover.
 const RECOVERY_TICKS: usize = 400;
 
-/// Lines of the transcript a failure shows.
+/// The number of transcript lines that a failure shows.
 const SHOWN_LINES: usize = 60;
 
-/// How much happened in a run, so that a test can assert that it was not idle.
+/// Counters of a run, so that a test can assert that it was not idle.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stats {
     pub leaders: usize,
@@ -36,17 +36,18 @@ pub(crate) struct Stats {
     pub damaged: usize,
 }
 
-/// The faults of a run, drawn from its seed; in percent unless something else is said.
+/// The faults of a run, drawn from its seed; in percent unless stated otherwise.
 #[derive(Debug)]
 struct Faults {
-    /// Messages moved at a time, at most.
+    /// The maximum number of messages delivered at a time.
     max_deliveries: u64,
     loss: u64,
     disorder: u64,
     crashes: u64,
     cuts: u64,
     unsynced: u64,
-    /// A leader crashes just as it has been elected or has committed something, as in figure 8 of the paper.
+    /// How often a leader crashes just after it has been elected or has committed something, as in figure 8
+    /// of the paper.
     flaps: u64,
     changes: u64,
     transfers: u64,
@@ -59,7 +60,7 @@ struct Run<D: CoreAdapter> {
     cluster: Cluster<D>,
     random: Random,
     faults: Faults,
-    /// Commands and reads so far; each is a new one.
+    /// The number of commands and reads so far, which makes each one unique.
     asked: u64,
     /// The node whose log was damaged last.
     damaged: Option<NodeId>,
@@ -67,10 +68,11 @@ struct Run<D: CoreAdapter> {
     transfers: usize,
 }
 
-/// Runs so many seeds. For Raft, `RAFT_SEEDS=n` overrides their number, and `RAFT_SEED=n` runs one with a transcript.
+/// Runs this many seeds. For Raft, `RAFT_SEEDS=n` overrides their number, and `RAFT_SEED=n` runs one with a
+/// transcript.
 ///
 /// # Panics
-/// A property is violated, or too little happened for the result to mean something.
+/// If a property is violated, or too little happened for the result to be meaningful.
 pub fn check_seeds<D: CoreAdapter>(seeds: u64) {
     let given = |name| std::env::var(format!("{}_{name}", D::Core::NAME.to_uppercase())).ok()?.parse().ok();
     let run = |seed, detail| chaos::<D>(seed, detail, None).unwrap_or_else(|what| panic!("{what}"));
@@ -124,7 +126,7 @@ pub(crate) fn chaos<D: CoreAdapter>(
         settings.priority = (1..=3).map(|id| (NodeId(id), random.below(3) as u8)).collect();
     }
     if random.percent(25) {
-        // Much happens to leaders, and little else: terms pass quickly, messages are small.
+        // Faults hit mostly leaders: terms pass quickly, and messages are small.
         (settings.election_ticks, settings.max_message_bytes) = (10, 1);
         faults = Faults { loss: 0, disorder: 0, crashes: 0, cuts: 0, unsynced: 0, flaps: 40, ..faults };
     }
@@ -185,7 +187,7 @@ impl<D: CoreAdapter> Run<D> {
         Ok(())
     }
 
-    /// All replicas run except a leader: it crashes, or it is isolated with a slow clock.
+    /// Restarts all replicas that are down, then crashes a leader or isolates it with a slow clock.
     fn crash_or_isolate_leader(&mut self) {
         let Some(leader) = self.pick(&self.cluster.leaders()) else { return };
         self.cluster.network.heal(|_, _| true);
@@ -333,8 +335,8 @@ impl<D: CoreAdapter> Run<D> {
         self.transfers += usize::from(leads && self.cluster.nodes[&leader].follows.is_none());
     }
 
-    /// Makes a log unreadable from some entry on. It is repaired before the next is damaged: with more than a minority
-    /// damaged at once, committed entries may be lost everywhere.
+    /// Makes a log unreadable from some entry on. It is repaired before the next is damaged: with more than a
+    /// minority damaged at once, committed entries may be lost everywhere.
     fn damage(&mut self) {
         let status = |id| self.cluster.status(id);
         let repaired = |id| status(id).is_some_and(|status| status.held == status.last);
@@ -372,7 +374,7 @@ impl<D: CoreAdapter> Run<D> {
         self.make_all_voters(leaders[0])?;
         // A new voter may have a higher priority than the leader.
         self.run_for(RECOVERY_TICKS / 4)?;
-        // All have caught up, though no new proposal carried the commit index.
+        // All replicas must have caught up, although no new proposal carried the commit index.
         self.check_all_equal()?;
         let before = self.asked;
         for id in self.cluster.ids() {
@@ -420,7 +422,8 @@ impl<D: CoreAdapter> Run<D> {
         Ok(())
     }
 
-    /// Commands and reads numbered after `before` were all served, and no command was committed twice.
+    /// Checks that all commands and reads numbered after `before` were served, and that no command was
+    /// committed twice.
     fn check_served(&mut self, before: u64) -> Result<Stats, String> {
         let mut once = BTreeSet::new();
         for committed in &self.cluster.observer.committed {

@@ -14,10 +14,10 @@ use crate::observer::Observer;
 use crate::report::{Detail, show_op};
 use crate::{CoreAdapter, Disk};
 
-/// The message type of a dialect's core.
+/// The message type of an adapter's core.
 pub(crate) type MessageOf<D> = <<D as CoreAdapter>::Core as Consensus>::Message;
 
-/// Deliveries after which a cluster that is still busy is taken to be in a loop.
+/// The number of deliveries after which a cluster that is still busy is considered to be in a loop.
 const QUIET_WITHIN: usize = 20_000;
 
 /// Ticks within which an election timer must run out.
@@ -34,9 +34,9 @@ pub enum Planted {
 
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Replicas, numbered from 1, that are the group's first voters.
+    /// The number of replicas that are the group's first voters. They are numbered from 1.
     pub nodes: u64,
-    /// Replicas after them that belong to no group yet.
+    /// The number of further replicas, which belong to no group yet.
     pub spares: u64,
     /// Seeds the replicas' randomness.
     pub seed: u64,
@@ -53,13 +53,13 @@ pub struct Settings {
     pub max_uncommitted_bytes: usize,
     /// As in [`Config`].
     pub lease_drift_percent: Option<u8>,
-    /// As in [`Config`], where it is not 0.
+    /// The priorities that are not 0, as in [`Config`].
     pub priority: BTreeMap<NodeId, u8>,
     pub planted: Option<Planted>,
 }
 
 impl Settings {
-    /// A short election timeout, and no tight limits.
+    /// Creates settings with a short election timeout and no tight limits.
     pub fn new(nodes: u64, seed: u64, detail: Detail) -> Self {
         Settings {
             nodes,
@@ -77,7 +77,7 @@ impl Settings {
         }
     }
 
-    /// The membership that a group begins with.
+    /// Returns the membership that a group begins with.
     pub fn bootstrap(&self) -> Membership {
         Membership::new((1..=self.nodes).map(NodeId), [])
     }
@@ -114,7 +114,7 @@ pub struct Cluster<D: CoreAdapter> {
 }
 
 impl<D: CoreAdapter> Cluster<D> {
-    /// Replicas that have never run, all started.
+    /// Creates and starts replicas that have never run.
     pub fn new(settings: Settings) -> Self {
         let mut cluster = Cluster {
             nodes: (1..=settings.nodes + settings.spares).map(|id| (NodeId(id), Node::new())).collect(),
@@ -136,12 +136,12 @@ impl<D: CoreAdapter> Cluster<D> {
         self.nodes.keys().copied().collect()
     }
 
-    /// The replicas that run.
+    /// Returns the running replicas.
     pub fn live(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|(_, node)| node.core.is_some()).map(|(&id, _)| id).collect()
     }
 
-    /// The running replicas that believe they lead.
+    /// Returns the running replicas that believe they lead.
     pub fn leaders(&self) -> Vec<NodeId> {
         let leads = |id: &NodeId| self.status(*id).is_some_and(|status| status.role == Role::Leader);
         self.live().into_iter().filter(leads).collect()
@@ -155,7 +155,7 @@ impl<D: CoreAdapter> Cluster<D> {
         self.nodes.get_mut(&id).expect("the cluster has this node")
     }
 
-    /// The transcript since it was last taken.
+    /// Returns the transcript since it was last taken.
     pub fn take_lines(&mut self) -> Vec<String> {
         std::mem::take(&mut self.lines)
     }
@@ -180,12 +180,12 @@ impl<D: CoreAdapter> Cluster<D> {
         self.violate(format!("{id} never campaigns"));
     }
 
-    /// Clients' commands arrive at a replica.
+    /// Submits clients' commands to a replica.
     pub fn propose(&mut self, id: NodeId, commands: Vec<Bytes>) {
         self.step(id, Event::Propose(commands));
     }
 
-    /// A client's read arrives at a replica.
+    /// Submits a client's read to a replica.
     pub fn read(&mut self, id: NodeId, read: ReadId) {
         if self.nodes[&id].core.is_none() {
             return;
@@ -204,8 +204,8 @@ impl<D: CoreAdapter> Cluster<D> {
         self.step(id, Event::Compact(index));
     }
 
-    /// Returns false if there is no such packet. If the receiver has crashed, the packet is lost with
-    /// the snapshot it carries, though its sender learns that the snapshot was delivered.
+    /// Delivers a packet. Returns false if there is no such packet. If the receiver has crashed, the packet
+    /// is lost with the snapshot it carries, though its sender learns that the snapshot was delivered.
     pub fn deliver(&mut self, from: NodeId, to: NodeId, at: usize) -> bool {
         let Some(packet) = self.network.take(from, to, at) else { return false };
         let shown = self.shown(&packet.message);
@@ -231,7 +231,7 @@ impl<D: CoreAdapter> Cluster<D> {
         true
     }
 
-    /// The connection between two replicas breaks and is restored: messages in flight are lost.
+    /// Breaks and restores the connection between two replicas: messages in flight are lost.
     pub fn reset_link(&mut self, a: NodeId, b: NodeId) {
         self.network.clear(a, b);
         self.step(a, Event::LinkReset(b));
@@ -348,7 +348,7 @@ impl<D: CoreAdapter> Cluster<D> {
         self.violate(format!("Quiet: messages never cease among {among:?}"));
     }
 
-    /// A message on a line; empty if the transcript does not show messages.
+    /// Formats a message on one line; empty if the transcript does not show messages.
     pub(crate) fn shown(&self, message: &MessageOf<D>) -> String {
         match self.settings.detail {
             Detail::Full => D::show(message),
@@ -362,7 +362,7 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// A line for each level of detail.
+    /// Adds the line for the current level of detail to the transcript.
     pub(crate) fn say(&mut self, neutral: Option<String>, full: Option<String>) {
         match self.settings.detail {
             Detail::Silent => {}
@@ -381,7 +381,7 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// The snapshot a message carries, as made for its receiver.
+    /// Returns the snapshot that a message carries, as made for its receiver.
     pub(crate) fn image_for(
         &self,
         from: NodeId,

@@ -12,25 +12,26 @@ pub struct LogView {
     pub joined: Ballot,
     /// The entry before the first.
     pub base: LogId,
-    /// Ascending, after `base`; dense unless `sparse`.
+    /// The entries after `base`, in ascending order; dense unless `sparse`.
     pub entries: Vec<Entry>,
-    /// The log is written slot by slot ([`WriteOp::Put`]): it has holes, and entries are compared by kind and content.
+    /// Whether the log is written slot by slot ([`WriteOp::Put`]): it has holes, and entries are compared by
+    /// kind and content.
     pub sparse: bool,
 }
 
 impl LogView {
-    /// The last entry, or the base.
+    /// Returns the id of the last entry, or the base.
     pub fn last(&self) -> LogId {
         self.entries.last().map_or(self.base, |entry| entry.id)
     }
 
-    /// The entry at `index`, if held.
+    /// Returns the entry at `index`, if the log holds it.
     pub fn get(&self, index: Index) -> Option<&Entry> {
         let at = self.entries.binary_search_by_key(&index, |entry| entry.id.index).ok()?;
         self.entries.get(at)
     }
 
-    /// The id of the entry at `index`: held, or the base.
+    /// Returns the id of the entry at `index`, if the log holds it or it is the base.
     pub fn id_at(&self, index: Index) -> Option<LogId> {
         match index == self.base.index {
             true => Some(self.base),
@@ -38,7 +39,7 @@ impl LogView {
         }
     }
 
-    /// Returns true if it holds this entry, or has purged that far.
+    /// Returns true if the log holds this entry, or has purged that far.
     pub fn covers(&self, entry: &Entry) -> bool {
         let index = entry.id.index;
         match self.sparse {
@@ -47,7 +48,7 @@ impl LogView {
         }
     }
 
-    /// The error says what is wrong with the change.
+    /// Applies a write. The error says what is wrong with it.
     pub fn apply(&mut self, op: &WriteOp) -> Result<(), String> {
         match op {
             WriteOp::Meta { promised, joined } => self.promise(*promised, *joined)?,
@@ -76,8 +77,8 @@ impl LogView {
         Ok(())
     }
 
-    /// Within a round a promise may change only from no node to the round's leader, in protocols with one leader a
-    /// round.
+    /// Stores a promise. Within a round a promise may change only from no node to the round's leader, in
+    /// protocols with one leader per round.
     fn promise(&mut self, promised: Ballot, joined: Ballot) -> Result<(), String> {
         let back = if self.sparse { promised < self.promised } else { promised.round < self.promised.round };
         if back {
@@ -128,7 +129,7 @@ pub fn same_value(a: &Entry, b: &Entry) -> bool {
     a.kind == b.kind && a.data == b.data
 }
 
-/// The state machine at an entry: everything applied up to it.
+/// A snapshot of the state machine at an entry: everything applied up to it.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
     /// The last entry applied.
@@ -138,7 +139,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// The error says why the entry does not follow.
+    /// Applies the next entry. The error says why the entry does not follow the last one.
     pub fn apply(&mut self, entry: &Entry) -> Result<(), String> {
         if entry.id.index != self.id.index.next() {
             return Err(format!("{} is applied after {}", entry.id, self.id));
@@ -148,7 +149,7 @@ impl Image {
         Ok(())
     }
 
-    /// The last membership that its entries brought; empty if none did.
+    /// Returns the last membership among the applied entries; empty if there is none.
     pub fn membership(&self) -> Membership {
         let last = self.entries.iter().rev().find(|entry| entry.kind == EntryKind::Config);
         let read = |entry: &Entry| Membership::from_bytes(entry.data.clone());
@@ -183,15 +184,15 @@ impl Disk {
         }
     }
 
-    /// The last entry it is known to have held; of a sparse log, only after damage.
+    /// Returns the last entry that the disk is known to have held. A sparse log knows this only after damage.
     fn last_held(&self) -> LogId {
         let (last, held) = (self.log.last(), self.held);
         let later = (last.ballot.round, last.index) > (held.ballot.round, held.index);
         if later && !self.log.sparse { last } else { held }
     }
 
-    /// Damages the log after its first `keep` entries: later ones cannot be read any more, though they are known to
-    /// have existed.
+    /// Damages the log after its first `keep` entries: later ones cannot be read any more, though they are
+    /// known to have existed.
     pub fn damage(&mut self, keep: usize) {
         self.held = self.last_held();
         if self.log.sparse {
@@ -202,7 +203,8 @@ impl Disk {
         self.damaged.extend(self.log.entries.drain(keep..).map(|entry| entry.id));
     }
 
-    /// Returns true if an entry survives a crash here, in the log or in the checkpoint, or did until it was damaged.
+    /// Returns true if an entry survives a crash here, in the log or in the checkpoint, or did until it was
+    /// damaged.
     pub fn holds(&self, entry: &Entry) -> bool {
         let applied = entry.id.index.0.checked_sub(1).and_then(|at| self.checkpoint.entries.get(at as usize));
         self.log.covers(entry) || applied == Some(entry) || self.damaged.contains(&entry.id)

@@ -1,7 +1,7 @@
-//! Recorded encodings: what a level's members exchange and store never changes.
+//! Recorded encodings: the bytes that the members of a level exchange and store never change.
 //!
-//! A file has a line for each kind of value: its bytes, and what they mean. `UPDATE_GOLDENFILES=1` adds lines for kinds that are new,
-//! and changes none.
+//! A file has a line for each kind of value: its bytes, and what they mean. `UPDATE_GOLDENFILES=1` adds lines
+//! for kinds that are new, and changes none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Write};
@@ -12,20 +12,21 @@ use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
 /// How values are written and read.
 pub struct Form<T> {
-    /// The kind of a value, mostly a [`variant`].
+    /// Returns the kind of a value, usually a [`variant`].
     pub kind: fn(&T) -> String,
     pub encode: fn(&T) -> Bytes,
     pub decode: fn(Bytes) -> T,
 }
 
 impl<T: Encode + Decode> Form<T> {
-    /// The form of a type that has a layout.
+    /// Returns the form of a type that has a layout.
     pub fn of(kind: fn(&T) -> String) -> Self {
         Form { kind, encode: Writer::whole, decode: |bytes| Reader::whole(bytes).expect("recorded bytes") }
     }
 }
 
-/// A `proptest` strategy for a struct or a variant, from a strategy for each field. A field without one takes any value.
+/// A `proptest` strategy for a struct or a variant, from a strategy for each field. A field without one takes
+/// any value.
 #[macro_export]
 macro_rules! strategy {
     ($($name:ident)::+ { $($field:ident $(: $strategy:expr)?),+ $(,)? }) => {
@@ -36,7 +37,7 @@ macro_rules! strategy {
     };
     (@field $strategy:expr) => { $strategy };
     (@field) => {{
-        // Unlike with `proptest`'s own, the field decides the type.
+        // Unlike `proptest`'s own `any`, this one infers the type from the field.
         fn any<T: ::proptest::arbitrary::Arbitrary + 'static>() -> ::proptest::strategy::BoxedStrategy<T> {
             ::proptest::strategy::Strategy::boxed(T::arbitrary())
         }
@@ -44,11 +45,11 @@ macro_rules! strategy {
     }};
 }
 
-/// Checks that recorded bytes still mean the same, and that the same is still written like this. `samples` has values of each kind;
-/// of a new kind one is recorded that holds much and is not long.
+/// Checks that recorded bytes still decode to the same values, and that these still encode to the same bytes.
+/// `samples` has values of each kind; for a new kind, one that is rich in content but not long is recorded.
 ///
 /// # Panics
-/// An encoding has changed, or a kind of value is not recorded.
+/// If an encoding has changed, or a kind of value is not recorded.
 pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<Item = T>) {
     let path = Path::new(file);
     let mut recorded = std::fs::read_to_string(path).unwrap_or_default();
@@ -79,13 +80,15 @@ pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<It
     std::fs::write(path, recorded).expect("a file");
 }
 
-/// Returns true if an encoding of this length, in hexadecimal digits, is a better example than one of the other.
+/// Returns true if an encoding of this length, in hexadecimal digits, is a better example than one of length
+/// `other`.
 fn says_more(len: usize, other: usize) -> bool {
     const LONG: usize = 500;
     if other > LONG { len < other } else { len > other && len <= LONG }
 }
 
-/// The variant of an enum, with that of what it holds: `Member(Add` of `Member(Add { id: 7, … })`.
+/// Returns the variant of an enum, with the variant of its content: `Member(Add` of
+/// `Member(Add { id: 7, … })`.
 pub fn variant(value: &impl Debug) -> String {
     let text = format!("{value:?}");
     let names = text.split([':', '"', '[', ' ']).next().unwrap_or_default();

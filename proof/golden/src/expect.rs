@@ -13,7 +13,7 @@
 //! | `expect terms 2 1 1 2` | the rounds of the entries in node 2's log |
 //! | `expect durable 2 4` | node 2's disk has the log up to index 4 |
 //! | `expect read 2 7 waiting` (`ready`, `served`, `failed`) | the state of node 2's read 7 |
-//! | `expect dropped 2 3` | node 2 has refused three proposals in this life |
+//! | `expect dropped 2 3` | node 2 has refused three proposals in this incarnation |
 //! | `expect matched 1 2 5` · `expect next 1 2 6` | matched and next index of peer 2 at leader 1 |
 //! | `expect members 2 1 2 4 from 1 2 3 learners 5` | the membership in force at node 2 (`nobody`: unknown) |
 //! | `expect quiet` | no messages are in flight |
@@ -29,7 +29,7 @@ use crate::report::{show_data, show_membership};
 use crate::script::{Failure, node, number};
 use crate::verb::Pick;
 
-/// The error says what is the case instead.
+/// Checks an assertion. The error describes the actual state.
 pub(crate) fn expect<D: CoreAdapter>(
     cluster: &Cluster<D>,
     words: &[String],
@@ -63,7 +63,7 @@ pub(crate) fn expect<D: CoreAdapter>(
     }
 }
 
-/// The actual value for an assertion.
+/// Returns the value that an assertion expects.
 fn wanted(what: &str, rest: &[&str]) -> String {
     match what {
         "read" | "matched" | "next" => rest.get(1..).unwrap_or_default().join(" "),

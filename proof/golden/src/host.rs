@@ -18,12 +18,12 @@ use crate::report::{show_data, show_entry};
 type Todo<D> = VecDeque<Event<MessageOf<D>>>;
 
 impl<D: CoreAdapter> Cluster<D> {
-    /// The only way an event reaches a core.
+    /// Passes an event to a core. This is the only way in which an event reaches one.
     pub fn step(&mut self, id: NodeId, event: Event<MessageOf<D>>) {
         self.step_with(id, event, None);
     }
 
-    /// The same, with the snapshot staged that the event's message carries.
+    /// Works like `step`, with the snapshot that the event's message carries staged.
     pub(crate) fn step_with(&mut self, id: NodeId, event: Event<MessageOf<D>>, staged: Option<Image>) {
         let mut todo = VecDeque::from([event]);
         while let Some(event) = todo.pop_front() {
@@ -111,8 +111,8 @@ impl<D: CoreAdapter> Cluster<D> {
         Ok(())
     }
 
-    /// Puts pending writes on the disk, one after the other, and sends the messages that waited for each. Returns the
-    /// last write.
+    /// Puts pending writes on the disk, one after the other, and sends the messages that waited for each.
+    /// Returns the last write.
     pub(crate) fn write_out(&mut self, id: NodeId, n: usize) -> Option<Seq> {
         let n = n.min(self.node(id).pending.len());
         let writes: Vec<_> = self.node(id).pending.drain(..n).collect();
@@ -150,7 +150,8 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Sends a message: what it claims must be on the disk, and it must survive its encoding.
+    /// Sends a message, and checks that its claims are on the disk and that it survives encoding and
+    /// decoding.
     fn leave(&mut self, from: NodeId, to: NodeId, message: MessageOf<D>) -> Result<(), String> {
         let shown = self.shown(&message);
         let claims = D::claims(from, to, &message);

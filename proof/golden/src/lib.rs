@@ -74,7 +74,7 @@ use quorate_protocol::{Ballot, Consensus, Index, LogId, NodeId};
 /// A message's claims about its sender's disk; checked when the message is sent.
 #[derive(Clone, Debug, Default)]
 pub struct Claims {
-    /// The sender's disk holds this promise, or one of a later round (of sparse logs: a later one).
+    /// The sender's disk holds this promise, or one of a later round (for sparse logs: any later one).
     pub promised: Option<Ballot>,
     /// The promise is a vote: no other node may ever be named by the same sender in the same round.
     pub vote: bool,
@@ -87,7 +87,7 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// The error names the claim, and what the disk holds instead.
+    /// Checks the claims against a disk. The error names the claim, and what the disk holds instead.
     fn are_durable(&self, disk: &Disk) -> Result<(), String> {
         let log = &disk.log;
         if let Some(promised) = self.promised {
@@ -120,17 +120,17 @@ impl Claims {
 pub trait CoreAdapter {
     type Core: Consensus;
 
-    /// A message's kind in one word, for counting and picking.
+    /// Returns a message's kind in one word, for counting and picking.
     fn kind(message: &<Self::Core as Consensus>::Message) -> &'static str;
 
-    /// A message on one line.
+    /// Formats a message on one line.
     fn show(message: &<Self::Core as Consensus>::Message) -> String;
 
     fn claims(from: NodeId, to: NodeId, message: &<Self::Core as Consensus>::Message) -> Claims;
 }
 
-/// Runs a script of `scripts/conformance`, which every core must pass with the same transcript: it shows only what all
-/// cores have in common, the leader, the applied commands, the reads served.
+/// Runs a script of `scripts/conformance`, which every core must pass with the same transcript: it shows only
+/// what all cores have in common, the leader, the applied commands, the reads served.
 ///
 /// # Errors
 /// If the transcript differs, or a property is violated.
@@ -149,7 +149,7 @@ pub fn each_script(folder: impl AsRef<Path>, run: impl Fn(&Path) -> Result<(), B
     scripts.sort();
     assert!(!scripts.is_empty(), "no scripts in {}", folder.as_ref().display());
     scripts.retain(|path| {
-        // A difference from the recorded output panics, and shows itself.
+        // A difference from the recorded output panics, which prints the difference.
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(path)));
         if let Ok(Err(error)) = &result {
             eprintln!("{}: {error}", path.display());

@@ -50,8 +50,8 @@ pub fn client_message(random: &mut Random) -> ClientMessage {
     }
 }
 
-/// Checks that messages are read back, that truncated ones are refused, that damaged ones cause no panic, and that
-/// the recorded bytes hold. `message` makes one of each kind in turn.
+/// Checks that messages are read back, that truncated ones are refused, that damaged ones cause no panic, and
+/// that the recorded bytes hold. `message` makes one of each kind in turn.
 pub fn check<M: Encode + Decode + Debug + PartialEq>(
     message: fn(u64, &mut Random) -> M,
     kind: fn(&M) -> String,
@@ -72,7 +72,7 @@ pub fn check<M: Encode + Decode + Debug + PartialEq>(
             let at = random.below(damaged.len().min(80) as u64) as usize;
             damaged[at] = random.next_u64() as u8;
         }
-        // Whether it still is a message does not matter; that this returns does.
+        // The damaged bytes may or may not decode; what matters is that decoding returns.
         let _ = Reader::whole::<M>(damaged.into());
     }
     let samples = (0..400).map(|number| message(number, &mut random));

@@ -11,7 +11,7 @@ pub struct Packet<M> {
     pub message: M,
     /// The snapshot, if the message carries one.
     pub image: Option<Image>,
-    /// The sender's life when it was sent.
+    /// The sender's incarnation when the packet was sent.
     pub life: u64,
 }
 
@@ -28,7 +28,7 @@ impl<M> Default for Network<M> {
 }
 
 impl<M: Clone> Network<M> {
-    /// Returns false if the link is cut and the packet is lost.
+    /// Queues a packet. Returns false if the link is cut and the packet is lost.
     pub fn send(&mut self, from: NodeId, to: NodeId, packet: Packet<M>) -> bool {
         if self.is_cut(from, to) {
             return false;
@@ -49,12 +49,12 @@ impl<M: Clone> Network<M> {
         true
     }
 
-    /// The queue of a link.
+    /// Returns the queue of a link.
     pub fn queue(&self, from: NodeId, to: NodeId) -> impl Iterator<Item = &Packet<M>> {
         self.queues.get(&(from, to)).into_iter().flatten()
     }
 
-    /// Links with something in their queues.
+    /// Returns the links whose queues are not empty.
     pub fn busy(&self) -> Vec<(NodeId, NodeId)> {
         self.queues.iter().filter(|(_, queue)| !queue.is_empty()).map(|(&link, _)| link).collect()
     }

@@ -9,9 +9,9 @@ use crate::disk::{Disk, Image, LogView};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadState {
     Waiting,
-    /// May be served once the state machine is at this index.
+    /// The read may be served once the state machine is at this index.
     Ready(Index),
-    /// Was served with the state machine at this index.
+    /// The read was served with the state machine at this index.
     Served(Index),
     Failed,
 }
@@ -21,13 +21,13 @@ pub struct Node<C: Consensus> {
     pub core: Option<C>,
     pub disk: Disk,
     pub life: u64,
-    /// Writes become durable at once.
+    /// Whether writes become durable at once.
     pub autosync: bool,
-    /// Snapshots are made at once.
+    /// Whether snapshots are made at once.
     pub autoimage: bool,
     /// Writes not yet durable.
     pub pending: VecDeque<(Seq, Vec<WriteOp>)>,
-    /// Messages that wait for them.
+    /// Messages that wait for the pending writes.
     pub outbox: Outbox<C::Message>,
     /// Promise and log including the pending writes, as the core sees them.
     pub believed: LogView,
@@ -38,20 +38,20 @@ pub struct Node<C: Consensus> {
     pub images: BTreeMap<NodeId, Image>,
     /// Peers whose snapshots could not be sent; not yet reported to the core.
     pub unsent: Vec<NodeId>,
-    /// Reads requested in this life.
+    /// Reads requested in this incarnation.
     pub reads: BTreeMap<ReadId, ReadState>,
     /// Commands the core did not replicate.
     pub dropped: usize,
-    /// Effects of this life so far.
+    /// The number of effects in this incarnation so far.
     pub effects: u64,
-    /// The leader it last reported, which may be itself.
+    /// The leader that the replica last reported, which may be itself.
     pub follows: Option<NodeId>,
-    /// The highest promise and commit index of this life.
+    /// The highest promise and commit index of this incarnation.
     pub shown: (Ballot, Index),
 }
 
 impl<C: Consensus> Node<C> {
-    /// A replica that has never run.
+    /// Creates a replica that has never run.
     pub fn new() -> Self {
         let mut disk = Disk::default();
         disk.log.sparse = C::CAPS.sparse_log;

@@ -1,12 +1,12 @@
 //! The observer sees every replica, disk and message, and checks the properties of the whole group.
 //!
-//! In dense logs (Raft, Zab) entries are compared with their ballots, and a round has one leader. In sparse ones
-//! (Multi-Paxos, which rewrites an entry's ballot in place) they are compared by kind and content, and leaders by whole
-//! ballot; [`Slots`] checks the properties of Paxos for each slot.
+//! In dense logs (Raft, Zab) entries are compared with their ballots, and a round has one leader. In sparse
+//! ones (Multi-Paxos, which rewrites an entry's ballot in place) they are compared by kind and content, and
+//! leaders by whole ballot; [`Slots`] checks the properties of Paxos for each slot.
 //!
-//! Two properties that look true and are not, and so are not checked: that every voter's log is no more up to date than
-//! the winner's (it may have been truncated since), and that a committed entry is never truncated anywhere (a minority
-//! that has not heard of the new term may still obey an old leader).
+//! Two properties that look true and are not, and so are not checked: that every voter's log is no more up to
+//! date than the winner's (it may have been truncated since), and that a committed entry is never truncated
+//! anywhere (a minority that has not heard of the new term may still obey an old leader).
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ use crate::slots::Slots;
 #[derive(Clone, Debug)]
 pub struct Committed {
     pub entry: Entry,
-    /// Dense: the round of the node that first committed it, when it did. Sparse: the ballot it was chosen at.
+    /// In a dense log, the round of the node that first committed the entry, at that time. In a sparse log,
+    /// the ballot at which it was chosen.
     pub at: Ballot,
 }
 
@@ -33,9 +34,9 @@ pub struct Observer {
     written: BTreeMap<LogId, (LogId, Entry)>,
     /// The entries written to sparse logs.
     slots: Slots,
-    /// Votes sent: voter and round, candidate.
+    /// The candidate of each vote that was sent, by voter and round.
     votes: BTreeMap<(NodeId, u64), NodeId>,
-    /// The commit index when a read was requested: node, its life, the read.
+    /// The commit index at the time each read was requested, by node, incarnation and read.
     floors: BTreeMap<(NodeId, u64, ReadId), Index>,
 }
 
@@ -44,12 +45,12 @@ impl Observer {
         Observer { sparse, ..Observer::default() }
     }
 
-    /// The group's commit index.
+    /// Returns the group's commit index.
     pub fn commit(&self) -> Index {
         Index(self.committed.len() as u64)
     }
 
-    /// The part of a ballot that identifies a leadership.
+    /// Returns the part of a ballot that identifies a leadership.
     pub(crate) fn rank(&self, ballot: Ballot) -> Ballot {
         if self.sparse { ballot } else { Ballot { round: ballot.round, node: NodeId(0) } }
     }
@@ -58,7 +59,7 @@ impl Observer {
         if self.sparse { same_value(a, b) } else { a == b }
     }
 
-    /// A node leads; `log` is its log.
+    /// Records that a node leads with this log.
     pub fn leads(&mut self, node: NodeId, round: u64, log: &LogView) -> Result<(), String> {
         let rank = self.rank(Ballot { round, node });
         let first = *self.leaders.entry(rank).or_insert(node);
@@ -74,7 +75,7 @@ impl Observer {
         }
     }
 
-    /// Entries are written after `before`, replacing what followed it.
+    /// Records that entries are written after `before`, replacing what followed it.
     pub fn writes(&mut self, mut before: LogId, entries: &[Entry]) -> Result<(), String> {
         for entry in entries {
             let known = self.written.entry(entry.id).or_insert_with(|| (before, entry.clone()));
@@ -89,17 +90,18 @@ impl Observer {
         Ok(())
     }
 
-    /// A node that has promised `promised` writes entries into its slots.
+    /// Records that a node that has promised `promised` writes entries into its slots.
     pub fn puts(&mut self, node: NodeId, promised: Ballot, entries: &[Entry]) -> Result<(), String> {
         entries.iter().try_for_each(|entry| self.slots.writes(node, promised, entry))
     }
 
-    /// Entries that a node wrote are on its disk.
+    /// Records that entries that a node wrote are on its disk.
     pub fn durable(&mut self, node: NodeId, entries: &[Entry]) {
         entries.iter().for_each(|entry| self.slots.durable(node, entry));
     }
 
-    /// A node reports, in `round`, that these are committed. Returns those that were not known to be.
+    /// Records that a node in `round` reports these entries as committed. Returns those that were not yet
+    /// known to be committed.
     pub fn commits(&mut self, node: NodeId, round: u64, entries: &[Entry]) -> Result<Vec<Entry>, String> {
         let mut news = Vec::new();
         for entry in entries {
@@ -123,8 +125,9 @@ impl Observer {
         Ok(news)
     }
 
-    /// A newly committed entry is on the disks of a quorum, by the membership of the node that commits it (`held` tells
-    /// which dense logs have it), and in the logs of present leaders of later rounds.
+    /// Checks that a newly committed entry is on the disks of a quorum, by the membership of the node that
+    /// commits it (`held` tells which dense logs have it), and in the logs of present leaders of later
+    /// rounds.
     pub fn holds<'a>(
         &mut self,
         entry: &Entry,
@@ -150,7 +153,7 @@ impl Observer {
         Ok(())
     }
 
-    /// A vote is sent.
+    /// Records that a vote is sent.
     pub fn votes(&mut self, voter: NodeId, vote: Ballot) -> Result<(), String> {
         let first = *self.votes.entry((voter, vote.round)).or_insert(vote.node);
         match first == vote.node {
@@ -163,7 +166,7 @@ impl Observer {
         self.floors.insert((node, life, read), self.commit());
     }
 
-    /// A read has failed.
+    /// Records that a read has failed.
     pub fn failed(&mut self, node: NodeId, life: u64, read: ReadId) -> Result<(), String> {
         match self.floors.remove(&(node, life, read)) {
             Some(_) => Ok(()),
@@ -171,7 +174,7 @@ impl Observer {
         }
     }
 
-    /// A read may be served at `index`.
+    /// Checks that a read may be served at `index`.
     pub fn answered(&mut self, node: NodeId, life: u64, read: ReadId, index: Index) -> Result<(), String> {
         let Some(floor) = self.floors.remove(&(node, life, read)) else {
             return Err(format!("{node} answers the read {} twice or unasked", read.0));
@@ -251,7 +254,8 @@ mod tests {
         broken(observer.holds(&a, &three, |_| true, later.into_iter()), "LeaderCompleteness");
     }
 
-    /// Two leaders in a round, entries under other ballots, a chosen value that a later leader lacks.
+    /// Covers two leaders in a round, entries under other ballots, and a chosen value that a later leader
+    /// lacks.
     #[test]
     fn sparse_logs_are_compared_by_value_and_their_leaders_by_ballot() {
         let mut observer = Observer::new(true);

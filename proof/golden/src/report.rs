@@ -1,4 +1,4 @@
-//! One line per effect.
+//! Formats transcripts, with one line per effect.
 
 use quorate_protocol::{Ballot, ClientMessage, Entry, EntryKind, ForwardId, Membership, NodeId, WriteOp};
 
@@ -7,8 +7,8 @@ use quorate_protocol::{Ballot, ClientMessage, Entry, EntryKind, ForwardId, Membe
 pub enum Detail {
     /// Nothing.
     Silent,
-    /// Only what all cores have in common: the leader, the applied commands, the reads served; for each command of
-    /// a script, node by node.
+    /// Only what all cores have in common: the leader, the applied commands, the reads served; for each
+    /// command of a script, node by node.
     Neutral,
     /// Rounds, indexes, writes and messages too.
     Full,
@@ -25,7 +25,7 @@ pub fn show_data(entry: &Entry) -> String {
     }
 }
 
-/// The kind of a message that members exchange for clients, and its content.
+/// Returns the kind of a message that members exchange for clients, and its content.
 pub fn show_client_message(message: &ClientMessage) -> (&'static str, String) {
     match message {
         ClientMessage::Forward { id: ForwardId { number, .. }, proposals } => {
@@ -40,7 +40,7 @@ pub fn show_client_message(message: &ClientMessage) -> (&'static str, String) {
     }
 }
 
-/// `1 2 3`, `1 2 4 from 1 2 3` while joint, `1 2 3 learners 4`, `nobody`.
+/// Formats a membership: `1 2 3`, `1 2 4 from 1 2 3` while joint, `1 2 3 learners 4`, `nobody`.
 pub fn show_membership(membership: &Membership) -> String {
     let list = |nodes: Vec<NodeId>| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
     let mut shown = match membership.is_empty() {
@@ -56,7 +56,7 @@ pub fn show_membership(membership: &Membership) -> String {
     shown
 }
 
-/// `index:round=content`.
+/// Formats an entry as `index:round=content`.
 pub fn show_entry(entry: &Entry) -> String {
     format!("{}:{}={}", entry.id.index, entry.id.ballot.round, show_data(entry))
 }
@@ -78,8 +78,8 @@ pub fn show_op(op: &WriteOp) -> String {
     }
 }
 
-/// Sorts lines of [`Detail::Neutral`] so that the order of messages does not matter: node by node, first the last
-/// leader it reported, then what it applied, then its clients' results.
+/// Sorts lines of [`Detail::Neutral`] so that the order of messages does not matter: node by node, first the
+/// last leader it reported, then what it applied, then its clients' results.
 pub(crate) fn neutral(lines: Vec<String>) -> Vec<String> {
     let place = |line: &String| {
         let mut words = line.split_whitespace();

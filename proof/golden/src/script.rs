@@ -17,7 +17,7 @@ use crate::{CoreAdapter, expect};
 
 pub(crate) type Failure = Box<dyn Error>;
 
-/// Campaigns within which `elect` must succeed.
+/// The number of campaigns within which `elect` must succeed.
 const ELECT_WITHIN: u32 = 5;
 
 pub(crate) fn number(pick: &Pick, name: &str) -> Result<Option<u64>, Failure> {
@@ -29,7 +29,7 @@ pub(crate) fn number(pick: &Pick, name: &str) -> Result<Option<u64>, Failure> {
 pub struct Script<D: CoreAdapter> {
     detail: Detail,
     cluster: Option<Cluster<D>>,
-    /// A command is being run; still set afterwards only if it panicked.
+    /// True while a command runs. It stays set afterwards only if the command panicked.
     running: bool,
 }
 
@@ -58,7 +58,8 @@ impl<D: CoreAdapter> goldenscript::Runner for Script<D> {
         }
     }
 
-    /// A violation cannot be masked by a command that is expected to fail, nor can a panic.
+    /// Fails the script after a violation or a panic, so that a command that is expected to fail cannot mask
+    /// them.
     fn end_script(&mut self) -> Result<(), Failure> {
         if self.running {
             return Err("a command panicked".into());
@@ -121,7 +122,7 @@ fn limits(settings: &mut Settings, verb: &Verb) {
     settings.max_uncommitted_bytes = uncommitted_bytes.unwrap_or(settings.max_uncommitted_bytes);
 }
 
-/// These nodes, or all running ones if there are none.
+/// Returns the named nodes, or all running ones if none is named.
 fn nodes<D: CoreAdapter>(cluster: &Cluster<D>, named: &[u64]) -> Result<Vec<NodeId>, Failure> {
     match named {
         [] => Ok(cluster.live()),
@@ -184,7 +185,7 @@ fn elect<D: CoreAdapter>(cluster: &mut Cluster<D>, id: NodeId) {
     }
 }
 
-/// The packets picked: links, and positions in their queues.
+/// Returns the selected packets: their links, and their positions in the queues.
 fn picked<D: CoreAdapter>(
     cluster: &Cluster<D>,
     pick: &Pick,
@@ -346,7 +347,7 @@ fn hosts<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Fa
     Ok(())
 }
 
-/// Changes of the membership, transfers and damage.
+/// Executes the operator's commands: changes of the membership, transfers and damage.
 fn operator<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Failure> {
     match verb {
         Verb::Change { node: id, voters, learners } => {
@@ -364,13 +365,13 @@ fn operator<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(),
     Ok(())
 }
 
-/// A round's made-up leader.
+/// Returns the ballot of a round's made-up leader.
 fn named(voters: u64, round: u64) -> Ballot {
     Ballot { round, node: NodeId(1 + round % voters) }
 }
 
-/// A disk with a log of entries of these rounds. A round has the same made-up leader on every disk, and
-/// an entry's content depends only on its index, so that presets agree with each other.
+/// Builds a disk with a log of entries of these rounds. A round has the same made-up leader on every disk,
+/// and an entry's content depends only on its index, so that presets agree with each other.
 fn preset(voters: u64, rounds: &[u64], round: Option<u64>, vote: Option<u64>) -> Disk {
     let entry = |(index, &round): (u64, &u64)| {
         let id = LogId { ballot: named(voters, round), index: Index(index) };

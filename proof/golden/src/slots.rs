@@ -1,12 +1,14 @@
 //! The observer's record of logs that are written slot by slot (Multi-Paxos).
 //!
-//! A slot is decided by an instance of single-decree Paxos, whose properties (Lamport, "Paxos Made Simple", 2001) are
-//! checked here: a ballot has one value in a slot (on which P2 depends), an acceptor accepts nothing below what it
-//! promised (P1a), and once a value is chosen, every higher ballot writes the same (P2b).
+//! A slot is decided by an instance of single-decree Paxos, whose properties (Lamport, "Paxos Made
+//! Simple", 2001) are checked here: a ballot has one value in a slot (on which P2 depends), an acceptor
+//! accepts nothing below what it promised (P1a), and once a value is chosen, every higher ballot writes the
+//! same (P2b).
 //!
-//! A value is chosen at the lowest ballot at which enough voters have ever had it on disk. They may have accepted it
-//! anew at later ballots since, in place; earlier acceptances still count. This is checked when a node reports the
-//! entry as committed, with that node's membership, together with everything written at higher ballots before that.
+//! A value is chosen at the lowest ballot at which enough voters have ever had it on disk. They may have
+//! accepted it anew at later ballots since, in place; earlier acceptances still count. This is checked when a
+//! node reports the entry as committed, with that node's membership, together with everything written at
+//! higher ballots before that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +20,9 @@ use crate::disk::same_value;
 struct Slot {
     /// The value each ballot wrote.
     written: BTreeMap<Ballot, Entry>,
-    /// The nodes that have had it on disk at each ballot.
+    /// The nodes that have had the value on disk at each ballot.
     durable: BTreeMap<Ballot, BTreeSet<NodeId>>,
-    /// The ballot at which it was chosen, and the value.
+    /// The ballot at which a value was chosen, and that value.
     chosen: Option<(Ballot, Entry)>,
 }
 
@@ -28,7 +30,8 @@ struct Slot {
 pub(crate) struct Slots(BTreeMap<Index, Slot>);
 
 impl Slots {
-    /// `node`, which has promised `promised`, writes an entry: it accepts it, or has learned that it is chosen.
+    /// Records that `node`, which has promised `promised`, writes an entry: it accepts it, or has learned
+    /// that it is chosen.
     pub fn writes(&mut self, node: NodeId, promised: Ballot, entry: &Entry) -> Result<(), String> {
         let slot = self.0.entry(entry.id.index).or_default();
         let first = slot.written.entry(entry.id.ballot).or_insert_with(|| entry.clone());
@@ -47,13 +50,14 @@ impl Slots {
         }
     }
 
-    /// It is on the node's disk.
+    /// Records that an entry is on the node's disk.
     pub fn durable(&mut self, node: NodeId, entry: &Entry) {
         let slot = self.0.entry(entry.id.index).or_default();
         slot.durable.entry(entry.id.ballot).or_default().insert(node);
     }
 
-    /// A node with this membership reports the entry as committed. Returns the ballot at which it was chosen.
+    /// Checks an entry that a node with this membership reports as committed. Returns the ballot at which it
+    /// was chosen.
     pub fn chosen(&mut self, entry: &Entry, membership: &Membership) -> Result<Ballot, String> {
         let slot = self.0.entry(entry.id.index).or_default();
         let of_value =
@@ -95,7 +99,7 @@ mod tests {
         assert!(what.contains(property), "{what}");
     }
 
-    /// Accepted by these nodes, durably.
+    /// Makes these nodes accept the entry durably.
     fn accepted(slots: &mut Slots, entry: &Entry, nodes: &[u64]) {
         for &node in nodes {
             slots.writes(NodeId(node), Ballot::default(), entry).expect("it may be accepted");

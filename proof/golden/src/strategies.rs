@@ -5,13 +5,13 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-/// The same values in each run.
+/// Samples a strategy, with the same values in each run.
 pub fn samples<S: Strategy>(strategy: S) -> impl Iterator<Item = S::Value> {
     let mut runner = TestRunner::deterministic();
     (0..2_000).map(move |_| strategy.new_tree(&mut runner).expect("a sample").current())
 }
 
-/// Short byte strings, with now and then one that the writer keeps as a segment of its own.
+/// Generates short byte strings, and now and then one that the writer keeps as a segment of its own.
 pub fn bytes() -> impl Strategy<Value = Bytes> {
     prop_oneof![
         9 => proptest::collection::vec(any::<u8>(), 0..60).prop_map(Bytes::from),

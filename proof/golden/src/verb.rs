@@ -1,11 +1,11 @@
 //! The commands of a script.
 //!
-//! Nodes are positional arguments, optional arguments are keys. A node is a number from 1; an empty list of nodes
-//! means all running ones.
+//! Nodes are positional arguments, optional arguments are keys. A node is a number from 1; an empty list of
+//! nodes means all running ones.
 //!
 //! `deliver`, `drop` and `dup` select from the messages in flight when they begin, oldest first on each link:
-//! `from=1`, `to=2`, `kind=Vote` (the core's name), `n=1` (at most so many on each link), `at=2` (only the one at
-//! this position, from 0, among those selected on its link).
+//! `from=1`, `to=2`, `kind=Vote` (the core's name), `n=1` (at most this many on each link), `at=2` (only the
+//! one at this position, from 0, among those selected on its link).
 
 use goldenscript::Command;
 
@@ -65,7 +65,7 @@ pub enum Verb {
         node: u64,
         #[arg(pos, many)]
         voters: Vec<u64>,
-        /// Separated by commas.
+        /// The learners, separated by commas.
         #[arg(key)]
         learners: Option<String>,
     },
@@ -103,17 +103,17 @@ pub enum Verb {
     },
     /// Restore all links, or all of one node's.
     Heal(Option<u64>),
-    /// The connection between two nodes breaks and is restored.
+    /// Break and restore the connection between two nodes.
     Reset(u64, u64),
     Sync {
         node: u64,
-        /// How many; by default all.
+        /// How many writes to sync; by default all.
         #[arg(key)]
         n: Option<usize>,
     },
-    /// Switch on or off that writes become durable at once: `autosync off 1 2`.
+    /// Set whether writes become durable at once: `autosync off 1 2`.
     Autosync(String, #[arg(pos, many, optional)] Vec<u64>),
-    /// Switch on or off that snapshots are made at once: `autoimage off 1`.
+    /// Set whether snapshots are made at once: `autoimage off 1`.
     Autoimage(String, #[arg(pos, many, optional)] Vec<u64>),
     /// Make a requested snapshot: `image 1 2` is node 1's for node 2.
     Image(u64, u64),
@@ -133,7 +133,7 @@ pub enum Verb {
     },
     Status(#[arg(pos, many, optional)] Vec<u64>),
     Log(u64),
-    /// The commands a node has applied.
+    /// Show the commands that a node has applied.
     State(u64),
     /// Assert something: see `expect.rs`.
     Expect(#[arg(pos, many)] Vec<String>, #[arg(key, many, optional)] Pick),
