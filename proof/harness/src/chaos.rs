@@ -1,17 +1,20 @@
-//! A load while something happens to the members, and its verdict.
+//! A load that runs while members are disturbed, and the checks of its result.
 //!
-//! Several writers load; a watch that was opened before follows. [`run`] kills the leader with SIGKILL and starts it again, then
-//! each follower in turn, then all three at once; [`run_while`] does what it is told. Afterwards:
+//! Several writers load records, and a watch that was opened earlier follows them. [`run`] kills the leader
+//! with SIGKILL and starts it again, then each follower in turn, then all three at once; [`run_while`] lets
+//! the caller disturb the cluster. Afterwards:
 //!
 //! 1. every acknowledged write is in the store, and no write is in it twice ([`acknowledged`]);
 //! 2. every record exists and was written once;
 //! 3. the members' HashKV are equal;
-//! 4. revisions are consecutive, per key and in all ([`events`](quorate_checker::events)), and the revisions of answers
-//!    follow real time ([`revision_order`]);
-//! 5. the operations are linearizable per key ([`linearizable`]), and every answer fits the history ([`replay`]);
+//! 4. revisions are consecutive, per key and overall ([`events`](quorate_checker::events)), and the revisions
+//!    of answers follow real time ([`revision_order`]);
+//! 5. the operations are linearizable per key ([`linearizable`]), and every answer fits the history
+//!    ([`replay`]);
 //! 6. the watch saw every event exactly once and in order ([`watch`]).
 //!
-//! The reference history for 1, 4, 5 and 6 is read afterwards by a new watch from the first revision on another member.
+//! The reference history for 1, 4, 5 and 6 is read afterwards by a new watch from the first revision on
+//! another member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

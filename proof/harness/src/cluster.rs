@@ -30,7 +30,7 @@ pub struct Setup {
     /// `http` or `https`.
     pub client_scheme: &'static str,
     pub peer_scheme: &'static str,
-    /// `None`: the members have no S3 port.
+    /// The scheme of the S3 ports; `None` if the members have none.
     pub s3_scheme: Option<&'static str>,
 }
 
@@ -118,13 +118,13 @@ impl Cluster {
         self.launch_with(at, &[]);
     }
 
-    /// Starts a member with additional flags, without waiting. One that runs is killed first.
+    /// Starts a member with additional flags, without waiting. A running member is killed first.
     pub fn launch_with(&mut self, at: usize, flags: &[&str]) {
         self.bury(at);
         self.members[at] = Some(Process::start(bare(&self.binaries[at]).args(self.words(at)).args(flags)));
     }
 
-    /// The same for a member that is told of these members only, itself among them.
+    /// Works like `launch_with`, for a member that is told of only these members, including itself.
     pub fn launch_among(&mut self, at: usize, members: &[usize], flags: &[&str]) {
         let members = self.initial_cluster(members);
         self.launch_with(at, &[&[members.as_str()], flags].concat());
@@ -245,7 +245,7 @@ impl Cluster {
         self.binaries[at] = binary.to_owned();
     }
 
-    /// Sends SIGTERM and waits for the orderly end.
+    /// Sends SIGTERM and waits for the graceful shutdown.
     pub fn stop(&mut self, at: usize) {
         self.member_mut(at).stop(Signal::TERM);
         self.bury(at);
@@ -256,7 +256,7 @@ impl Cluster {
         self.member(at).signal(if hang { Signal::STOP } else { Signal::CONT });
     }
 
-    /// Removes a member that has ended by itself, and keeps its output. One that runs is killed.
+    /// Removes a member that has ended by itself, and keeps its output. A running member is killed.
     pub fn bury(&mut self, at: usize) {
         if let Some(process) = self.members[at].take() {
             self.past[at].push_str(&process.said());
@@ -309,8 +309,8 @@ impl Cluster {
         self.agree_among(&self.all()).await
     }
 
-    /// Waits until all members have the same history up to the first one's present revision. For a cluster under load, whose members
-    /// need never be found at one revision.
+    /// Waits until all members have the same history up to the first one's present revision. This suits a
+    /// cluster under load, whose members may never be observed at the same revision.
     pub async fn agree_so_far(&self) {
         let (hash, revision, _) = raw::hash_kv(&self.endpoint(0), 0).await.expect("the first member answers");
         let begun = Instant::now();
@@ -376,7 +376,7 @@ pub fn shows(endpoint: &str, line: &str) {
 fn metrics(endpoint: &str) -> std::io::Result<String> {
     let authority = endpoint.replace("http://", "");
     let mut socket = TcpStream::connect(&authority)?;
-    // A member that is not ready yet takes connections and answers nothing.
+    // A member that is not ready yet accepts connections but does not answer.
     socket.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     write!(socket, "GET /metrics HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n\r\n")?;
     let mut text = String::new();
@@ -384,7 +384,8 @@ fn metrics(endpoint: &str) -> std::io::Result<String> {
     Ok(text)
 }
 
-/// Connects a client to this endpoint, and waits until that succeeds. No call waits longer than [`TIMEOUT`] for an answer.
+/// Connects a client to this endpoint, and waits until that succeeds. No call waits longer than [`TIMEOUT`]
+/// for an answer.
 pub async fn connect(endpoint: &str) -> Client {
     let begun = Instant::now();
     loop {

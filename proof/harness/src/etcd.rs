@@ -14,8 +14,8 @@ pub struct Etcd {
     _home: tempfile::TempDir,
 }
 
-/// Finds etcd binaries: `$ETCD_BIN` (paths separated by colons), then `etcd` on PATH. A
-/// script that starts etcd as its child does not work, since only the script would be ended. Says so if there is none.
+/// Finds etcd binaries: `$ETCD_BIN` (paths separated by colons), then `etcd` on PATH. A script that starts
+/// etcd as its child does not work, since only the script would be ended. Prints a message if there is none.
 pub fn find() -> Vec<PathBuf> {
     let named = std::env::var_os("ETCD_BIN");
     let named = named.iter().flat_map(std::env::split_paths).collect::<Vec<_>>();
@@ -35,7 +35,8 @@ pub fn find() -> Vec<PathBuf> {
     found
 }
 
-/// Returns the version of a genuine etcd, or `None` for anything else, such as this project's binary under that name.
+/// Returns the version of a genuine etcd, or `None` for anything else, such as this project's binary under
+/// that name.
 fn version(binary: &Path) -> Option<String> {
     let output = Command::new(binary).arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
@@ -44,7 +45,8 @@ fn version(binary: &Path) -> Option<String> {
     genuine.then(|| version.to_owned())
 }
 
-/// The tool `snapshot` that belongs to an etcd: of `etcdutl`, or of `etcdctl` before release 3.5.
+/// Returns the `snapshot` command that belongs to an etcd: that of `etcdutl`, or of `etcdctl` before release
+/// 3.5.
 pub fn snapshot_tool(binary: &Path) -> Command {
     let own = ["etcdutl", "etcdctl"].map(|name| binary.with_file_name(name));
     let tool = own.iter().find(|tool| tool.exists());

@@ -1,5 +1,5 @@
-//! A watch of all keys through the `etcd-client` crate. If it is cut off, it continues at another member from the revision
-//! after the last event. It records its events for the checkers.
+//! A watch of all keys through the `etcd-client` crate. If it is cut off, it continues at another member from
+//! the revision after the last event. It records its events for the checkers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -41,7 +41,7 @@ impl Watcher {
         Watcher { task: runtime.spawn(everything(endpoints, first, Arc::clone(&seen))), seen }
     }
 
-    /// Makes it continue at the next endpoint.
+    /// Makes the watcher continue at the next endpoint.
     pub fn cut(&self) {
         self.seen.cut.store(true, Ordering::SeqCst);
     }
@@ -51,7 +51,7 @@ impl Watcher {
         self.seen.resumed.load(Ordering::SeqCst)
     }
 
-    /// Waits until it has seen a revision.
+    /// Waits until the watcher has seen a revision.
     pub async fn reaches(&self, revision: u64) -> Result<(), Violation> {
         let (begun, at) = (Instant::now(), || self.seen.revision.load(Ordering::SeqCst));
         while at() < revision {
@@ -64,7 +64,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Stops it once it has seen a revision. Returns its recording.
+    /// Stops the watcher once it has seen a revision. Returns its recording.
     pub async fn finish(&mut self, revision: u64) -> Result<Stream, Violation> {
         self.reaches(revision).await?;
         self.seen.over.store(true, Ordering::SeqCst);

@@ -7,7 +7,7 @@
 //! | [`cluster`] | members as processes: start, kill, stop, restart; the leader; equal hashes; an operator's commands |
 //! | [`etcd`] | a genuine etcd, if this machine has one |
 //! | [`raw`] | gRPC calls for requests that a client library cannot express |
-//! | [`s3`] | an S3 client that says whether a failed request may have taken effect |
+//! | [`s3`] | an S3 client that reports whether a failed request may have taken effect |
 //! | [`records`] | records made of this machine's files |
 //! | [`load`] | concurrent writers that retry and record their answers |
 //! | [`follow`] | a watch that resumes after every loss and records its events |
@@ -15,16 +15,17 @@
 //! | [`proxy`] | proxies between members: cuts in one or both directions, delay, throttling |
 //! | [`tmpfs`] | a small disk that can be filled, if this process may mount one |
 //! | [`storm`] | every fault at once under a mixed load, its history, and the verdict |
-//! | [`outage`] | how long writes stand still after the loss of the leader |
+//! | [`outage`] | how long writes stall after the loss of the leader |
 //! | [`rot`] | flipped bits in the files of a stopped member |
 //! | [`upgrade`] | members that change their release under load |
 //! | [`wipe`] | a member's whole disk, lost and replaced |
 //!
-//! Clusters run the protocol that the test asks for, otherwise the one in the variable [`PROTOCOL`], otherwise the
-//! default. [`under_each_protocol`] makes one test for each protocol; those of Paxos and Zab need [`ALL_PROTOCOLS`].
+//! Clusters run the protocol that the test asks for, otherwise the one in the variable [`PROTOCOL`],
+//! otherwise the default. [`under_each_protocol`] makes one test for each protocol; those of Paxos and Zab
+//! need [`ALL_PROTOCOLS`].
 //!
-//! Invariants: only processes that were started here are ended, by process id, also when a test panics; every wait has a
-//! timeout; all traffic stays on the loopback interface.
+//! Invariants: only processes that were started here are ended, by process id, also when a test panics; every
+//! wait has a timeout; all traffic stays on the loopback interface.
 #![forbid(unsafe_code)]
 
 pub mod chaos;
@@ -62,8 +63,8 @@ pub fn protocol_flag() -> Option<String> {
     Some(format!("--protocol={protocol}"))
 }
 
-/// The environment variable that, if set, makes [`under_each_protocol`] test all protocols and not only Raft. The tests of
-/// the others take minutes, and the simulator covers much of them in seconds; `.ci/run` sets it.
+/// The environment variable that, if set, makes [`under_each_protocol`] test all protocols and not only Raft.
+/// The tests of the others take minutes, and the simulator covers much of them in seconds; `.ci/run` sets it.
 pub const ALL_PROTOCOLS: &str = "QUORATE_TEST_ALL_PROTOCOLS";
 
 /// Returns true if tests run under this protocol.
@@ -90,13 +91,13 @@ macro_rules! wait_until {
     }};
 }
 
-/// Runs an asynchronous test as `#[tokio::test(flavor = "multi_thread")]` does. The test itself may block: it has a
-/// thread of its own, and its tasks run on others.
+/// Runs an asynchronous test as `#[tokio::test(flavor = "multi_thread")]` does. The test itself may block: it
+/// has a thread of its own, and its tasks run on others.
 pub fn run_async(test: impl Future<Output = ()>) {
     tokio::runtime::Runtime::new().expect("a runtime").block_on(test);
 }
 
-/// Makes one test per protocol of each function, which takes the protocol's name. Use once per module.
+/// Defines one test per protocol for each function, which takes the protocol's name. Use once per module.
 #[macro_export]
 macro_rules! under_each_protocol {
     (@all $bodies:tt |$test:ident| $run:expr) => {

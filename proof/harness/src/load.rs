@@ -1,9 +1,10 @@
 //! Writers that load records through the `etcd-client` crate while members are killed.
 //!
-//! Half of the writers use plain puts. A put with an unknown outcome is not repeated until the kills are over and no request
-//! can be in flight any more, since repeating it earlier could write the key twice. The other half use transactions (*if the
-//! key does not exist, put it, else read it*) and repeat them until answered. Every attempt is recorded for the checkers.
-//! Sometimes a writer uses one of a few contended keys, so that operations overlap.
+//! Half of the writers use plain puts. A put with an unknown outcome is not repeated until the kills are over
+//! and no request can be in flight any more, since repeating it earlier could write the key twice. The other
+//! half use transactions (*if the key does not exist, put it, else read it*) and repeat them until answered.
+//! Every attempt is recorded for the checkers. Sometimes a writer uses one of a few contended keys, so that
+//! operations overlap.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -48,7 +49,7 @@ impl Load {
         Arc::new(Load { todo: Mutex::new(records.into()), ..Load::default() })
     }
 
-    /// Records that no writer has taken yet.
+    /// Returns the number of records that no writer has taken yet.
     pub fn left(&self) -> usize {
         self.todo.lock().expect("writers do not panic").len()
     }
@@ -68,7 +69,7 @@ pub struct Writer {
 
 impl Writer {
     /// # Errors
-    /// An endpoint is invalid.
+    /// Fails if an endpoint is invalid.
     pub async fn new(load: Arc<Load>, number: u64, endpoints: &[String]) -> Result<Writer, Error> {
         let client = Client::connect(endpoints, None).await?;
         Ok(Writer { load, number, client, random: Random::new(number + 1), made: 0 })
@@ -196,7 +197,7 @@ impl Writer {
                     status.code(),
                     Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal
                 ) => {}
-            // A member that came back after a lost disk, and does not vote yet.
+            // This error comes from a member that came back after a lost disk, and does not vote yet.
             Error::GRpcStatus(status) if status.message().contains("rpc not supported for learner") => {}
             Error::TransportError(_) | Error::IoError(_) => {}
             other => panic!("writer {}: an unexpected refusal: {other}", self.number),

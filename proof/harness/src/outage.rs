@@ -1,12 +1,12 @@
-//! How long writes stand still after the leader is killed (SIGKILL) or stopped (SIGSTOP).
+//! How long writes stall after the leader is killed (SIGKILL) or stopped (SIGSTOP).
 //!
-//! Writers send small puts with a short timeout, and switch to the next endpoint if no answer comes; nothing tells them
-//! which member leads. An outage lasts from the delivery of the signal to the first acknowledgement of a put that was sent
-//! after it. The time at which a survivor first reports another leader is recorded as well, which separates the election
-//! from the rest.
+//! Writers send small puts with a short timeout, and switch to the next endpoint if no answer comes; nothing
+//! tells them which member leads. An outage lasts from the delivery of the signal to the first
+//! acknowledgement of a put that was sent after it. The time at which a survivor first reports another leader
+//! is recorded as well, which separates the election from the rest.
 //!
-//! Between two rounds the member is started again and the cluster settles, so that the next election has all members. The
-//! next signal falls at a random phase of the heartbeats.
+//! Between two rounds the member is started again and the cluster settles, so that the next election has all
+//! members. The next signal falls at a random phase of the heartbeats.
 //!
 //! Caveat: on a busy machine the scheduler's delays are included, so measure on an idle one.
 

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// Returns a port p such that the pairs (p, p + 1), (p + 10, p + 11), ... are free, and the two ports after each pair as
-/// well, for a proxy in front of it and for S3.
+/// Returns a port p such that the pairs (p, p + 1), (p + 10, p + 11), ... are free, and the two ports after
+/// each pair as well, for a proxy in front of it and for S3.
 ///
 /// The ports are below the range for outgoing connections; processes started at the same
 /// time start the search at different ports.
@@ -21,7 +21,8 @@ pub fn free_pairs(pairs: u16) -> u16 {
     panic!("no free ports");
 }
 
-/// Binds the port without listening. A listener would keep it for a moment after it is closed, if another thread has just forked.
+/// Binds the port without listening. A listener would keep it for a moment after it is closed, if another
+/// thread has just forked.
 fn is_free(port: u16) -> bool {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.set_reuseaddr(true).and_then(|()| socket.bind(([127, 0, 0, 1], port).into())).is_ok()

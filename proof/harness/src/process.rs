@@ -99,7 +99,7 @@ impl Process {
         wait_until!(has_all(), Duration::from_secs(5), "{texts:?} were due: {}", self.everything());
     }
 
-    /// Sends a signal, and waits for the orderly end.
+    /// Sends a signal, and waits for the graceful shutdown.
     pub fn stop(&mut self, signal: Signal) {
         self.signal(signal);
         self.ends_with(0, &[]);
@@ -112,7 +112,8 @@ impl Process {
     }
 }
 
-/// Runs a command to its end, as [`Command::output`] does. One that takes longer than [`TIMEOUT`] is killed, and the test fails.
+/// Runs a command to its end, as [`Command::output`] does. A command that takes longer than [`TIMEOUT`] is
+/// killed, and the test fails.
 pub fn output(command: &mut Command) -> Output {
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
     let out = read_all(child.stdout.take().expect("a pipe"));

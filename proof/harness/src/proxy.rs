@@ -1,20 +1,21 @@
 //! Proxies between members, which disturb their network without any privileges.
 //!
-//! The advertised peer address of every member is that of a proxy, which forwards to the member's port. A member sends its
-//! messages over the connections it dialled itself, so a connection is a directed link. The proxy reads the first frame,
-//! the [`Hello`](quorate_wire::Hello), to learn the sender, and forwards it like everything else.
+//! The advertised peer address of every member is that of a proxy, which forwards to the member's port. A
+//! member sends its messages over the connections it dialled itself, so a connection is a directed link. The
+//! proxy reads the first frame, the [`Hello`](quorate_wire::Hello), to learn the sender, and forwards it like
+//! everything else.
 //!
 //! A [`Rule`] per directed link determines what happens to the bytes:
 //!
-//! - *cut*: nothing passes, and new connections are accepted and left hanging, as with lost packets. Bytes sent before and
-//!   during the cut arrive after it, if the connection lasts that long.
-//! - *epoch*: connections made under an earlier number are closed. With a cut this is a partition that also loses messages
-//!   in flight.
+//! - *cut*: nothing passes, and new connections are accepted and left hanging, as with lost packets. Bytes
+//!   sent before and during the cut arrive after it, if the connection lasts that long.
+//! - *epoch*: connections made under an earlier number are closed. With a cut this is a partition that also
+//!   loses messages in flight.
 //! - *delay*: every chunk is forwarded this much later, in order.
 //! - *bytes per second*.
 //!
-//! Caveat: a member that is down refuses connections, while its proxy accepts and closes them. Peers can tell the two
-//! apart, so their reaction to a refused connection is not tested through proxies.
+//! Caveat: a member that is down refuses connections, while its proxy accepts and closes them. Peers can tell
+//! the two apart, so their reaction to a refused connection is not tested through proxies.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -51,7 +52,7 @@ pub struct Rule {
     /// Connections with an earlier number are closed.
     pub epoch: u64,
     pub delay: Duration,
-    /// 0 means no limit.
+    /// The bandwidth limit; 0 means none.
     pub bytes_per_second: u64,
 }
 
@@ -67,8 +68,8 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    /// Starts a proxy for every member of a cluster that was prepared with [`Setup::proxied`](crate::Setup::proxied)
-    /// and whose members have not been started.
+    /// Starts a proxy for every member of a cluster that was prepared with
+    /// [`Setup::proxied`](crate::Setup::proxied) and whose members have not been started.
     ///
     /// # Errors
     /// A port is taken.
@@ -151,7 +152,7 @@ async fn greeting(socket: &mut TcpStream) -> io::Result<(u64, Vec<u8>)> {
     let mut decoder = FrameDecoder::new(MAX_HELLO_BYTES);
     let mut head = Vec::new();
     loop {
-        // Byte by byte, since everything after the frame is forwarded as it arrives.
+        // Read byte by byte, since everything after the frame is forwarded as it arrives.
         let byte = socket.read_u8().await?;
         head.push(byte);
         decoder.feed(&[byte]);

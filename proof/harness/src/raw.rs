@@ -15,8 +15,8 @@ use crate::TIMEOUT;
 /// Timeout of a unary call, longer than the server's own.
 const CALL: Duration = Duration::from_secs(20);
 
-/// Creates a client of this endpoint. It connects at the first call, and waits no longer than [`TIMEOUT`] for an answer, or for the
-/// first one of a stream.
+/// Creates a client of this endpoint. It connects at the first call, and waits no longer than [`TIMEOUT`] for
+/// an answer, or for the first one of a stream.
 pub fn at(endpoint: &str) -> Raw {
     let endpoint = Endpoint::from_shared(endpoint.to_owned()).expect("an endpoint");
     Raw::new(endpoint.connect_timeout(Duration::from_secs(5)).timeout(TIMEOUT).connect_lazy())
@@ -35,7 +35,8 @@ pub async fn hash_kv(endpoint: &str, revision: i64) -> Option<(u32, i64, i64)> {
     Some((answer.hash, answer.header.map_or(0, |header| header.revision), answer.compact_revision))
 }
 
-/// Stores a member's snapshot in a file, hash included, as `etcdctl snapshot save` does. `token` may be empty.
+/// Stores a member's snapshot in a file, hash included, as `etcdctl snapshot save` does. `token` may be
+/// empty.
 ///
 /// # Errors
 /// The server's error.
@@ -52,8 +53,8 @@ pub async fn save_snapshot(endpoint: &str, token: &str, path: &std::path::Path) 
 pub struct Watching(Responses<pb::WatchResponse>);
 
 impl Watching {
-    /// Opens a watch stream. The server sends headers with the first response only, so the first request is sent
-    /// along.
+    /// Opens a watch stream. The server sends headers with the first response only, so the first request is
+    /// sent along.
     ///
     /// # Errors
     /// The server's error.
@@ -104,12 +105,12 @@ pub fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> pb::PutRequest
     pb::PutRequest { key: key.into().into(), value: value.into().into(), ..Default::default() }
 }
 
-/// An empty `end` asks for a single key.
+/// Builds a range request. An empty `end` asks for a single key.
 pub fn range(key: impl Into<Vec<u8>>, end: impl Into<Vec<u8>>) -> pb::RangeRequest {
     pb::RangeRequest { key: key.into().into(), range_end: end.into().into(), ..Default::default() }
 }
 
-/// Returns a record as the checkers take it.
+/// Converts a record for the checkers.
 pub(crate) fn record(kv: &mvccpb::KeyValue) -> Record {
     Record {
         value: kv.value.clone(),

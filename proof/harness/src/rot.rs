@@ -1,17 +1,18 @@
 //! Flipped bits on the disk of a stopped member.
 //!
-//! One member of three is stopped, one bit of one file in its data directory is flipped, and it is started again. Within
-//! [`RECOVERY_TIMEOUT`] it must have the state of the others, by HashKV, which covers every revision. Its answers to serializable
-//! reads in the meantime must match the history at the revision they name. Alternatively it may end with a message that
-//! says what it cannot repair and names `--replace-lost-disk`. Everything else is a failure ([`FlipResult::good`]). Then the
-//! bit is flipped back, unless that place was overwritten, and a member that was not repaired must recover with its sound
-//! disk before the next flip.
+//! One member of three is stopped, one bit of one file in its data directory is flipped, and it is started
+//! again. Within [`RECOVERY_TIMEOUT`] it must have the state of the others, by HashKV, which covers every
+//! revision. Its answers to serializable reads in the meantime must match the history at the revision they
+//! name. Alternatively it may end with a message that says what it cannot repair and names
+//! `--replace-lost-disk`. Everything else is a failure ([`FlipResult::good`]). Then the bit is flipped back,
+//! unless that place was overwritten, and a member that was not repaired must recover with its intact disk
+//! before the next flip.
 //!
-//! The directory is not restored from a copy: starting a member appends to its log, and a member with an older copy of its
-//! disk has lost promises it made since, which is a different fault.
+//! The directory is not restored from a copy: starting a member appends to its log, and a member with an
+//! older copy of its disk has lost promises it made since, which is a different fault.
 //!
-//! Every [`PHASE`] flips more is written and compacted. Sometimes the member is stopped right after that, when its log has
-//! much that its state file lacks, and sometimes once the state file has caught up.
+//! Every [`PHASE`] flips more is written and compacted. Sometimes the member is stopped right after that,
+//! when its log has much that its state file lacks, and sometimes once the state file has caught up.
 
 mod bits;
 mod tally;
@@ -42,10 +43,10 @@ use crate::{Cluster, Setup};
 /// The longest time a member may take to recover.
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Flips between two writing phases.
+/// The number of flips between two writing phases.
 const PHASE: usize = 25;
 
-/// Concurrent writes.
+/// The number of concurrent writes.
 const AT_ONCE: u64 = 64;
 
 /// Interval between checks of a starting member.
@@ -60,7 +61,7 @@ pub struct Options {
     pub flips: usize,
     /// Keys written before the first phase; a seventh as many before each later one.
     pub keys: u64,
-    /// Selects the bits. Runs differ as far as the files do.
+    /// Selects the bits. Runs with the same seed differ only if the files do.
     pub seed: u64,
     /// Additional flags for the members.
     pub flags: Vec<String>,
@@ -181,9 +182,8 @@ impl Field {
         }
     }
 
-    /// Selects a bit: a third of the time by size, so that all bytes are equally likely; a third with equal chances
-    /// for
-    /// all files; a third likewise, but where bytes are not zero.
+    /// Selects a bit in one of three equally likely ways: uniformly over all bytes; uniformly over the files;
+    /// or uniformly over the files, but where the bytes are not zero.
     fn choose(&mut self) -> Flip {
         let directory = self.cluster.data_dir(self.victim);
         let files = files(&directory);
@@ -211,7 +211,8 @@ impl Field {
         }
     }
 
-    /// Flips the bit, starts the member, judges it, and flips it back. Also returns the message it ended with.
+    /// Flips the bit, starts the member, judges it, and flips it back. Also returns the message it ended
+    /// with.
     fn flip(&mut self, flip: &Flip) -> (FlipResult, Option<String>) {
         let directory = self.cluster.data_dir(self.victim);
         invert(&directory, flip);
@@ -233,7 +234,7 @@ impl Field {
         }
     }
 
-    /// Starts the member with its sound disk and stops it again. Returns true if it recovered.
+    /// Starts the member with its intact disk and stops it again. Returns true if it recovered.
     fn nurse(&mut self) -> bool {
         self.cluster.launch(self.victim);
         let whole = self.await_verdict().whole();
@@ -281,7 +282,7 @@ impl Field {
             );
             return Err(Looked::Wrong(Violation::new("StateHash", detail)));
         }
-        // Once more, now that the hash is right.
+        // Read once more, now that the hash is correct.
         Ok(self.read_all(member).await? == self.expected.1)
     }
 

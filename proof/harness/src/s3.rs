@@ -1,7 +1,8 @@
 //! A blocking S3 client: HTTP/1.1 with keep-alive, signature V4, path style, loopback only.
 //!
-//! It never repeats a request, and a [`Failure`] says whether the request may have taken effect. Tests of consistency need both, and
-//! client libraries give neither. Bodies are sent as `UNSIGNED-PAYLOAD`, so that a load costs this side little processor time.
+//! It never repeats a request, and a [`Failure`] says whether the request may have taken effect. Tests of
+//! consistency need both, and client libraries give neither. Bodies are sent as `UNSIGNED-PAYLOAD`, so that a
+//! load costs this side little processor time.
 
 mod http;
 mod signature;
@@ -25,7 +26,7 @@ pub const SECRET: &str = "secret0of0the0tests0secret0of0the0tests0";
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
     method: &'a str,
-    /// Encoded, like the names and values of `query`.
+    /// The path, percent-encoded like the names and values of `query`.
     path: String,
     query: Vec<(String, String)>,
     headers: Vec<(String, String)>,
@@ -33,7 +34,7 @@ pub struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// `path` is `/bucket/key`, not encoded.
+    /// Creates a request. `path` is `/bucket/key`, not encoded.
     pub fn new(method: &'a str, path: &str) -> Self {
         Request { method, path: encode(path, b"/"), query: Vec::new(), headers: Vec::new(), body: &[] }
     }
@@ -44,7 +45,7 @@ impl<'a> Request<'a> {
         self
     }
 
-    /// A `content-length` given here replaces the true one.
+    /// Adds a header. A `content-length` given here replaces the true one.
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.push((name.to_ascii_lowercase(), value.into()));
         self
@@ -74,7 +75,7 @@ fn encode(text: &str, kept: &[u8]) -> String {
 #[derive(Clone, Default)]
 pub struct Response {
     pub status: u16,
-    /// With names in lower case.
+    /// The headers, with names in lower case.
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
@@ -84,7 +85,7 @@ impl Response {
         self.headers.iter().find(|(has, _)| has == name).map(|(_, value)| value.as_str())
     }
 
-    /// With its quotes; empty if there is none.
+    /// Returns the ETag with its quotes, or an empty string if there is none.
     pub fn etag(&self) -> &str {
         self.header("etag").unwrap_or_default()
     }
@@ -93,7 +94,7 @@ impl Response {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The text of the first XML element with this name, such as `Code` or `UploadId`.
+    /// Returns the text of the first XML element with this name, such as `Code` or `UploadId`.
     pub fn element(&self, name: &str) -> Option<String> {
         elements(&self.text(), name).into_iter().next()
     }
@@ -105,7 +106,7 @@ impl fmt::Debug for Response {
     }
 }
 
-/// The texts of all elements with this name, which must have no attributes.
+/// Returns the texts of all elements with this name, which must have no attributes.
 pub fn elements(xml: &str, name: &str) -> Vec<String> {
     const ENTITIES: [(&str, &str); 7] = [
         ("&lt;", "<"),
@@ -130,7 +131,7 @@ pub enum Failure {
     NotSent(io::Error),
     #[error("no complete answer: {0}")]
     Lost(io::Error),
-    /// Any status but 2xx.
+    /// The server answered with a status other than 2xx.
     #[error("refused: {0:?}")]
     Refused(Response),
 }
@@ -164,7 +165,7 @@ pub enum Condition<'a> {
     Matches(&'a str),
 }
 
-/// What to list. The default is the first page of everything, of the server's size.
+/// The parameters of a listing. The default is the first page of all keys, with the server's page size.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct List<'a> {
     pub prefix: &'a str,
@@ -195,7 +196,7 @@ impl Client {
         Client { port, signer: Signer::new(key_id, secret), tls: None, connection: None }
     }
 
-    /// The server's certificate must be valid for 127.0.0.1.
+    /// Enables TLS. The server's certificate must be valid for 127.0.0.1.
     pub fn with_tls(self, config: Arc<ClientConfig>) -> Client {
         Client { tls: Some(config), ..self }
     }
@@ -205,7 +206,8 @@ impl Client {
         self.send_reusing(request, Vec::new())
     }
 
-    /// The same, with the answer's body in this buffer: a load of large objects would otherwise spend its time in page faults.
+    /// Works like `send`, but reads the response body into this buffer: a load of large objects would
+    /// otherwise spend its time in page faults.
     pub fn send_reusing(&mut self, request: &Request, buffer: Vec<u8>) -> Result<Response, Failure> {
         let (mut connection, sent) = self.begin(request)?;
         // A server that refuses a body may close the connection before it has read it all.
@@ -235,12 +237,13 @@ impl Client {
         self.send(&Request::new("PUT", &format!("/{bucket}"))).map(drop)
     }
 
-    /// Returns the ETag.
+    /// Puts an object, and returns its ETag.
     pub fn put(&mut self, bucket: &str, key: &str, body: &[u8]) -> Result<String, Failure> {
         self.put_if(bucket, key, body, Condition::Always)
     }
 
-    /// Returns the ETag. If the condition does not hold, the status is 412, or 404 for an ETag of a missing key.
+    /// Puts an object conditionally, and returns its ETag. If the condition does not hold, the status is 412,
+    /// or 404 for an ETag of a missing key.
     pub fn put_if(
         &mut self,
         bucket: &str,
@@ -257,7 +260,7 @@ impl Client {
         self.send(&request).map(|response| response.etag().to_owned())
     }
 
-    /// Returns `None` if the bucket has no such key.
+    /// Gets an object. Returns `None` if the bucket has no such key.
     pub fn get(&mut self, bucket: &str, key: &str) -> Result<Option<Response>, Failure> {
         match self.send(&Request::new("GET", &format!("/{bucket}/{key}"))) {
             Err(Failure::Refused(answer)) if answer.element("Code").as_deref() == Some("NoSuchKey") => {
@@ -267,7 +270,7 @@ impl Client {
         }
     }
 
-    /// The range must not be empty.
+    /// Gets a range of an object's bytes. The range must not be empty.
     pub fn get_range(&mut self, bucket: &str, key: &str, range: Range<u64>) -> Result<Vec<u8>, Failure> {
         let range = format!("bytes={}-{}", range.start, range.end - 1);
         let request = Request::new("GET", &format!("/{bucket}/{key}")).header("range", &range);
@@ -285,7 +288,7 @@ impl Client {
             .map(drop)
     }
 
-    /// One page of `ListObjectsV2`.
+    /// Returns one page of `ListObjectsV2`.
     pub fn list(&mut self, bucket: &str, list: List) -> Result<Page, Failure> {
         let mut request = Request::new("GET", &format!("/{bucket}")).query("list-type", "2");
         let max_keys = list.max_keys.map(|count| count.to_string());
@@ -307,7 +310,7 @@ impl Client {
         })
     }
 
-    /// The keys and ETags of all pages.
+    /// Returns the keys and ETags of all pages.
     pub fn list_all(&mut self, bucket: &str, list: List) -> Result<Vec<(String, String)>, Failure> {
         let mut page = self.list(bucket, list)?;
         let mut objects = std::mem::take(&mut page.objects);

@@ -1,10 +1,11 @@
 //! The storm: every fault that can be inflicted on real processes from outside, under load, and the verdict.
 //!
-//! Three members run with [proxies](crate::proxy) between them. For a given time a [nemesis](nemesis) kills and stops
-//! them, cuts, delays and throttles the links between them, and fills the disk of one. Meanwhile [clients](clients) put,
-//! get, compare and swap, delete, read ranges, write several keys in one transaction and read serializably, others hold
-//! [leases](leases), and watchers follow everything. All of it is recorded by one clock. Then everything is healed, and the
-//! cluster has [`RECOVERY_TIMEOUT`] to serve through every member and to reach one state.
+//! Three members run with [proxies](crate::proxy) between them. For a given time a [nemesis](nemesis) kills
+//! and stops them, cuts, delays and throttles the links between them, and fills the disk of one. Meanwhile
+//! [clients](clients) put, get, compare and swap, delete, read ranges, write several keys in one transaction
+//! and read serializably, others hold [leases](leases), and watchers follow everything. All of it is recorded
+//! by one clock. Then everything is healed, and the cluster has [`RECOVERY_TIMEOUT`] to serve through every
+//! member and to reach one state.
 //!
 //! The checks are those of the simulator (crate `quorate-checker`), applied to the recording:
 //!
@@ -53,7 +54,7 @@ pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub struct Options {
     pub binary: PathBuf,
-    /// Least duration of the fault injection.
+    /// Minimum duration of the fault injection.
     pub duration: Duration,
     /// Determines the sequence of faults. Their effect on real processes is not repeatable.
     pub seed: u64,
@@ -68,7 +69,7 @@ pub struct Options {
 #[derive(Debug)]
 pub struct Broken {
     pub violation: Violation,
-    /// Operations and faults around it.
+    /// The operations and faults around the violation.
     pub around: String,
     /// The last output of the members.
     pub said: String,
@@ -149,7 +150,7 @@ impl Storm {
         Storm { runtime, proxies, disk, cluster, history, clients, watchers }
     }
 
-    /// After the faults: checks that the healed cluster works.
+    /// Checks that the healed cluster works after the faults.
     fn judge(&mut self, report: &mut Report) -> Result<(), Violation> {
         let healed = Instant::now();
         // The clients continue for a moment, so that they observe the healed cluster too.

@@ -18,7 +18,7 @@ impl Tmpfs {
         Self::mount_as("tmpfs", at, &format!("size={bytes},mode=0700"))
     }
 
-    /// Mounts its simpler relative, a ramfs, which has no size and cannot punch holes.
+    /// Mounts a ramfs, which unlike a tmpfs has no size limit and cannot punch holes.
     pub fn mount_ramfs(at: &Path) -> Option<Tmpfs> {
         Self::mount_as("ramfs", at, "mode=0700")
     }
@@ -45,7 +45,7 @@ impl Tmpfs {
     pub fn fill(&self) {
         let file = fs::File::create(self.filler()).expect("one more file");
         let mut length = 0;
-        // In smaller and smaller pieces, since others write at the same time.
+        // Write smaller and smaller pieces, since other processes write at the same time.
         for _ in 0..1_000 {
             let free = statvfs(&self.at).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
             if free == 0 {
@@ -60,7 +60,8 @@ impl Tmpfs {
 
     /// Frees the space again.
     pub fn free(&self) {
-        // Emptied first: a child that another thread has forked may still hold it open, and would keep its space.
+        // Truncate the file first: a child that another thread has forked may still hold it open, and would
+        // keep its space.
         let _ = fs::File::options().write(true).truncate(true).open(self.filler());
         let _ = fs::remove_file(self.filler());
     }
@@ -68,7 +69,7 @@ impl Tmpfs {
 
 impl Drop for Tmpfs {
     fn drop(&mut self) {
-        // Lazily, since a killed process may still have files open.
+        // Unmount lazily, since a killed process may still have files open.
         let _ = Command::new("umount").arg("-l").arg(&self.at).status();
     }
 }

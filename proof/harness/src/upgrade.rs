@@ -1,9 +1,10 @@
 //! A cluster whose members change their release, one by one and under load.
 //!
-//! Three members of an old release become three of a new one, go back, and come again; then the cluster's level is raised, and the
-//! old release is refused. After each exchange the leader is killed, members are emptied and filled again by a leader of each
-//! release there is, and a keyspace is added. While a member is away, the others must take a write: two releases that do not
-//! understand each other would be no majority.
+//! Three members are upgraded from an old release to a new one, downgraded, and upgraded again; then the
+//! cluster's level is raised, and the old release is refused. After each exchange the leader is killed,
+//! members are emptied and filled again by a leader of each running release, and a keyspace is added. While a
+//! member is away, the others must accept a write: two releases that do not understand each other would not
+//! form a majority.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -41,7 +42,7 @@ pub fn run(
         let mut upgrade =
             Upgrade { cluster, runtime, progress, old, releases, keyspaces: Vec::new(), steps: 0 };
         upgrade.hold(true);
-        // A release that does not say its levels has level 3.
+        // A release that does not report its levels has level 3.
         let old_level = upgrade.levels()[0].1.max(3);
         for at in [2, 0, 1] {
             upgrade.exchange(at, new);
@@ -62,7 +63,7 @@ pub fn run(
 }
 
 impl Upgrade<'_> {
-    /// The load goes on to its next part.
+    /// Lets the load proceed to its next part.
     fn advance_load(&mut self) {
         self.steps += 1;
         self.progress.reaches((self.steps * 5).min(95));
@@ -151,8 +152,8 @@ impl Upgrade<'_> {
         self.keyspaces.push(name);
     }
 
-    /// Lets the others elect a leader without each of them. Release 0.1 begins a new keyspace's campaign anew with every tick, so
-    /// on a slow disk none ends.
+    /// Pauses each member of the old release in turn, so that the others elect a leader without it. Release
+    /// 0.1 restarts a new keyspace's campaign at every tick, so on a slow disk no campaign finishes.
     fn pause_old_members(&self) {
         for at in (0..self.cluster.len()).filter(|&at| self.releases[at] == self.old) {
             self.cluster.hang(at, true);
@@ -169,7 +170,7 @@ impl Upgrade<'_> {
         }
     }
 
-    /// Forbids that the level is raised, or allows it.
+    /// Forbids or allows raising the level.
     fn hold(&self, hold: bool) {
         match hold {
             true => self.command(0, &["downgrade", "enable", "3.6"]),
@@ -177,7 +178,7 @@ impl Upgrade<'_> {
         };
     }
 
-    /// The level and the highest level of each member that answers.
+    /// Returns the level and the highest level of each member that answers.
     fn levels(&self) -> Vec<(u32, u32)> {
         let status = |at| self.runtime.block_on(raw::status(&self.cluster.endpoint(at)));
         let level = |status: pb::StatusResponse| (status.level, status.max_level);

@@ -1,9 +1,10 @@
 //! A member loses its whole disk and is replaced with `--replace-lost-disk`.
 //!
-//! In each round a member is killed, a follower or the leader in turn, its directory is removed, and something is written
-//! without it. An ordinary start must fail and name the flag. Then the member is started with that one flag. It has
-//! [`RECOVERY_TIMEOUT`] to reach the state of the others. Afterwards it must survive an ordinary restart, and its vote must count: with
-//! one of the others killed, the cluster accepts writes.
+//! In each round a member is killed, a follower or the leader in turn, its directory is removed, and
+//! something is written without it. An ordinary start must fail and name the flag. Then the member is started
+//! with that one flag. It has [`RECOVERY_TIMEOUT`] to reach the state of the others. Afterwards it must
+//! survive an ordinary restart, and its vote must count: with one of the others killed, the cluster accepts
+//! writes.
 
 use std::time::{Duration, Instant};
 
@@ -37,11 +38,11 @@ pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Durati
         cluster.launch_with(lost, &[REPLACE]);
         whole(cluster, &runtime, lost, without, begun).map_err(|why| format!("round {round}: {why}"))?;
         took.push(begun.elapsed());
-        // At once, before the cluster can have promoted it.
+        // Kill the member at once, before the cluster can have promoted it.
         cluster.kill(lost);
         cluster.restart(lost);
         runtime.block_on(all_vote(cluster, without, lost)).map_err(|why| format!("round {round}: {why}"))?;
-        // Now the cluster needs its vote and its acknowledgements.
+        // Now the cluster needs the replaced member's vote and its acknowledgements.
         cluster.kill(without);
         let leader = runtime.block_on(cluster.leader());
         runtime.block_on(write(cluster, leader, &format!("wipe/{round}/with/"), 10))?;
@@ -76,8 +77,9 @@ async fn write(cluster: &Cluster, at: usize, prefix: &str, keys: u64) -> Result<
     Ok(())
 }
 
-/// Waits until the members are as many as before and none is a learner, and until somebody says that the one that was lost
-/// votes: the list says what ought to be, and while a change is under way the members before it are needed as well.
+/// Waits until the members are as many as before and none is a learner, and until some member logs that the
+/// replaced one votes. The member list shows only the target, and during a change the previous members are
+/// needed as well.
 pub async fn all_vote(cluster: &Cluster, at: usize, lost: usize) -> Result<(), String> {
     let begun = Instant::now();
     let status = raw::status(&cluster.endpoint(lost)).await;

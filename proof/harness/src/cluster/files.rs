@@ -20,7 +20,8 @@ impl Cluster {
         format!("{}://127.0.0.1:{}", self.setup.s3_scheme.unwrap_or("http"), self.s3_port(at))
     }
 
-    /// Creates the access key [`KEY_ID`], with all rights. Waits until a new cluster has reached the level for that.
+    /// Creates the access key [`KEY_ID`], with all permissions. Waits until a new cluster has reached the
+    /// level for that.
     pub fn create_s3_key(&self, at: usize) {
         let words = ["files", "key", "create", "tests", "--admin", "*", "--id", KEY_ID, "--secret", SECRET];
         self.retry(&[at], &words, TIMEOUT);

@@ -55,12 +55,13 @@ impl Cluster {
         self.await_ready(at);
     }
 
-    /// Starts a member whose metrics can be read at its [spare URL](Self::spare_url) before it serves clients.
+    /// Starts a member whose metrics can be read at its [spare URL](Self::spare_url) before it serves
+    /// clients.
     pub fn launch_monitored(&mut self, at: usize) {
         self.launch_with(at, &[&format!("--listen-metrics-urls={}", self.spare_url(at))]);
     }
 
-    /// Waits for the end of a member that has been removed, which says so in etcd's words.
+    /// Waits until a removed member exits, which it must report with etcd's message.
     pub fn ends_as_removed(&mut self, at: usize) {
         self.member_mut(at).ends_with(0, &["the member has been permanently removed from the cluster"]);
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flip {
-    /// Relative to the data directory.
+    /// The file, relative to the data directory.
     pub file: PathBuf,
     /// The offset of the byte.
     pub offset: u64,

@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 
 use super::bits::Flip;
 
-/// A member that ends must name this flag.
+/// The flag that a member must name when it exits.
 const REMEDY: &str = "--replace-lost-disk";
 
 /// The outcome of one flip.

@@ -40,7 +40,8 @@ impl Connection {
         Ok(Connection { socket, stream: BufReader::new(stream) })
     }
 
-    /// Returns false if the server has closed it. A request sent then would have an unknown outcome for no reason.
+    /// Returns false if the server has closed the connection. A request sent then would have an unknown
+    /// outcome for no reason.
     pub(super) fn is_idle(&self) -> bool {
         poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], Some(&Timespec::default())) == Ok(0)
     }
@@ -57,7 +58,7 @@ impl Connection {
         stream.flush()
     }
 
-    /// The body is read into `body`, whose content is discarded.
+    /// Reads a response. Its body is read into `body`, whose previous content is discarded.
     pub(super) fn receive(&mut self, is_head: bool, body: Vec<u8>) -> io::Result<Response> {
         let line = self.line()?;
         let status = line.split(' ').nth(1).and_then(|code| code.parse().ok());
@@ -84,7 +85,7 @@ impl Connection {
             let line = self.line()?;
             let length = u64::from_str_radix(&line, 16).map_err(|_| invalid(&line))?;
             self.stream.by_ref().take(length).read_to_end(body)?;
-            // The end of the chunk, or the trailers after the last.
+            // Skip the end of the chunk, or the trailers after the last chunk.
             while !self.line()?.is_empty() {}
             if length == 0 {
                 return Ok(());

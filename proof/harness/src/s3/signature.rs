@@ -13,7 +13,7 @@ const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 pub(super) struct Signer {
     key_id: String,
     secret: String,
-    /// The key that was derived last, with its scope. It holds for a day.
+    /// The key that was derived last, with its scope. It is valid for a day.
     derived: Option<(String, Key)>,
 }
 
@@ -69,7 +69,7 @@ fn hex(bytes: &[u8]) -> String {
     digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
-/// As in `20130524T000000Z`.
+/// Formats a time as in `20130524T000000Z`.
 pub(super) fn timestamp(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let leap_days = |year: u64| {

@@ -1,10 +1,11 @@
 //! Clients that read and write, one request at a time each, over gRPC.
 //!
-//! A client talks to one member and switches to the next if it gets no answer. It never repeats a request: each value is
-//! written by one attempt only, so a read identifies the attempt it saw. A request without an answer may have been applied;
-//! an error that only an invalid request deserves is a violation.
+//! A client talks to one member and switches to the next if it gets no answer. It never repeats a request:
+//! each value is written by one attempt only, so a read identifies the attempt it saw. A request without an
+//! answer may have been applied; an error that only an invalid request should cause is a violation.
 //!
-//! Keys come in generations of some seconds, which keeps each key's history short enough for the linearizability check.
+//! Keys come in generations of a few seconds, which keeps each key's history short enough for the
+//! linearizability check.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -30,7 +31,7 @@ const THINK_MS: u64 = 16;
 
 const GENERATION_NS: u64 = 8_000_000_000;
 
-/// Keys in a generation.
+/// The number of keys in a generation.
 const KEYS: u64 = 10;
 
 /// The request failed; another member may answer.
@@ -179,7 +180,7 @@ impl Client {
         self.end(invoked, vec![Call::Get { key }], answer.map(|answer| vec![got(&answer)]))
     }
 
-    /// A serializable read.
+    /// Performs a serializable read.
     async fn read_stale(&mut self) -> Result<(), NoAnswer> {
         let key = self.key();
         let request =

@@ -53,7 +53,7 @@ impl History {
         self.begun.elapsed().as_nanos() as u64
     }
 
-    /// Set when clients must stop.
+    /// Tells the clients to stop.
     pub fn stop(&self) {
         self.over.store(true, Ordering::SeqCst);
     }
@@ -106,7 +106,7 @@ impl History {
         self.with(|seen| {
             judge(&seen.operations, &seen.stale, &seen.transactions, history)?;
             streams.iter().try_for_each(|stream| watch::check(stream, history))?;
-            // Last, since it is often only a consequence of a violation above.
+            // A client's own finding comes last, since it is often only a consequence of a violation above.
             seen.broken.clone().map_or(Ok(()), Err)
         })
     }
@@ -126,7 +126,7 @@ impl History {
                     lines.insert((operation.invoked, format!("  {operation}")));
                 }
             }
-            // The last ones matter most.
+            // The last lines matter most.
             let skipped = lines.len().saturating_sub(AROUND_LINES);
             let mut lines: Vec<(u64, String)> = lines.into_iter().skip(skipped).collect();
             let recent =
@@ -185,7 +185,8 @@ fn judge(
     linearizable::check(operations)
 }
 
-/// Checks that the puts of each transaction are in the history at one revision, or not at all. Values are unique.
+/// Checks that the puts of each transaction are in the history at one revision, or not at all. Values are
+/// unique.
 fn transactions_whole(transactions: &[Vec<(Bytes, Bytes)>], history: &[Event]) -> Result<(), Violation> {
     let mut found: BTreeMap<(Bytes, Bytes), u64> = BTreeMap::new();
     for event in history {

@@ -1,9 +1,10 @@
 //! Lease holders.
 //!
-//! A holder grants a lease, attaches a key to it, keeps it alive for a while, and then lets it expire or revokes it. It
-//! reads the key throughout. As long as less than the time to live has passed between *sending* the last successful
-//! renewal and *receiving* an answer without the key, the key must exist: the lease was renewed after the sending, and the
-//! read took place before the answer (property LeaseNotEarly). After an acknowledged revocation the key must be gone.
+//! A holder grants a lease, attaches a key to it, keeps it alive for a while, and then lets it expire or
+//! revokes it. It reads the key throughout. As long as less than the time to live has passed between
+//! *sending* the last successful renewal and *receiving* an answer without the key, the key must exist: the
+//! lease was renewed after the sending, and the read took place before the answer (property LeaseNotEarly).
+//! After an acknowledged revocation the key must be gone.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -68,7 +68,7 @@ impl Nemesis {
     /// Injects faults for at least this long, and heals everything.
     ///
     /// # Errors
-    /// A member ended by itself.
+    /// Fails if a member ended by itself.
     pub fn rage(
         &mut self,
         cluster: &mut Cluster,
@@ -242,7 +242,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Returns the member that reports to lead in the latest term, or the first member if none does.
+    /// Returns the member that reports itself as leader in the latest term, or the first member if none does.
     fn leader(&self, cluster: &Cluster) -> usize {
         let claims = (0..cluster.len()).filter(|at| !self.paused.contains(at)).filter_map(|at| {
             let status = self.status(cluster, at)?;

@@ -1,7 +1,8 @@
-//! Which faults a storm has, and for how long. The seed alone decides that: a busy machine takes longer, and leaves none out.
+//! The faults of a storm and their durations. They depend only on the seed: a busy machine takes longer, but
+//! leaves none out.
 //!
-//! Fault classes come in rounds: every class once, in a new random order each round. A fault lasts a moment, then everything
-//! is healed for another moment; one fault in four is accompanied by a slow or delayed link.
+//! Fault classes come in rounds: every class once, in a new random order each round. A fault lasts a moment,
+//! then everything is healed for another moment; one fault in four is accompanied by a slow or delayed link.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use quorate_protocol::Random;
 /// [`LONG`] uses shorter ones, to reach every class.
 const LASTS_MS: (u64, u64) = (800, 4_500);
 const CALM_MS: (u64, u64) = (500, 3_500);
-/// A disk stays full long enough for a checkpoint to fall into that time.
+/// How long a disk stays full: long enough for a checkpoint to fall into that time.
 const FULL_MS: u64 = 7_000;
 const LONG: Duration = Duration::from_secs(120);
 
@@ -72,7 +73,7 @@ pub struct Step {
     pub calm_ms: u64,
 }
 
-/// Steps that add up to `duration`. `has_disk`: there is a disk that can be filled.
+/// Draws steps that add up to `duration`. `has_disk` is true if there is a disk that can be filled.
 pub fn draw(random: &mut Random, duration: Duration, has_disk: bool) -> Vec<Step> {
     let hurry = if duration < LONG { 3 } else { 1 };
     let (mut steps, mut left, mut planned) = (Vec::new(), Vec::new(), Duration::ZERO);
