@@ -1,4 +1,5 @@
-//! `quorate-lab compare`: the protocols side by side, in the same small worlds and optionally as real processes.
+//! `quorate-lab compare`: the protocols side by side, in the same small worlds and optionally as real
+//! processes.
 
 mod processes;
 

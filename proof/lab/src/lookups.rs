@@ -1,8 +1,8 @@
 //! `quorate-lab lookups`: lookups per second of each placement function, beside a public crate's.
 //!
-//! A hundred nodes. Every function looks up a million random keys, the slow ones fewer. The public crates hash keys
-//! themselves, which costs some of them more than the lookup. Ours take a hashed key; the last column of ours adds
-//! hashing eight bytes. Takes about two seconds.
+//! There are a hundred nodes. Every function looks up a million random keys, the slow ones fewer. The public
+//! crates hash keys themselves, which costs some of them more than the lookup. Ours take a hashed key; the
+//! last column of ours adds hashing eight bytes. Takes about two seconds.
 
 use std::hash::Hash;
 use std::hint::black_box;

@@ -11,7 +11,7 @@
 //! | `lookups` | [`lookups`]: the speed of the placement functions |
 //!
 //! Results go to standard output, progress to standard error. The exit code is 0 if everything holds, 1 if a
-//! promise is broken or a figure disagrees, and 2 if the command line or a file is at fault.
+//! property is violated or a figure disagrees, and 2 if the command line or a file is at fault.
 
 mod beside;
 mod cli;

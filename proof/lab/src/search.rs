@@ -32,7 +32,7 @@ impl Search {
             return 0;
         }
         let protocols = match self.protocol.as_deref().map(|name| (name, Searched::named(name))) {
-            // A bug belongs to some protocol; the first that knows it will do.
+            // A bug belongs to some protocol, so use the first protocol that knows it.
             None => match &self.plant {
                 Some(bug) => {
                     Searched::ALL.into_iter().filter(|one| one.plant(bug).is_some()).take(1).collect()
@@ -60,7 +60,8 @@ impl Search {
             .fold(0, |code, (protocol, (scenario, plant))| code | self.search(protocol, scenario, *plant))
     }
 
-    /// What to search of a protocol: what is named, where a bug does harm, or all that is small.
+    /// Returns the scenarios to search for a protocol: the named one, the one in which the planted bug causes
+    /// a violation, or all small ones.
     fn scenarios(&self, protocol: &Searched) -> Result<Vec<(Scenario, Option<Plant>)>, u8> {
         let plant = match self.plant.as_deref().map(|name| (name, protocol.plant(name))) {
             None => None,
@@ -73,7 +74,7 @@ impl Search {
         names.into_iter().map(|name| Ok((named(name)?, plant))).collect()
     }
 
-    /// One scenario; a line for the table, and what is wrong.
+    /// Searches one scenario, and prints a row of the table and any violation.
     fn search(&self, protocol: &Searched, scenario: &Scenario, plant: Option<Plant>) -> u8 {
         let began = Instant::now();
         let person = stderr().is_terminal();

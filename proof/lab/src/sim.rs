@@ -1,9 +1,9 @@
 //! `quorate-lab sim`: seeded worlds from the command line.
 //!
-//! The first line of a failure, and of the whole output then, is the one command that repeats it; then come the broken
-//! promise, a smaller run that breaks it too, if one was found, and its picture. Progress goes to standard error.
-//! The exit code is 0 if every promise was kept, 1 if one was broken, 2 if the command line or a file was
-//! the trouble.
+//! After a failure, the first line of the output is the command that repeats it. Then come the violated
+//! property, a smaller run that violates it too, if one was found, and its diagram. Progress goes to standard
+//! error. The exit code is 0 if every property held, 1 if one was violated, and 2 if the command line or a
+//! file is at fault.
 
 mod args;
 mod failed;
@@ -22,13 +22,13 @@ use quorate_sim::{
 pub(crate) use args::SimArgs;
 use progress::Progress;
 
-/// Runs the verb; the exit code.
+/// Runs the command, and returns the exit code.
 pub(crate) fn main(args: &SimArgs) -> u8 {
     if args.protocol.as_deref() == Some(args::FILES) {
         return files::main(args);
     }
     if let Some(list) = args.list() {
-        // A reader that has gone away needs no list.
+        // Write errors are ignored: the reader may have closed the pipe.
         let _ = io::stdout().write_all(list.as_bytes());
         return 0;
     }
@@ -53,7 +53,7 @@ pub(crate) fn main(args: &SimArgs) -> u8 {
     worlds.into_iter().map(code).max().unwrap_or(0)
 }
 
-/// The bugs that these protocols can have, a line for each.
+/// Lists the bugs that these protocols can have, one per line.
 fn plants(protocols: &[Protocol]) -> String {
     let line = |plant: &Plant| {
         let protocols = args::names(plant.protocols());
@@ -63,7 +63,7 @@ fn plants(protocols: &[Protocol]) -> String {
     Plant::ALL.iter().filter(wanted).map(line).collect()
 }
 
-/// The classes of faults, by groups.
+/// Lists the fault classes, by group.
 fn classes() -> String {
     let mut list =
         "all                          every class below\nnone                         no faults\n".to_owned();
@@ -76,7 +76,7 @@ fn classes() -> String {
     list
 }
 
-/// The settings and their values in this run.
+/// Lists the settings and their values in this run.
 fn numbers(options: &Options) -> String {
     let swarm = options.swarm();
     let mut list = String::new();
@@ -100,7 +100,7 @@ fn one(args: &SimArgs, options: &Options) -> u8 {
     let mut out = io::stdout().lock();
     let mut sink = |entry: &TraceEntry| {
         if args.verbose {
-            // A reader that has gone away is no reason to stop the run.
+            // A closed pipe does not stop the run.
             let _ = writeln!(out, "{entry}");
         }
         if let Some(recorder) = &mut recorder {
@@ -127,7 +127,7 @@ fn cannot_write(args: &SimArgs, error: &io::Error) -> u8 {
     2
 }
 
-/// Every seed's digest, in the order of the seeds, and nothing else.
+/// Prints every seed's digest, in the order of the seeds, and nothing else.
 fn hashes(args: &SimArgs, options: Options) -> u8 {
     let mut next = args.seeds().start;
     let mut waiting: BTreeMap<u64, u64> = BTreeMap::new();
@@ -160,7 +160,7 @@ fn many(args: &SimArgs, options: Options) -> u8 {
     });
     progress.end();
     let seconds = began.elapsed().as_secs_f64();
-    // Worlds under way were seen to their end, so the lowest seed that fails is among them.
+    // Worlds that had started were run to their end, so the lowest failing seed is among the failures.
     failures.sort_by_key(|failure| failure.seed);
     if let Some(failure) = failures.first() {
         failed::tell(failure, args.effort());

@@ -1,8 +1,8 @@
 //! The protocols as real processes: three members each, on this machine, loaded by `quorate bench`.
 //!
-//! Machines are noisy, so the protocols take turns: each round starts every protocol on empty directories, loads it and
-//! stops it. The table shows the median over the rounds, with its ratio to the first protocol's. The measured cluster
-//! shares the machine with the load tool only.
+//! Machines are noisy, so the protocols take turns: each round starts every protocol on empty directories,
+//! loads it and stops it. The table shows the median over the rounds, with its ratio to the first protocol's.
+//! The measured cluster shares the machine with the load tool only.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use quorate_figures::Table;
 use quorate_sim::Protocol;
 use serde_json::Value;
 
-/// Members of a cluster.
+/// The number of members of a cluster.
 const MEMBERS: usize = 3;
 
 /// How long a cluster may take until it serves.
@@ -55,7 +55,7 @@ fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> ProcessError {
 /// Measures all protocols in turn, `rounds` times. Calls `progress` at each step.
 ///
 /// # Errors
-/// A cluster cannot be started, or does not serve.
+/// Fails if a cluster cannot be started, or does not serve.
 pub(crate) fn measure(
     binary: &Path,
     rounds: u32,
@@ -97,7 +97,7 @@ fn table(names: &[String], samples: &[Vec<Vec<Sample>>]) -> Table {
     Table { title: "Real processes", head: head.collect(), rows }
 }
 
-/// The median; of an even number of values, the upper of the two middle ones.
+/// Returns the median; for an even number of values, the upper of the two middle ones.
 fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -115,7 +115,7 @@ struct Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Their data is discarded, so there is no need for an orderly end.
+        // The members' data is discarded, so they need no graceful shutdown.
         for member in &mut self.members {
             _ = member.kill();
             _ = member.wait();

@@ -22,18 +22,19 @@ pub(crate) struct SimArgs {
     /// Worlds at a time [default: one for each core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// What the nodes speak: raft, paxos or zab, two-phase or three-phase, or chord; "consensus" for the first three one
-    /// after the other, "all" for all of these; or files, the object store [default: raft]
+    /// What the nodes speak: raft, paxos or zab, two-phase or three-phase, or chord; "consensus" for the
+    /// first three one after the other, "all" for all of these; or files, the object store [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
-    /// Of two-phase and three-phase: by what each site is replicated, raft, paxos or zab, or "none" for single processes
-    /// [default: as the seed says]
+    /// Of two-phase and three-phase: by what each site is replicated, raft, paxos or zab, or "none" for
+    /// single processes [default: as the seed says]
     #[arg(long, value_name = "NAME")]
     pub(super) groups: Option<String>,
     /// Replicas, or sites [default: as the seed says]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
     pub(super) nodes: Option<u8>,
-    /// Allow these faults only, as far as the seed draws them: classes, groups, all or none; "list" names them
+    /// Allow these faults only, as far as the seed draws them: classes, groups, all or none; "list" names
+    /// them
     #[arg(long, value_name = "LIST")]
     pub(super) faults: Option<String>,
     /// Put this bug in, to see it caught; "list" names them
@@ -59,20 +60,20 @@ pub(crate) struct SimArgs {
     pub(super) verbose: bool,
 }
 
-/// Why flags cannot be followed.
+/// An error in the flags.
 #[derive(Debug)]
 pub(super) enum Mistake {
     /// No such protocol.
     Protocol(String),
     /// No such kind of site.
     Groups(String),
-    /// More than a world of this protocol has.
+    /// More nodes than a world of this protocol can have.
     Nodes(Protocol),
     /// No such bug.
     Plant(String),
-    /// A bug of other protocols.
+    /// A bug that this protocol cannot have.
     Foreign(Plant, Protocol),
-    /// Faults, settings or actions.
+    /// An error in the faults, settings or actions.
     Plan(PlanError),
 }
 
@@ -106,28 +107,28 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// The names of some protocols.
+/// Formats the names of some protocols.
 pub(super) fn names(protocols: &[Protocol]) -> String {
     protocols.iter().map(|protocol| protocol.name()).collect::<Vec<_>>().join(", ")
 }
 
-/// What stands for each of them.
+/// The `--protocol` value that selects all protocols.
 const EACH: &str = "all";
 
-/// What stands for those of consensus.
+/// The `--protocol` value that selects the consensus protocols.
 const CONSENSUS: &str = "consensus";
 
-/// The world of the object store, which has faults and bugs of its own.
+/// The `--protocol` value for the world of the object store, which has faults and bugs of its own.
 pub(super) const FILES: &str = "files";
 
-/// Nodes of one log, at most.
+/// The maximum number of nodes that replicate one log.
 const MOST_NODES: usize = 9;
 
-/// Groups of three that are sites, at most.
+/// The maximum number of sites that are groups of three.
 const MOST_GROUPS: usize = 16;
 
 impl SimArgs {
-    /// The protocols that are asked for.
+    /// Returns the requested protocols.
     fn protocols(&self) -> Result<Vec<Protocol>, Mistake> {
         match self.protocol.as_deref() {
             None => Ok(vec![Protocol::default()]),
@@ -140,7 +141,7 @@ impl SimArgs {
         }
     }
 
-    /// The list that is asked for, if one is.
+    /// Returns the requested list, if any.
     pub(super) fn list(&self) -> Option<String> {
         let asked = |flag: &Option<String>| flag.as_deref() == Some("list");
         if asked(&self.plant) {
@@ -159,7 +160,7 @@ impl SimArgs {
         })
     }
 
-    /// The runs, one for each protocol; of many seeds, the first.
+    /// Returns the options of one run for each protocol. With many seeds, the options have the first seed.
     pub(super) fn worlds(&self) -> Result<Vec<Options>, Mistake> {
         let mut protocols = self.protocols()?;
         let plant = match &self.plant {
@@ -191,13 +192,13 @@ impl SimArgs {
         }
     }
 
-    /// What the sites are.
+    /// Returns the requested kind of sites, if any.
     fn sites(&self) -> Result<Option<Sites>, Mistake> {
         let named = |name: &String| Sites::named(name).ok_or_else(|| Mistake::Groups(name.clone()));
         self.groups.as_ref().map(named).transpose()
     }
 
-    /// The seeds.
+    /// Returns the seeds to run.
     pub(super) fn seeds(&self) -> Range<u64> {
         match self.seed {
             Some(seed) => seed..seed.saturating_add(1),
@@ -205,13 +206,13 @@ impl SimArgs {
         }
     }
 
-    /// Worlds at a time.
+    /// Returns the number of worlds that run in parallel.
     pub(super) fn jobs(&self) -> usize {
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         self.jobs.map_or_else(cores, usize::from)
     }
 
-    /// What a smaller run may cost; nothing, if none is wanted.
+    /// Returns the effort that shrinking may take, or `None` if it is disabled.
     pub(super) fn effort(&self) -> Option<Effort> {
         let effort = Effort {
             events: EVENTS_A_SECOND.saturating_mul(self.shrink),
@@ -222,7 +223,8 @@ impl SimArgs {
     }
 }
 
-/// Whether a world may have so many nodes or sites. Where the seed says what sites are, all must fit.
+/// Returns true if a world may have this many nodes or sites. If the seed draws the kind of sites, every kind
+/// must fit.
 fn fits(options: &Options, nodes: usize) -> bool {
     match options.sites {
         _ if !options.protocol.is_atomic() => nodes <= MOST_NODES,
@@ -231,5 +233,5 @@ fn fits(options: &Options, nodes: usize) -> bool {
     }
 }
 
-/// Events that a machine processes in a second: divides the time between the steps of shrinking.
+/// The events that a machine processes per second. Used to divide the time among the steps of shrinking.
 const EVENTS_A_SECOND: u64 = 500_000;

@@ -1,25 +1,27 @@
-//! What is told of a failure: the command that repeats it, the promise, a smaller run, and its picture.
+//! The report of a failure: the command that repeats it, the violated property, a smaller run, and its
+//! diagram.
 
 use quorate_sim::{Effort, Failure, TraceEntry, diagram, is_milestone, run, shrink};
 
 use super::progress::Shrinking;
 
-/// Lines of the picture.
+/// The number of lines of the diagram.
 const LINES: usize = 160;
 
-/// What is kept in memory of a long run until its picture is drawn.
+/// The maximum number of events of a long run that are kept in memory until its diagram is drawn.
 const MOST_KEPT: usize = 400_000;
 
 /// Where `cargo xtask lab` serves the page.
 const PAGE: &str = "http://127.0.0.1:8931/lab/";
 
-/// The page runs a world from its beginning. Up to here that takes half a minute.
+/// The latest virtual time that is linked. The page runs a world from its beginning, which takes half a
+/// minute up to here.
 const LONGEST_US: u64 = 1_200_000_000;
 
-/// What the page shows first of a failure is this long before it.
+/// How long before a failure the page starts to show the run.
 const BEFORE_US: u64 = 100_000;
 
-/// Tell of a failure. The command is printed before anything else is tried.
+/// Reports a failure. The command is printed before anything else is tried.
 pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     println!("{failure}");
     let smaller = effort.map(|effort| {
@@ -46,7 +48,7 @@ pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     }
 }
 
-/// The run in the page of the lab, shortly before the violation.
+/// Returns a link to the run in the lab's page, shortly before the violation.
 fn link(failure: &Failure) -> String {
     let command = failure.command();
     let flags = command.split_once(" sim ").map_or("", |(_, flags)| flags).replace(' ', "+");

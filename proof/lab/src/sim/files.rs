@@ -1,4 +1,5 @@
-//! `quorate-lab sim --protocol files`. The output and the exit codes are those of the other worlds, without a diagram.
+//! `quorate-lab sim --protocol files`. The output and the exit codes are those of the other worlds, without a
+//! diagram.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -14,7 +15,7 @@ const MAX_NODES: u8 = 9;
 
 pub(super) fn main(args: &SimArgs) -> u8 {
     if let Some(list) = list(args) {
-        // A reader that has gone away needs no list.
+        // Write errors are ignored: the reader may have closed the pipe.
         let _ = io::stdout().write_all(list.as_bytes());
         return 0;
     }
@@ -76,7 +77,7 @@ fn print_counts(virtual_us: u64, counts: &BTreeMap<&str, u64>) {
 }
 
 fn one(args: &SimArgs, options: &Options) -> u8 {
-    // A reader that has gone away is no reason to stop the run.
+    // A closed pipe does not stop the run.
     let mut sink = |entry: &TraceEntry| _ = writeln!(io::stdout(), "{entry}");
     let report = run(options, if args.verbose { Some(&mut sink) } else { None });
     if report.violation.is_some() {

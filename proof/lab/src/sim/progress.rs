@@ -1,18 +1,18 @@
-//! How far it is: a bar that is drawn over itself for a person at a terminal, a line now and then for a log.
+//! Progress output: a bar that is redrawn in place on a terminal, or an occasional line in a log.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use quorate_sim::{Size, format_duration};
 
-/// Between two lines of a log.
+/// The interval between two lines of a log.
 const LINE_EVERY: Duration = Duration::from_secs(10);
-/// Between two drawings of the bar.
+/// The interval between two redraws of the bar.
 const BAR_EVERY: Duration = Duration::from_millis(100);
-/// Characters of the bar.
+/// The width of the bar, in characters.
 const BAR: u64 = 30;
 
-/// Writes at most so often.
+/// A rate-limited writer of progress output.
 struct Teller {
     terminal: bool,
     last: Instant,
@@ -31,7 +31,7 @@ impl Teller {
         }
         self.last = Instant::now();
         if self.terminal {
-            // The end of a longer line that stood there before is wiped out.
+            // The escape sequence erases the rest of a longer previous line.
             eprint!("\r{}\x1b[K", text());
             self.drawn = true;
         } else {
@@ -46,7 +46,7 @@ impl Teller {
     }
 }
 
-/// Of many worlds.
+/// The progress of running many worlds.
 pub(super) struct Progress {
     teller: Teller,
     began: Instant,
@@ -60,7 +60,7 @@ impl Progress {
         Progress { teller: Teller::new(), began: Instant::now(), of, done: 0, virtual_us: 0 }
     }
 
-    /// Another world has ended.
+    /// Records that another world has ended.
     pub(super) fn ran(&mut self, virtual_us: u64, violations: usize) {
         self.done += 1;
         self.virtual_us += virtual_us;
@@ -84,7 +84,7 @@ fn bar(done: u64, of: u64) -> String {
     (0..BAR).map(|at| if at < full { '#' } else { '.' }).chain([' ']).collect()
 }
 
-/// Of the search for a smaller run.
+/// The progress of the search for a smaller run.
 pub(super) struct Shrinking(Teller);
 
 impl Shrinking {
