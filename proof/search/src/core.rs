@@ -1,9 +1,11 @@
 //! The cores that are searched, and their rules.
 //!
-//! Only this module's folder names protocols in this crate. As in the simulator, a bug of a protocol breaks one of its
-//! rules, and exists only here; a bug of the host is implemented by the minimal host of this crate.
+//! Only this module's folder names protocols in this crate. As in the simulator, a bug of a protocol breaks
+//! one of its rules, and exists only here; a bug of the host is implemented by the minimal host of this
+//! crate.
 
-/// Defines the rules of a searched core: the published ones without randomness, except for the one that a bug breaks.
+/// Defines the rules of a searched core: the published ones without randomness, except for the one that a bug
+/// breaks.
 macro_rules! searched_rules {
     ($($bug:ident: fn $rule:ident($($argument:ident: $type:ty),*) -> $answer:ty { $broken:expr })*) => {
         #[derive(Clone, Copy, Debug)]
@@ -41,8 +43,8 @@ use crate::scenario::Scenario;
 use crate::search::{Bounds, SearchReport, search};
 use crate::world::World;
 
-/// Every election timeout is two ticks, without randomness: after one tick a voter no longer protects its leader, after
-/// two it campaigns.
+/// Every election timeout is two ticks, without randomness: after one tick a voter no longer protects its
+/// leader, after two it campaigns.
 const TIMEOUT_TICKS: u32 = 2;
 
 /// The difference between the rules of two searches.
@@ -53,7 +55,8 @@ struct Variant {
 }
 
 thread_local! {
-    /// The rules of the search on this thread. With a type for each variant the whole core would be compiled for each.
+    /// The rules of the search on this thread. With a type for each variant the whole core would be compiled
+    /// for each.
     static VARIANT: Cell<Variant> = const { Cell::new(Variant { pre_vote: false, bug: None }) };
 }
 
@@ -101,7 +104,7 @@ pub struct Searched {
 pub struct Plant {
     /// The name in `--plant`, the same as in the simulator if it has the same bug.
     pub name: &'static str,
-    /// The smallest scenario in which it causes a violation.
+    /// The smallest scenario in which the bug causes a violation.
     pub scenario: &'static str,
     bug: Option<Bug>,
     host_bugs: HostBugs,
@@ -128,8 +131,8 @@ impl Searched {
         self.plants.iter().find(|plant| plant.name == name).copied()
     }
 
-    /// Searches a scenario, with or without a planted bug. `progress` receives each depth and the number of states so
-    /// far.
+    /// Searches a scenario, with or without a planted bug. `progress` receives each depth and the number of
+    /// states so far.
     pub fn run(
         &self,
         scenario: &Scenario,

@@ -1,7 +1,8 @@
 //! The properties, and the history that they need: which nodes have led, and what was committed.
 //!
-//! These are history variables as in the TLA+ specification of Ongaro's dissertation: they are part of the state of the
-//! world, but no node sees them. Two worlds with equal nodes and different histories are two states.
+//! These are history variables as in the TLA+ specification of Ongaro's dissertation: they are part of the
+//! state of the world, but no node sees them. Two worlds with equal nodes and different histories are two
+//! states.
 //!
 //! | property | checked |
 //! |---|---|
@@ -12,9 +13,9 @@
 //! | LogMatching | in every state: logs that share an entry are equal up to it |
 //! | OneValuePerBallot | for sparse logs instead of LogMatching: nodes that accepted a slot under the same ballot accepted the same value |
 //!
-//! In a sparse log the ballot of an entry can be replaced. There, entries are numbered by index and content without
-//! their ballots, and a "round" is the [rank](crate::node::rank) of a ballot: several nodes may lead a round, each with
-//! its own ballot, and ElectionSafety does not apply.
+//! In a sparse log the ballot of an entry can be replaced. There, entries are numbered by index and content
+//! without their ballots, and a "round" is the [rank](crate::node::rank) of a ballot: several nodes may lead
+//! a round, each with its own ballot, and ElectionSafety does not apply.
 
 use std::collections::BTreeSet;
 
@@ -30,9 +31,9 @@ pub(crate) struct View {
     pub accepted: Vec<(u64, u64, EntryNumber)>,
     /// The log on disk.
     pub disk: Vec<EntryNumber>,
-    /// The round that it leads, or the rank of the ballot.
+    /// The round that the node leads, or the rank of the ballot.
     pub leads: Option<u64>,
-    /// It acts as a leader, although its own vote may not be durable yet.
+    /// Whether the node acts as a leader, although its own vote may not be durable yet.
     pub acts_as_leader: bool,
     /// The present round, or the rank of the ballot.
     pub round: u64,
@@ -40,9 +41,9 @@ pub(crate) struct View {
     pub round_number: u64,
     /// The voters of each configuration in force, as bits.
     pub quorums: Vec<u32>,
-    /// Writes that are not durable.
+    /// The number of writes that are not durable.
     pub pending: usize,
-    /// For people.
+    /// A human-readable description.
     pub text: String,
 }
 
@@ -55,7 +56,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// A history in which these rounds were led by these nodes.
+    /// Creates a history in which these rounds were led by these nodes.
     pub fn after(leaders: impl Iterator<Item = (u64, u64)>) -> Self {
         let leaders: BTreeSet<(u64, u64)> = leaders.collect();
         History { leaders: leaders.into_iter().collect(), ..History::default() }
@@ -87,7 +88,7 @@ impl History {
         }
     }
 
-    /// Node `by` commits the entry at `index`.
+    /// Records that node `by` commits the entry at `index`.
     pub fn commits(
         &mut self,
         by: usize,
@@ -135,8 +136,8 @@ impl History {
     }
 }
 
-/// Returns true if two logs that share an entry are equal up to it. Entries are numbered by their whole content;
-/// `same_name` also finds entries with the same id and different values.
+/// Returns true if two logs that share an entry are equal up to it. Entries are numbered by their whole
+/// content; `same_name` also finds entries with the same id and different values.
 pub(crate) fn logs_match(
     a: &[EntryNumber],
     b: &[EntryNumber],

@@ -1,8 +1,8 @@
 //! Interning: values are represented by small numbers.
 //!
-//! The state of a world is composed of parts (nodes, messages, sets of messages) of which there are few, compared with
-//! their combinations. Each distinct part is stored once and gets a number. So a state is a handful of numbers, and
-//! equal states have equal numbers.
+//! The state of a world is composed of parts (nodes, messages, sets of messages) of which there are few,
+//! compared with their combinations. Each distinct part is stored once and gets a number. So a state is a
+//! handful of numbers, and equal states have equal numbers.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash};

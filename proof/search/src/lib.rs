@@ -1,9 +1,10 @@
 //! Exhaustive search of small worlds.
 //!
-//! Simulation (`proof/sim`) visits large worlds at random. This crate visits small ones completely: three nodes, a few
-//! rounds, a command or two, and every order in which messages arrive, are lost or are repeated, timeouts expire, disks
-//! sync and nodes crash. If it finds no violation within its limits, there is none within them. It reports a violation
-//! by a shortest path. The core is the production code, not a model of it.
+//! Simulation (`proof/sim`) visits large worlds at random. This crate visits small ones completely: three
+//! nodes, a few rounds, a command or two, and every order in which messages arrive, are lost or are repeated,
+//! timeouts expire, disks sync and nodes crash. If it finds no violation within its limits, there is none
+//! within them. It reports a violation by a shortest path. The core is the production code, not a model of
+//! it.
 //!
 //! | module | subject |
 //! |---|---|
@@ -17,18 +18,19 @@
 //!
 //! # Why it is fast
 //!
-//! A core is a value: it reacts to the same event in the same state in the same way. So each reaction of a node is
-//! computed once and cached, nodes and sets of messages are interned, and a state of the world consists of six numbers.
-//! Tens of millions of steps need only some ten thousand calls of the core. A general model checker, such as Stateright,
-//! cannot know this: it keeps each state whole and runs the core for each step. It would also need the cores' contract
-//! to be expressed in its own model of actors.
+//! A core is a value: it reacts to the same event in the same state in the same way. So each reaction of a
+//! node is computed once and cached, nodes and sets of messages are interned, and a state of the world
+//! consists of six numbers. Tens of millions of steps need only tens of thousands of calls of the core. A
+//! general model checker, such as Stateright, cannot know this: it keeps each state whole and runs the core
+//! for each step. It would also need the cores' contract to be expressed in its own model of actors.
 //!
 //! # Caveats
 //!
 //! * Nodes are compared by a 128-bit digest of their state. A collision is possible, but extremely unlikely.
-//! * In some scenarios messages of a round that their receiver has left are lost. The sender then learns of the later
-//!   round only from its candidates, not from a reply.
-//! * Reads, leases, snapshots, learners and forwarded proposals do not occur. Scripts and simulation cover them.
+//! * In some scenarios messages of a round that their receiver has left are lost. The sender then learns of
+//!   the later round only from its candidates, not from a reply.
+//! * Reads, leases, snapshots, learners and forwarded proposals do not occur. Scripts and simulation cover
+//!   them.
 
 #![forbid(unsafe_code)]
 

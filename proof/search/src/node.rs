@@ -1,14 +1,14 @@
 //! A node: a core and a minimal host, as a value.
 //!
-//! The host keeps what must survive a crash (promise and log), the writes that are not durable yet, and the messages
-//! that wait for them. An event turns a node into another node and produces messages and other outputs. Nothing else has an
-//! influence, so the same node and event have the same result in every world, and each pair is tried only once (see
-//! `world`).
+//! The host keeps what must survive a crash (promise and log), the writes that are not durable yet, and the
+//! messages that wait for them. An event turns a node into another node and produces messages and other
+//! outputs. Nothing else has an influence, so the same node and event have the same result in every world,
+//! and each pair is tried only once (see `world`).
 //!
-//! Two nodes are equal if their cores (as far as their `Hash` covers them, which is everything that their future
-//! depends on), disks, pending writes and waiting messages are equal. They are compared by a 128-bit digest. A field
-//! that is missing in a core's `Hash` hides states from the search; one that only counts the past, such as the number of
-//! a write, makes equal states differ.
+//! Two nodes are equal if their cores (as far as their `Hash` covers them, which is everything that their
+//! future depends on), disks, pending writes and waiting messages are equal. They are compared by a 128-bit
+//! digest. A field that is missing in a core's `Hash` hides states from the search; one that only counts the
+//! past, such as the number of a write, makes equal states differ.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,10 +22,11 @@ use quorate_protocol::{
 
 /// A core that can be searched.
 pub trait Core: Consensus + Clone + Hash {
-    /// Whether nodes differ only in their numbers and no rule compares these, so that renamed states are equivalent.
+    /// Whether nodes differ only in their numbers and no rule compares these, so that renamed states are
+    /// equivalent.
     const SYMMETRIC: bool;
 
-    /// The round that a message belongs to or requests votes for.
+    /// Returns the round that a message belongs to or requests votes for.
     fn round(message: &Self::Message) -> u64;
 
     /// Counts something that a node may repeat any number of times and that must be limited here.
@@ -33,11 +34,11 @@ pub trait Core: Consensus + Clone + Hash {
         0
     }
 
-    /// Describes a message for people.
+    /// Describes a message for display.
     fn describe(message: &Self::Message) -> String;
 }
 
-/// Describes an entry for people: its id and its content.
+/// Describes an entry for display: its id and its content.
 pub(crate) fn describe_entry(entry: &Entry) -> String {
     match entry.kind {
         EntryKind::Noop => entry.id.to_string(),
@@ -69,7 +70,7 @@ impl HostBugs {
 pub(crate) struct Disk {
     pub promised: Ballot,
     pub joined: Ballot,
-    /// From index 1 on, in ascending order: these small worlds never compact a log.
+    /// The entries from index 1 on, in ascending order: these small worlds never compact a log.
     pub entries: Vec<Entry>,
 }
 
@@ -143,14 +144,15 @@ pub(crate) struct Node<C: Consensus> {
     pub disk: Disk,
     pending: Vec<(Seq, Vec<WriteOp>)>,
     durable: Seq,
-    /// Without duplicates and ordered, since the network is a set.
+    /// The messages that wait for a write. They are ordered and without duplicates, since the network is a
+    /// set.
     waiting: BTreeMap<(Seq, NodeId, Bytes), C::Message>,
     applied: Index,
 }
 
 impl<C: Core> Node<C> {
     pub fn start(config: Config, disk: Disk) -> Self {
-        // All lives use the same random numbers, since nothing depends on them here.
+        // All incarnations use the same random numbers, since nothing depends on them here.
         let core = C::recover(config.clone(), disk.holds(C::CAPS.sparse_log), Random::new(1));
         Node {
             config,
@@ -167,7 +169,7 @@ impl<C: Core> Node<C> {
         self.pending.len()
     }
 
-    /// The rank of the ballot that the node leads.
+    /// Returns the rank of the ballot that the node leads.
     pub fn leads(&self) -> Option<u64> {
         let status = self.core.status();
         (status.role == Role::Leader).then_some(rank::<C>(status.promised))
@@ -187,8 +189,8 @@ impl<C: Core> Node<C> {
         (self.config.id, &self.core, self.disk.promised, self.disk.joined, self.applied).hash(hasher);
         let mut out = Writer::new();
         out.list(&self.disk.entries);
-        // Only the order of writes matters, and the number of writes that a message waits for, not their sequence
-        // numbers.
+        // Only the order of writes matters, and the number of writes that a message waits for, not their
+        // sequence numbers.
         for (_, ops) in &self.pending {
             out.list(ops);
         }

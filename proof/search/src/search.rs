@@ -1,15 +1,15 @@
 //! Breadth-first search that visits each state once.
 //!
-//! A [`System`] defines the initial states, the successors of a state, and what must hold in each state. All states
-//! that are reachable within the bounds are visited in the order of their distance from the beginning, so a violation
-//! is reported by a shortest path.
+//! A [`System`] defines the initial states, the successors of a state, and what must hold in each state. All
+//! states that are reachable within the bounds are visited in the order of their distance from the beginning,
+//! so a violation is reported by a shortest path.
 //!
 //! # Memory
 //!
-//! Each state is stored once, in the order of discovery, with the number of the state from which it was discovered. The
-//! set of known states is a hash table of these numbers. With a state of 28 bytes (see `world`) this takes about 45
-//! bytes per state, so a hundred million states fit into 5 GB. Actions are not stored: to print a path, the successors
-//! of each state on it are computed again.
+//! Each state is stored once, in the order of discovery, with the number of the state from which it was
+//! discovered. The set of known states is a hash table of these numbers. With a state of 28 bytes (see
+//! `world`) this takes about 45 bytes per state, so a hundred million states fit into 5 GB. Actions are not
+//! stored: to print a path, the successors of each state on it are computed again.
 //!
 //! States are compared themselves, not only their hashes, so collisions do no harm.
 
@@ -21,16 +21,16 @@ pub trait System {
     type State: Clone + Eq + Hash;
     type Action: Clone;
 
-    /// The initial states.
+    /// Returns the initial states.
     fn start(&mut self) -> Vec<Self::State>;
 
-    /// All successors of a state with the actions that lead to them, in a fixed order.
+    /// Collects all successors of a state with the actions that lead to them, in a fixed order.
     fn successors(&mut self, state: &Self::State, found: &mut Vec<(Self::Action, Self::State)>);
 
     /// Describes the property that a state violates, if any.
     fn violation(&mut self, state: &Self::State) -> Option<String>;
 
-    /// Describes a step for people. May have several lines.
+    /// Describes a step for display. The text may have several lines.
     fn describe(&self, from: &Self::State, action: &Self::Action, to: &Self::State) -> String;
 }
 
@@ -60,7 +60,7 @@ impl Display for Counterexample {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SearchReport {
     pub states: usize,
-    /// Steps, including those to known states.
+    /// The number of steps, including those to known states.
     pub steps: u64,
     /// The greatest distance from the beginning.
     pub depth: usize,
@@ -69,8 +69,8 @@ pub struct SearchReport {
     pub counterexample: Option<Counterexample>,
 }
 
-/// Visits all states within the bounds, or until one violates a property. `progress` receives each depth and the number
-/// of states so far.
+/// Visits all states within the bounds, or until one violates a property. `progress` receives each depth and
+/// the number of states so far.
 pub fn search<S: System>(
     system: &mut S,
     bounds: Bounds,
@@ -147,8 +147,8 @@ const NO_PARENT: u32 = u32::MAX;
 struct Visited<T> {
     states: Vec<T>,
     parents: Vec<u32>,
-    /// Open addressing with linear probing. The length is a power of two, and at most two thirds are used. Contains the
-    /// number of a state plus 1, or 0.
+    /// Open addressing with linear probing. The length is a power of two, and at most two thirds are used.
+    /// Contains the number of a state plus 1, or 0.
     table: Vec<u32>,
 }
 
@@ -157,7 +157,7 @@ impl<T: Eq + Hash> Visited<T> {
         Visited { states: Vec::new(), parents: Vec::new(), table: vec![0; 1024] }
     }
 
-    /// The slot of a state in the table, or the free slot for it.
+    /// Returns the slot of a state in the table, or the free slot for it.
     fn slot(&self, state: &T) -> usize {
         let mask = self.table.len() - 1;
         let mut at = hash(state) as usize & mask;

@@ -9,7 +9,7 @@ use crate::intern::Interner;
 use crate::node::{Core, Node, describe_entry, rank};
 use crate::world::NODES;
 
-/// The number of an entry; in a sparse log without its ballot.
+/// Returns the number of an entry. In a sparse log its ballot is ignored.
 pub(crate) fn entry_number<C: Core>(entries: &mut Interner<Bytes, Entry>, entry: &Entry) -> u32 {
     let mut entry = entry.clone();
     if C::CAPS.sparse_log {

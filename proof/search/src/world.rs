@@ -3,30 +3,32 @@
 //! # State
 //!
 //! A state consists of six numbers: for the three nodes, for the set of messages sent, for the
-//! [history](crate::history) that the properties need, and for how much of the limits is used. The parts themselves are
-//! interned.
+//! [history](crate::history) that the properties need, and for how much of the limits is used. The parts
+//! themselves are interned.
 //!
 //! # Network
 //!
-//! A message that was sent can be delivered at any later time, any number of times, or never. This covers loss, delay,
-//! reordering and duplication at once, and has fewer states than tracking which messages are in flight.
+//! A message that was sent can be delivered at any later time, any number of times, or never. This covers
+//! loss, delay, reordering and duplication at once, and has fewer states than tracking which messages are in
+//! flight.
 //!
 //! # Steps
 //!
-//! Any node ticks; any message is delivered; pending writes become durable; a leader receives a proposal or a new
-//! target membership; a node crashes with any prefix of its pending writes on disk, and restarts. Timeouts are short
-//! and not random: a tick is one minimum election timeout, in which a leader does CheckQuorum and sends heartbeats, and
-//! after two ticks without a message from a leader a follower campaigns. So timeouts expire in every order.
+//! Any node ticks; any message is delivered; pending writes become durable; a leader receives a proposal or a
+//! new target membership; a node crashes with any prefix of its pending writes on disk, and restarts.
+//! Timeouts are short and not random: a tick is one minimum election timeout, in which a leader does
+//! CheckQuorum and sends heartbeats, and after two ticks without a message from a leader a follower
+//! campaigns. So timeouts expire in every order.
 //!
-//! The reaction of a node depends only on its state and the event, so it is computed once and cached: some ten thousand
-//! reactions make up tens of millions of steps.
+//! The reaction of a node depends only on its state and the event, so it is computed once and cached: tens of
+//! thousands of reactions make up tens of millions of steps.
 //!
 //! # Symmetry
 //!
-//! Nodes that begin in the same state differ only in their numbers. So a node takes no step before the one with the
-//! next lower number has taken one, which visits only one of up to six states that differ by a renaming. (A renamed
-//! violation is a violation, too.) This is disabled if nodes begin in different states, and for protocols that compare
-//! node numbers to order ballots or to break ties.
+//! Nodes that begin in the same state differ only in their numbers. So a node takes no step before the one
+//! with the next lower number has taken one, which visits only one of up to six states that differ by a
+//! renaming. (A renamed violation is a violation, too.) This is disabled if nodes begin in different states,
+//! and for protocols that compare node numbers to order ballots or to break ties.
 
 use std::hash::{Hash, Hasher};
 
@@ -40,7 +42,7 @@ use crate::node::{Core, Disk, HostBugs, Input, Node, Output, describe_entry};
 use crate::search::System;
 use crate::view::{entry_number, view_of};
 
-/// The limit for what may be repeated any number of times.
+/// The limit on anything that a node could repeat any number of times.
 const MAX_REPETITIONS: u64 = 3;
 
 pub(crate) const NODES: usize = 3;
@@ -51,11 +53,11 @@ pub(crate) struct Limits {
     pub rounds: u64,
     pub proposals: u32,
     pub crashes: u32,
-    /// Ticks of leaders. Those of other nodes are limited by the rounds.
+    /// The maximum number of ticks of leaders. Ticks of other nodes are limited by the rounds.
     pub leader_ticks: u32,
-    /// Membership changes.
+    /// The maximum number of membership changes.
     pub changes: u32,
-    /// Ticks of followers and candidates that make them request votes.
+    /// The maximum number of ticks of followers and candidates that make them request votes.
     pub campaigns: u32,
     /// Whether messages of a round that their receiver has left can arrive.
     pub stale: bool,
@@ -72,7 +74,7 @@ pub(crate) struct Limits {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Past {
     pub round: u64,
-    /// The node that it voted for in this round; 0 for none.
+    /// The node that received the vote in this round; 0 for none.
     pub vote: u64,
     /// Round and leader of each entry. The entries are empty.
     pub log: &'static [(u64, u64)],
@@ -103,7 +105,7 @@ pub(crate) struct State {
     spent: Spent,
 }
 
-/// Optimized for few words: millions of states are looked up per second.
+/// The hash reads as few words as possible: millions of states are looked up per second.
 impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let pair = |a: u32, b: u32| u64::from(a) << 32 | u64::from(b);
@@ -139,7 +141,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Identifies the action together with the node.
+    /// Returns a key that identifies the action together with the node.
     fn key(self, node: u32) -> u64 {
         let (kind, which) = match self {
             Action::Tick => (0, 0),
@@ -166,9 +168,9 @@ struct Packet<M> {
 struct Reaction {
     node: u32,
     sent: Box<[u32]>,
-    /// The required content of the history, in order.
+    /// The outputs that the history must record, in order.
     outputs: Box<[Noted]>,
-    /// Whether it exceeds the limits.
+    /// Whether the reaction exceeds the limits.
     exceeds_limits: bool,
     /// Whether the node campaigns.
     campaigns: bool,
@@ -240,7 +242,7 @@ impl<C: Core> World<C> {
         })
     }
 
-    /// The reaction of a node, which is computed when it is needed first.
+    /// Returns the reaction of a node, which is computed on first use.
     fn reaction(&mut self, number: u32, action: Action) -> u32 {
         if let Some(known) = self.reactions.find(&action.key(number)) {
             return known;
@@ -294,7 +296,7 @@ impl<C: Core> World<C> {
         })
     }
 
-    /// The state after an action at a node. `None` if it exceeds the limits or changes nothing.
+    /// Returns the state after an action at a node, or `None` if it exceeds the limits or changes nothing.
     fn follow(&mut self, state: &State, at: usize, action: Action, spent: Spent) -> Option<State> {
         let number = self.reaction(state.nodes[at], action);
         let reaction = self.reactions.get(number);
@@ -320,7 +322,7 @@ impl<C: Core> World<C> {
         (next != *state).then_some(next)
     }
 
-    /// The history after a reaction of the node at `at`.
+    /// Returns the history after a reaction of the node at `at`.
     fn extend_history(&mut self, next: &State, at: usize, reaction: u32) -> u32 {
         let mut history = self.histories.get(next.history).clone();
         let nodes = next.nodes.map(|number| &self.nodes.get(number).view);
@@ -335,7 +337,7 @@ impl<C: Core> World<C> {
         self.histories.number(history.clone(), || history)
     }
 
-    /// Whether something may happen to the node at `at`; see the essay on symmetry.
+    /// Returns true if the node at `at` may take a step; see "Symmetry" in the module's documentation.
     fn may_act(&self, state: &State, at: usize) -> bool {
         let alike = C::SYMMETRIC && self.limits.voters.len() == NODES && self.limits.past.is_none();
         if !alike || at == 0 {

@@ -4,8 +4,8 @@ use quorate_search::{Bounds, System, search};
 
 const ALL: Bounds = Bounds { states: 1_000_000, depth: 1_000 };
 
-/// The water jugs of "Die Hard", as in Lamport's TLA+ course: with jugs of 3 and 5 gallons, measure 4. There are 16
-/// states, and the goal takes 6 steps.
+/// The water jugs of "Die Hard", as in Lamport's TLA+ course: with jugs of 3 and 5 gallons, measure 4. There
+/// are 16 states, and the goal takes 6 steps.
 struct Jugs {
     /// Whether the goal counts as a violation, so that the search returns a path to it.
     wanted: bool,
@@ -65,8 +65,8 @@ fn bounds_are_kept_and_reported() {
     assert_eq!((near.states, near.depth, near.complete), (3, 1, false));
 }
 
-/// Two-phase commit as specified in TLA+ by Gray and Lamport ("Consensus on Transaction Commit", 2006): 288 states with
-/// three participants, 8,832 with five.
+/// Two-phase commit as specified in TLA+ by Gray and Lamport ("Consensus on Transaction Commit", 2006): 288
+/// states with three participants, 8,832 with five.
 struct TwoPhase {
     participants: usize,
 }
