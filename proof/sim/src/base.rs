@@ -1,8 +1,8 @@
-//! What every world is built on: nodes, the environment that they share, the event loop and the nemesis.
+//! The foundation of every world: nodes, the environment that they share, the event loop and the nemesis.
 //!
-//! Worlds differ in their nodes. A replica has a disk and an operator; a node of Chord has only memory. What can happen
-//! to a node of any kind is implemented here once, for everything that is a [`SimNode`]: links fail, processes crash,
-//! pause and restart, clocks go wrong.
+//! Worlds differ in their nodes. A replica has a disk and an operator; a node of Chord has only memory. The
+//! faults that can hit any kind of node are implemented here once, for every [`SimNode`]: links fail,
+//! processes crash, pause and restart, clocks go wrong.
 //!
 //! | subject | file |
 //! |---|---|
@@ -32,31 +32,33 @@ use crate::faults::Fault;
 use env::Env;
 use event::{Event, NodeEvent};
 
-/// The times until which a node or its clock stands still.
+/// The times until which a node is paused or its clock is frozen.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stall {
-    /// The process does nothing until then.
+    /// The time until which the process is paused.
     pub paused_until: u64,
-    /// The clock does not tick until then.
+    /// The time until which the clock does not tick.
     pub frozen_until: u64,
 }
 
 /// A node of any kind, as the event loop and the nemesis see it.
 pub trait SimNode {
-    /// Counts the restarts. An event for an earlier life is dropped.
+    /// Returns the node's incarnation, which counts its restarts. An event for an earlier incarnation is
+    /// dropped.
     fn life(&self) -> u64;
 
     fn is_up(&self) -> bool;
 
-    /// Returns true for the nodes that the nemesis aims at: those that are up and believe that they are the leader.
+    /// Returns true for the nodes that the nemesis targets: those that are up and believe that they are the
+    /// leader.
     fn is_leader(&self) -> bool;
 
     fn stall(&mut self) -> &mut Stall;
 
     fn handle(&mut self, event: NodeEvent, env: &mut Env);
 
-    /// Ends the process and restarts it after `down_us`. If `power` fails, unsynced writes are lost or torn. Returns
-    /// false if the node is down already or must not crash now.
+    /// Ends the process and restarts it after `down_us`. If `power` fails, unsynced writes are lost or torn.
+    /// Returns false if the node is down already or must not crash now.
     fn crash(&mut self, power: bool, down_us: u64, env: &mut Env) -> bool;
 
     /// Sets the length of a tick, in thousandths of an accurate tick.
@@ -64,7 +66,7 @@ pub trait SimNode {
 
     fn advance_clock(&mut self, ticks: u64, env: &mut Env);
 
-    /// A frame with a message that only a later version knows; `None` if the node is down.
+    /// Returns a frame with a message that only a later version knows, or `None` if the node is down.
     fn unknown_message(&self) -> Option<Bytes>;
 }
 
@@ -75,8 +77,8 @@ pub struct Base<N> {
 }
 
 impl<N: SimNode> Base<N> {
-    /// Delivers an event to a node, unless the node has restarted since or the link is cut. A paused node receives it
-    /// later.
+    /// Delivers an event to a node, unless the node has restarted since or the link is cut. A paused node
+    /// receives it later.
     pub fn deliver(&mut self, at: usize, life: Option<u64>, event: NodeEvent) {
         let node = &mut self.nodes[at];
         if life.is_some_and(|life| life != node.life()) {

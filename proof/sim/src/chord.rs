@@ -1,18 +1,20 @@
 //! The world of Chord: nodes without disks that join, leave and fail, keys that move with them, lookups.
 //!
-//! The process of a node consists of a [`quorate_chord::Chord`] and the keys that it holds. A node that crashes loses
-//! everything and joins again with another identifier. The host does what Chord leaves to it: it transfers keys when
-//! another node becomes responsible for them, passes on keys for which it is not responsible, and joins again when
-//! joining fails.
+//! The process of a node consists of a [`quorate_chord::Chord`] and the keys that it holds. A node that
+//! crashes loses everything and joins again with another identifier. The host does what Chord leaves to it:
+//! it transfers keys when another node becomes responsible for them, passes on keys for which it is not
+//! responsible, and joins again when joining fails.
 //!
-//! There are two kinds of runs. *Gentle* runs keep to the assumptions of Zave's theorem: no live node is taken for dead
-//! (timeouts are longer than anything that can delay a reply, and no message is lost), and no node fails or leaves if
-//! this would leave a member without a live successor or the ring with too few principals. Her invariant is checked
-//! after every step that changes a pointer. *Rough* runs lose messages, cut links and let clocks jump, so live nodes
-//! are taken for dead; the only guarantee is that the ring is repaired after the faults have ended.
+//! There are two kinds of runs. *Gentle* runs keep to the assumptions of Zave's theorem: no live node is
+//! considered dead (timeouts are longer than anything that can delay a reply, and no message is lost), and no
+//! node fails or leaves if this would leave a member without a live successor or the ring with too few
+//! principals. Her invariant is checked after every step that changes a pointer. *Rough* runs lose messages,
+//! cut links and let clocks jump, so live nodes are considered dead; the only guarantee is that the ring is
+//! repaired after the faults have ended.
 //!
-//! Chord alone does not rejoin rings that a partition has separated. So in rough runs each host regularly asks a
-//! well-known node which node is responsible for its own identifier. A host that is not found leaves and joins again.
+//! Chord alone does not rejoin rings that a partition has separated. So in rough runs each host regularly
+//! asks a well-known node which node is responsible for its own identifier. A host that is not found leaves
+//! and joins again.
 //!
 //! | subject | file |
 //! |---|---|
@@ -134,15 +136,15 @@ impl<R: Rules + Clone> ChordWorld<R> {
         self.check_ring(node);
     }
 
-    /// Forgets the keys that only this node holds. This includes keys that it has just received: the sender may get the
-    /// acknowledgement and delete them.
+    /// Forgets the keys that only this node holds. This includes keys that it has just received: the sender
+    /// may get the acknowledgement and delete them.
     fn forget_keys_of(&mut self, lost: usize) {
         let others = self.base.nodes.iter().filter(|node| node.place() != lost);
         let others: BTreeSet<u64> = others.flat_map(|node| node.keys_not_offered_to(node_id(lost))).collect();
         self.keys.retain(|key| others.contains(key));
     }
 
-    /// The nodes as they are, without messages in flight.
+    /// Returns the current states of the nodes, ignoring messages in flight.
     fn nodes(&self) -> Vec<chord_ring::Node> {
         self.base.nodes.iter().filter_map(|node| Some(views::node(&node.process()?.view))).collect()
     }

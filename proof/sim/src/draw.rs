@@ -2,8 +2,8 @@
 
 use quorate_protocol::Random;
 
-/// Draws 0 with a probability of `100 - percent` percent, otherwise a value in `1..=most` that is more often small than
-/// large.
+/// Draws 0 with a probability of `100 - percent` percent, otherwise a value in `1..=most` that is more often
+/// small than large.
 pub fn intensity(random: &mut Random, percent: u64, most: u64) -> u64 {
     if !random.percent(percent) {
         return 0;

@@ -1,9 +1,9 @@
 //! The table of fault classes: everything that can go wrong in a run.
 //!
-//! A class is one row of [`with_fault_classes`]. The row names the class and describes it, says how often runs have it,
-//! which counters report it, and what brings it about. Everything else is derived from the row: the class's name in
-//! `--faults`, its number `faults.NAME` in `--set`, its counters in the summary, the call of its function. A test
-//! compares the list in `docs/checking.md` with this table.
+//! A class is one row of [`with_fault_classes`]. The row names the class and describes it, says how often
+//! runs have it, which counters report it, and what brings it about. Everything else is derived from the row:
+//! the class's name in `--faults`, its number `faults.NAME` in `--set`, its counters in the summary, the call
+//! of its function. A test compares the list in `docs/checking.md` with this table.
 //!
 //! To add a class, add a row and write its function. There are three kinds of classes:
 //!
@@ -13,8 +13,8 @@
 //! | rate | a probability: of a hundred, a thousand or ten thousand | the code that asks for [`Faults::level`] |
 //! | setting | a setting of the run that is not a level | the code that reads the setting |
 //!
-//! Each run draws the levels from its seed, 0 for a class that the run does not have. The order of the rows is the
-//! order of these draws, so a new row, or another order, changes what every seed stands for.
+//! Each run draws the levels from its seed, 0 for a class that the run does not have. The order of the rows
+//! is the order of these draws, so adding or reordering rows changes the run that every seed produces.
 
 pub mod actions;
 mod levels;
@@ -25,8 +25,8 @@ pub use levels::Faults;
 macro_rules! with_fault_classes {
     ($callback:ident) => {
         $callback! {
-            // Class, name, group: of 100 runs how many have it, the highest level drawn, the highest level possible;
-            // description; counters.
+            // Columns: class, name, group: percentage of runs that have it, highest level drawn, highest
+            // level possible; description; counters.
             rates {
                 Loss "loss" Network (50, 200, 1_000)
                     "messages are lost" [Loss "messages lost", BrokenImage "images broken off"];
@@ -53,8 +53,8 @@ macro_rules! with_fault_classes {
                 Answers "answers" Network (40, 100, 1_000)
                     "replies to clients are lost" [LostAnswer "replies lost"];
             }
-            // Class, name, group: of 100 runs how many have it, the highest level drawn; what it needs and its
-            // function; description; counters.
+            // Columns: class, name, group: percentage of runs that have it, highest level drawn; what it
+            // needs and its function; description; counters.
             actions {
                 Crash "crash" Process (60, 8) any crash
                     "a node crashes and restarts after a while"
@@ -120,7 +120,8 @@ macro_rules! with_fault_classes {
                 Depose "depose" Process (0, 1) any depose_leader
                     "the leader is isolated while a voter on whose promise its lease rests restarts" [];
             }
-            // Class, name, group; the setting, and its value when the class is off; description; counters.
+            // Columns: class, name, group; the setting, and its value when the class is off; description;
+            // counters.
             settings {
                 Slow "slow" Network (timing.tail_percent = 0)
                     "some messages take far longer than others" [Slow "messages slow"];
@@ -137,7 +138,7 @@ macro_rules! with_fault_classes {
 }
 pub(crate) use with_fault_classes;
 
-/// What a class of faults affects.
+/// The part of the system that a fault class affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Group {
     Network,
@@ -161,14 +162,14 @@ impl Group {
     }
 }
 
-/// How the level of a class is drawn: of a hundred runs how many have it, and the highest level.
+/// How the level of a class is drawn: the percentage of runs that have it, and the highest level.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Chance {
     percent: u64,
     most: u64,
 }
 
-/// Makes the types of classes and counters, and what is known of each.
+/// Defines the enums of fault classes and counters, with their accessors.
 macro_rules! define {
     (
         rates { $($rate:ident $rate_name:literal $rate_group:ident ($rate_percent:literal, $rate_most:literal, $bound:literal)
@@ -193,7 +194,7 @@ macro_rules! define {
             /// The classes whose level is a probability.
             pub(crate) const RATES: &[FaultClass] = &[$(FaultClass::$rate),*];
 
-            /// The name in `--faults`.
+            /// Returns the class's name in `--faults`.
             pub fn name(self) -> &'static str {
                 match self {
                     $(FaultClass::$rate => $rate_name,)*
@@ -218,7 +219,7 @@ macro_rules! define {
                 }
             }
 
-            /// The counters that only this class has. Other classes may add to them.
+            /// Returns the counters that belong to this class. Other classes may add to them.
             pub fn counters(self) -> &'static [Fault] {
                 match self {
                     $(FaultClass::$rate => &[$(Fault::$rate_counter),*],)*
@@ -227,7 +228,8 @@ macro_rules! define {
                 }
             }
 
-            /// Settings are drawn with the rest of the run's settings.
+            /// Returns how the level is drawn, or `None` for a setting, which is drawn with the run's other
+            /// settings.
             pub(crate) fn chance(self) -> Option<Chance> {
                 match self {
                     $(FaultClass::$rate => Some(Chance { percent: $rate_percent, most: $rate_most }),)*
@@ -248,7 +250,7 @@ macro_rules! define {
                 $($(Fault::$rate_counter,)*)* $($(Fault::$action_counter,)*)* $($(Fault::$setting_counter,)*)*
             ];
 
-            /// The name in a summary.
+            /// Returns the counter's name in a summary.
             pub fn name(self) -> &'static str {
                 match self {
                     $($(Fault::$rate_counter => $rate_counted,)*)*

@@ -1,16 +1,17 @@
 //! The world of files: members of the object store, with their disks, under faults.
 //!
-//! What runs is the production code: [`Files`](quorate_files::Files) with all its background tasks, the state machine of
-//! buckets, the directory, placement, and the store of blocks on a disk that tears writes. Consensus is checked by the other
-//! worlds and is a model here. `Files` is written as futures, so this world has an executor in place of the others' queue of
-//! events; it is not drawn as a diagram, and failed runs are not shrunk.
+//! This world runs the production code: [`Files`](quorate_files::Files) with all its background tasks, the
+//! state machine of buckets, the directory, placement, and the store of blocks on a disk that tears writes.
+//! Consensus is checked by the other worlds and is a model here. `Files` is written as futures, so this world
+//! has an executor in place of the others' queue of events; it is not drawn as a diagram, and failed runs are
+//! not shrunk.
 //!
 //! Each module may only use the ones below it in this table:
 //!
 //! | module | subject |
 //! |---|---|
 //! | `recovery` | the course of a run, and what must hold once the faults have ended |
-//! | `nemesis`, `status` | faults; what members say of themselves |
+//! | `nemesis`, `status` | faults; the status that members report |
 //! | `removal`, `refounding` | removals without a drain; a new cluster beside old blocks |
 //! | `operator`, `clients`, `disks` | changes of the cluster, load, faults of disks |
 //! | `host`, `folder` | a member's process, its calls to others, and its folder of blocks |
@@ -23,10 +24,10 @@
 //! |---|---|
 //! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
 //! | CopiesKept | while a record names a blob, only a flipped bit or a lost disk takes a block below that |
-//! | RemovalSafe | nor does the removal of a member that answers |
+//! | RemovalSafe | the removal of a member that answers does not take a block below that majority |
 //! | ForeignKept | a cluster removes no block of another |
 //! | ExpiryDue | what expires is due at that moment: by true time, and by its bucket's rules, its tags and its rank |
-//! | StatusTrue | members that say that they miss nothing have their blocks |
+//! | StatusTrue | members that report no missing blocks have all their blocks |
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
 //! | MoveComplete | when a move settles, the new replicas have what was committed before they joined |
 //! | ReadWhole | a download gives the bytes of one version, or a prefix of them and an error |
@@ -74,7 +75,7 @@ pub use plant::Plant;
 pub use settings::{Fault, Options};
 use world::Sim;
 
-/// Polls of tasks in one run, at most.
+/// The maximum number of task polls in one run.
 const MAX_EVENTS: u64 = 2_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,14 +83,14 @@ pub struct Report {
     pub options: Options,
     /// A digest of every poll, with its time.
     pub trace_hash: u64,
-    /// Until the end of the run, or its violation.
+    /// The virtual time until the end of the run, or until its violation.
     pub virtual_us: u64,
-    /// How often what happened, by name.
+    /// How often each kind of event happened, by name.
     pub counts: BTreeMap<&'static str, u64>,
     pub violation: Option<Violation>,
 }
 
-/// Begins with the command that repeats the run.
+/// The output begins with the command that repeats the run.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\nseed {}: ", self.options.command(), self.options.seed)?;

@@ -1,7 +1,7 @@
 //! Names messages, requests and replies for traces.
 //!
-//! Worlds carry bytes and do not depend on the protocol; only here are the bytes decoded for people. The names are
-//! those of the papers and of etcd's API. Nothing here is called unless the run is recorded.
+//! Worlds carry bytes and do not depend on the protocol; only here are the bytes decoded for display. The
+//! names are those of the papers and of etcd's API. Nothing here is called unless the run is recorded.
 
 mod chord;
 mod commit;
@@ -22,7 +22,7 @@ use crate::protocol::Protocol;
 use crate::story::label::{Label, Value};
 use crate::story::trace::Reader;
 
-/// The function that names the messages of a protocol.
+/// Returns the function that names the messages of a protocol.
 pub fn reader(protocol: Protocol) -> Reader {
     match protocol {
         Protocol::Raft => |bytes| of_packet(raft::read, bytes),
@@ -69,7 +69,8 @@ fn of_notice(body: Bytes) -> Option<Label> {
     Some(in_group(group, label))
 }
 
-/// A message that members exchange for clients, the same in every protocol. `stamp`: its term, ballot or epoch.
+/// Labels a message that members exchange for clients, which is the same in every protocol. `stamp` is its
+/// term, ballot or epoch.
 fn of_client(message: &ClientMessage, stamp: (&'static str, Value)) -> Label {
     match message {
         ClientMessage::Forward { id, proposals } => {
@@ -94,7 +95,7 @@ fn of_client(message: &ClientMessage, stamp: (&'static str, Value)) -> Label {
     }
 }
 
-/// A chunk of an image without a message behind it.
+/// Labels a chunk of a snapshot that no message follows.
 fn of_chunk(chunk: &SnapshotChunk) -> Label {
     let (from, bytes) = (chunk.offset, chunk.bytes.len() as u64);
     let fields = vec![("offset", from.into()), ("bytes", bytes.into()), ("last", chunk.last.into())];

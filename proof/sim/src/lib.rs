@@ -1,13 +1,14 @@
-//! Deterministic simulation of clusters: real replicas over a simulated network, simulated disks and simulated clocks.
+//! Deterministic simulation of clusters: real replicas over a simulated network, simulated disks and
+//! simulated clocks.
 //!
-//! What runs is the production code: the consensus core, the replica around it, the log with every byte of its
-//! segments, the frames between peers, the state machine, leases and watches. What is simulated is everything that can
-//! fail: messages are lost, delayed, duplicated and reordered, links fail in one or both directions, processes crash,
-//! lose or tear unsynced writes, pause, and have clocks of different rates.
+//! The simulator runs the production code: the consensus core, the replica around it, the log with every byte
+//! of its segments, the frames between peers, the state machine, leases and watches. It simulates everything
+//! that can fail: messages are lost, delayed, duplicated and reordered, links fail in one or both directions,
+//! processes crash, lose or tear unsynced writes, pause, and have clocks of different rates.
 //!
-//! A run is determined by its seed, down to the last byte; [`Report::trace_hash`] is a digest of everything that
-//! happened. So a failure is reported by its seed and repeated by one command. FoundationDB and TigerBeetle are tested
-//! in the same way.
+//! A run is determined by its seed, down to the last byte; [`Report::trace_hash`] is a digest of everything
+//! that happened. So a failure is reported by its seed and repeated by one command. FoundationDB and
+//! TigerBeetle are tested in the same way.
 //!
 //! Each module may only use the ones below it in this table:
 //!
@@ -19,7 +20,7 @@
 //! | `load` | clients and watchers |
 //! | `label` | names of messages, by protocol |
 //! | `node`, `chord` | replicas with their process, log and disk; nodes of Chord and their world |
-//! | `base` | what every world is built on: event loop, environment, network, nemesis |
+//! | `base` | the foundation of every world: event loop, environment, network, nemesis |
 //! | `story` | trace hash, transcripts, trace files, diagrams |
 //! | `verdict` | properties, statistics, failures |
 //! | `settings` | what a seed draws, and what flags change |
@@ -30,7 +31,8 @@
 //!
 //! 1. Equal options give equal runs: the same events, the same trace hash, the same verdict, in every build.
 //! 2. Nothing happens except through an event of the one queue.
-//! 3. A run uses no thread, clock or random source of the operating system; [`explore`] runs whole worlds in parallel.
+//! 3. A run uses no thread, clock or random source of the operating system; [`explore`] runs whole worlds in
+//!    parallel.
 #![forbid(unsafe_code)]
 
 mod base;

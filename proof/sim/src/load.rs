@@ -1,6 +1,6 @@
 //! The load of a run: clients, watchers, and what they record for the final checks.
 //!
-//! | who | file |
+//! | subject | file |
 //! |---|---|
 //! | clients of keyspaces, and their transactions across keyspaces | `clients`, `across` |
 //! | clients that watch the store | `watchers` |
@@ -25,14 +25,15 @@ pub trait Load {
 
     fn requests_in_flight(&self) -> usize;
 
-    /// Starts a probe for every one of these members, or for every site: a client that retries until it has been served
-    /// there.
+    /// Starts a probe for every one of these members, or for every site: a client that retries until it has
+    /// been served there.
     fn probe(&mut self, members: &[usize], env: &mut Env);
 
-    /// The members or sites whose probe has not been served yet.
+    /// Returns the members or sites whose probe has not been served yet.
     fn unserved(&self) -> Vec<usize>;
 
-    /// Asks all watchers that have not received the whole history for their progress, and returns their number.
+    /// Asks all watchers that have not received the whole history for their progress, and returns their
+    /// number.
     fn lagging_watchers(&mut self, _env: &mut Env) -> usize {
         0
     }

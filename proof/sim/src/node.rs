@@ -1,14 +1,14 @@
 //! A node with replicas that can crash: what survives a crash, and when the node runs.
 //!
-//! A [`Durable`] survives: the disk of the log, as far as it was synced, and the last checkpoint of the state.
-//! Everything else belongs to the [`Host`] and is lost with it. Each start begins a new *life*; an event for an earlier
-//! life is dropped.
+//! A [`Durable`] survives: the disk of the log, as far as it was synced, and the last checkpoint of the
+//! state. Everything else belongs to the [`Host`] and is lost with it. Each start begins a new *incarnation*
+//! (`life` in the code); an event for an earlier incarnation is dropped.
 //!
-//! A process whose disk fails ends itself and is restarted after a while. A node whose log cannot be recovered, or
-//! whose disk is gone, is *lost*: it does not start again, and the operator replaces it.
+//! A process whose disk fails ends itself and is restarted after a while. A node whose log cannot be
+//! recovered, or whose disk is gone, is *lost*: it does not start again, and the operator replaces it.
 //!
-//! The clock of a node ticks at a rate of its own. After a pause the node either processes the ticks it missed before
-//! anything else happens, or has lost them, as the settings of the run say.
+//! The clock of a node ticks at a rate of its own. After a pause the node either processes the ticks it
+//! missed before anything else happens, or has lost them, as the settings of the run say.
 //!
 //! | subject | file |
 //! |---|---|
@@ -17,7 +17,7 @@
 //! | its state machine with the clients: of a keyspace, or of a site of atomic commit | `service`; `keyspace`, `watches`; `ledger` |
 //! | several keyspaces: starting and removing replicas, transactions across them | `directory`, `transactions` |
 //! | the log: its recovery, the faults of its disk, damage to copies | `durable`, `journal`, `disk_faults`, `log_fuzz` |
-//! | images for other nodes | `images` |
+//! | snapshots for other nodes | `images` |
 
 mod config;
 pub mod directory;
@@ -73,7 +73,7 @@ pub struct Node<C: Consensus> {
 }
 
 impl<C: Consensus> Node<C> {
-    /// A new node of a group, with an empty log and this state.
+    /// Creates a node of a group, with an empty log and this state.
     pub fn new(place: usize, group: usize, checkpoint: MemoryStorage, env: &mut Env) -> Self {
         env.checks.add_node(group);
         let permille = if env.swarm.skew { env.swarm.draw_rate(&mut env.random.host) } else { 1000 };
@@ -97,7 +97,7 @@ impl<C: Consensus> Node<C> {
         node_id(self.place)
     }
 
-    /// The process, if the node is up.
+    /// Returns the process, if the node is up.
     pub fn host(&self) -> Option<&Host<C>> {
         self.up.as_deref()
     }
@@ -202,7 +202,7 @@ impl<C: Consensus> Node<C> {
         }
     }
 
-    /// The node will never start again.
+    /// Marks the node as lost: it will never start again.
     pub fn lose(&mut self, why: &str, env: &mut Env) {
         log!(env, "node {} is lost: {why}", self.id());
         self.lost = true;
@@ -245,8 +245,8 @@ impl<C: Consensus> Node<C> {
         }
     }
 
-    /// Flips a bit on the disk where the log can detect it, on request in recent entries. Returns false if there is
-    /// nothing to flip.
+    /// Flips a bit on the disk where the log can detect it; with `recent`, in recent entries. Returns false
+    /// if there is nothing to flip.
     pub fn flip_bit(&mut self, recent: bool, random: &mut Random, env: &mut Env) -> bool {
         let durable = match (&self.up, &self.down) {
             (Some(host), _) => &host.process.durable,

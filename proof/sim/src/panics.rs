@@ -29,7 +29,7 @@ pub fn keeping<T>(run: impl FnOnce() -> T) -> T {
     result
 }
 
-/// The message of this thread's last panic.
+/// Returns the message of this thread's last panic.
 pub fn last() -> String {
     LAST.take().unwrap_or_else(|| "a panic".into())
 }

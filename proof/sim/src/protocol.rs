@@ -7,7 +7,7 @@ pub enum Protocol {
     /// Consensus: Ongaro and Ousterhout 2014.
     #[default]
     Raft,
-    /// Consensus: Lamport 2001, one instance a slot.
+    /// Consensus: Lamport 2001, one instance per slot.
     Paxos,
     /// Consensus: Junqueira, Reed and Serafini 2011.
     Zab,
@@ -87,13 +87,13 @@ impl Sites {
         Sites::ALL.into_iter().find(|sites| sites.name() == name)
     }
 
-    /// Half of the worlds have processes as sites.
+    /// Draws the kind of sites. Half of the worlds have processes as sites.
     pub fn draw(random: &mut Random) -> Self {
         let group = random.between(1, 4) as usize;
         if random.percent(50) { Sites::Processes } else { Sites::ALL[group] }
     }
 
-    /// The protocol between the replicas of a site. A process is a group with one member.
+    /// Returns the protocol between the replicas of a site. A process is a group with one member.
     pub fn consensus(self) -> Protocol {
         match self {
             Sites::Processes => Protocol::Raft,

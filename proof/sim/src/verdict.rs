@@ -1,4 +1,4 @@
-//! What is checked during a run and at its end, and the report.
+//! The checks during a run and at its end, and the report.
 //!
 //! | subject | file |
 //! |---|---|

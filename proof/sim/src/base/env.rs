@@ -1,7 +1,8 @@
-//! What all parts of a world share: virtual time, the event queue, randomness and the observers.
+//! The environment that all parts of a world share: virtual time, the event queue, randomness and the
+//! observers.
 //!
-//! There is one queue, ordered by time and, at equal times, by the order in which events were scheduled. Nothing
-//! happens except through an event of this queue, so a run repeats exactly.
+//! There is one queue, ordered by time and, at equal times, by the order in which events were scheduled.
+//! Nothing happens except through an event of this queue, so a run repeats exactly.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -76,15 +77,15 @@ pub struct Env {
     pub actions: Actions,
     /// Stops the run without a verdict after this many events.
     pub max_events: Option<u64>,
-    /// All nodes that there ever were.
+    /// The number of nodes that have ever existed in the run.
     pub node_count: usize,
     /// The nodes of each group that clients connect to.
     pub endpoints: Vec<Vec<usize>>,
     /// The keyspaces that clients know.
     pub directory: Arc<Directory>,
-    /// The lives of the nodes with replicas that are up.
+    /// The incarnations of the replica nodes that are up.
     pub lives: BTreeMap<usize, u64>,
-    /// Nodes with a damaged disk, and the life in which it was damaged.
+    /// Nodes with a damaged disk, each with the incarnation in which it was damaged.
     pub damaged: BTreeMap<usize, u64>,
     /// Nodes with a slow disk, and until when it is slow.
     pub slow_disks: BTreeMap<usize, u64>,
@@ -103,7 +104,7 @@ impl Env {
             watchers: random.fork(),
         };
         let (groups, size) = (swarm.groups, swarm.nodes / swarm.groups);
-        // Where clocks jump, leases may end early, and that is not checked.
+        // If clocks jump, leases may end early, so their expiry is not checked.
         let clock_us = (!swarm.faults.has_clock_jumps()).then_some(swarm.tick_us);
         let three_phases = options.protocol == Protocol::ThreePhase;
         let commit_checks =
@@ -138,12 +139,12 @@ impl Env {
         self.queue.push(Scheduled { at: self.now + delay_us, number: self.scheduled, event });
     }
 
-    /// Schedules an event for a node in its present life.
+    /// Schedules an event for one incarnation of a node.
     pub fn schedule_node(&mut self, delay_us: u64, node: usize, life: u64, event: NodeEvent) {
         self.schedule(delay_us, Event::Node { node, life: Some(life), event });
     }
 
-    /// The same, unless the next event is later than this. Then the time advances to it.
+    /// Like `next_event`, but if no event is due by `until`, advances the time to `until` and returns `None`.
     pub fn next_event_until(&mut self, until: u64) -> Option<Event> {
         if self.queue.peek().is_none_or(|next| next.at > until) {
             self.now = self.now.max(until);

@@ -26,7 +26,7 @@ impl Env {
         self.now / self.epoch_us()
     }
 
-    /// The first epoch that sites must remember.
+    /// Returns the first epoch that sites must remember.
     pub fn oldest_epoch(&self) -> u64 {
         self.epoch().saturating_sub(NAME_EPOCHS + 1)
     }

@@ -1,6 +1,7 @@
 //! Everything that can be in the event queue.
 //!
-//! These are plain data, so nodes, clients and the nemesis can send each other events without importing each other.
+//! These are plain data, so nodes, clients and the nemesis can send each other events without importing each
+//! other.
 
 use bytes::Bytes;
 use quorate_commit::{Age, Protocol, SiteId, Timestamp, TxnId, Work};
@@ -17,7 +18,7 @@ use super::network::{Link, PacketState};
 pub enum Event {
     Node {
         node: usize,
-        /// If given, the event is dropped unless the node is still in this life.
+        /// If given, the event is dropped unless the node is still in this incarnation.
         life: Option<u64>,
         event: NodeEvent,
     },
@@ -46,16 +47,16 @@ pub enum NodeEvent {
     Apply,
     /// A checkpoint is durable.
     Checkpointed(Box<MemoryStorage>),
-    /// Create a state image for a peer.
+    /// Create a snapshot for a peer.
     MakeImage {
         to: usize,
     },
-    /// Send the next chunk of an image.
+    /// Send the next chunk of a snapshot.
     SendChunk {
         to: usize,
         stream: u64,
     },
-    /// The transport has sent an image, or failed to.
+    /// The transport has sent a snapshot, or failed to.
     SnapshotSent {
         to: usize,
         ok: bool,
@@ -85,7 +86,7 @@ pub enum NodeEvent {
     Unwatch {
         stream: StreamId,
     },
-    /// An event for another group than the first.
+    /// An event for a group other than the first.
     InGroup {
         group: GroupId,
         /// If given, the event is dropped unless the node still has this replica of the group.
@@ -104,7 +105,7 @@ impl NodeEvent {
         Event::Node { node, life: None, event }
     }
 
-    /// The kind of the event and a digest of its content, for the trace hash.
+    /// Returns the kind of the event and a digest of its content, for the trace hash.
     pub fn digest(&self) -> (u8, u64) {
         match self {
             NodeEvent::InGroup { group, event, .. } => {
@@ -135,7 +136,7 @@ pub enum Request {
     Write(Command),
     Read(Range),
     KeepAlive(LeaseId),
-    /// A request of the user with few rights.
+    /// A request of the guest, a user with few permissions.
     AsGuest(Box<Request>),
     /// A transaction across keyspaces.
     Transact(Box<transactions::Begin>),
@@ -186,7 +187,7 @@ pub enum Reply {
     Ttl(Option<i64>),
     /// The outcome of a transaction over several sites.
     Outcome(quorate_commit::Outcome),
-    /// The same across keyspaces.
+    /// The outcome of a transaction across keyspaces.
     Transaction(TxnResult),
     /// The result of a snapshot read.
     Snapshot {
@@ -224,7 +225,7 @@ pub enum WatcherEvent {
 #[derive(Clone, Copy, Debug)]
 pub struct Connection {
     pub watcher: usize,
-    /// When the last message on it arrives.
+    /// The arrival time of the last message on this connection.
     pub arrives: u64,
 }
 

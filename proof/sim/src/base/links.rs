@@ -10,7 +10,7 @@ use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 
 impl<N: SimNode> Base<N> {
-    /// Replaces the present cuts by others, which are repaired after a while.
+    /// Replaces the current cuts with new ones, which are repaired after a while.
     pub fn cut(&mut self, what: &'static str, random: &mut Random, is_cut: impl Fn(usize, usize) -> bool) {
         self.env.repair_links();
         let mut links = Vec::new();
@@ -46,8 +46,8 @@ impl<N: SimNode> Base<N> {
         self.isolate(leader.unwrap_or(node), random);
     }
 
-    /// Cuts the link between the leader and a follower until that follower is about to campaign. Then the leader is
-    /// isolated, and a voter that has promised it not to vote for others restarts.
+    /// Cuts the link between the leader and a follower until that follower is about to campaign. Then the
+    /// leader is isolated, and a voter that has promised it not to vote for others restarts.
     pub(super) fn depose_leader(&mut self, _node: usize, random: &mut Random) {
         let Some(leader) = self.any_leader(random) else { return };
         let (candidate, voter) = (self.another_node(leader, random), self.another_node(leader, random));
@@ -63,7 +63,7 @@ impl<N: SimNode> Base<N> {
         self.env.schedule(wait, Event::Nemesis(FaultAction::Depose { leader, voter, random }));
     }
 
-    /// The second step of [`Self::depose_leader`].
+    /// Performs the second step of [`Self::depose_leader`].
     pub(super) fn depose(&mut self, leader: usize, voter: usize, mut random: Random) {
         self.isolate(leader, &mut random);
         self.nodes[voter].crash(false, 1_000, &mut self.env);

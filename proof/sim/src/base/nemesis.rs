@@ -1,11 +1,12 @@
 //! The nemesis: chooses faults and injects them.
 //!
-//! Its periodic actions happen at random times and are chosen by weight. Its triggered actions follow an event: it
-//! attacks new leaders soon after their election, and crashes nodes just after they have kept a promise to their disk,
-//! while they recover, or while they install an image. Consensus protocols are most vulnerable at these moments, which
-//! random times would rarely hit. Some periodic actions aim as well: the new voters of a membership change are separated
-//! from the old ones, a leader that transfers its leadership is isolated, and under lease reads a leader is deposed while
-//! a voter on whose promise its lease rests restarts.
+//! Its periodic actions happen at random times and are chosen by weight. Its triggered actions follow an
+//! event: it attacks new leaders soon after their election, and crashes nodes just after they have made a
+//! promise durable, while they recover, or while they install a snapshot. Consensus protocols are most
+//! vulnerable at these moments, which random times would rarely hit. Some periodic actions are targeted as
+//! well: the new voters of a membership change are separated from the old ones, a leader that transfers its
+//! leadership is isolated, and under lease reads a leader is deposed while a voter on whose promise its lease
+//! relies restarts.
 //!
 //! Each action has a source of randomness of its own, see [`crate::faults::actions`].
 
@@ -41,25 +42,27 @@ impl Env {
         }
     }
 
-    /// A node's vote or promise is durable, and the messages that waited for it are sent.
+    /// Reports that a node's vote or promise is durable, and the messages that waited for it are sent.
     pub fn promise_durable(&mut self, node: usize, life: u64) {
         let permille = 10 * self.swarm.faults.level(FaultClass::CrashAfterPromise);
         self.may_crash_soon(permille, 2_000, node, life);
     }
 
-    /// A node has sent a message that had waited for its disk.
+    /// Reports that a node has sent a message that had waited for its disk.
     pub fn sent_after_sync(&mut self, node: usize, life: u64) {
         self.may_crash_soon(self.swarm.faults.level(FaultClass::CrashAfterSync), 2_000, node, life);
     }
 
-    /// A node has asked for a read index for one of the first times in its life. The answer may reach its next life.
+    /// Reports one of the first requests for a read index in a node's incarnation. The answer may reach the
+    /// next incarnation.
     pub fn early_read(&mut self, node: usize, life: u64) {
         let within_us = self.swarm.timing.network_us.1;
         let permille = 10 * self.swarm.faults.level(FaultClass::CrashAfterReadIndex);
         self.may_crash_soon(permille, within_us, node, life);
     }
 
-    /// A node installs an image: the checkpoint is durable, the reset of the log is not yet.
+    /// Reports that a node is installing a snapshot: the checkpoint is durable, but the reset of the log is
+    /// not yet.
     pub fn image_installed(&mut self, node: usize, life: u64) {
         self.may_crash_soon(10 * self.swarm.faults.level(FaultClass::CrashInInstall), 100, node, life);
     }
@@ -148,7 +151,7 @@ impl<N: SimNode> Base<N> {
         Some((class, node, random))
     }
 
-    /// One of the nodes that believe that they are the leader.
+    /// Picks one of the nodes that believe that they are the leader.
     pub fn any_leader(&self, random: &mut Random) -> Option<usize> {
         let leaders: Vec<usize> = (0..self.nodes.len()).filter(|&node| self.is_leader(node)).collect();
         let drawn = random.below(leaders.len().max(1) as u64) as usize;

@@ -1,9 +1,9 @@
 //! The links between nodes, which lose, delay, duplicate, corrupt and reorder packets.
 //!
-//! A packet is what one send puts on the wire: the frame of a message, or a chunk of an image and what follows it. Each
-//! direction of a link can be cut; this is checked when a packet is sent and when it arrives. If links keep their
-//! order, a packet is never overtaken by a later one on the same link, as with TCP. Chunks of an image have a
-//! connection of their own, which always keeps the order and never duplicates.
+//! A packet holds the bytes of one send: the frame of a message, or a chunk of a snapshot and what follows
+//! it. Each direction of a link can be cut; this is checked when a packet is sent and when it arrives. If
+//! links keep their order, a packet is never overtaken by a later one on the same link, as with TCP. Chunks
+//! of a snapshot have a connection of their own, which always keeps the order and never duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,11 +22,11 @@ pub struct Network {
     cut: BTreeSet<Link>,
     /// Flapping links that are down at the moment.
     flapping: BTreeSet<Link>,
-    /// Until when a link is slow, and by how many microseconds.
+    /// For each slow link, the time until which it is slow, and its extra delay in microseconds.
     slow: BTreeMap<Link, (u64, u64)>,
-    /// The last arrival on each link.
+    /// The time of the last arrival on each link.
     messages: BTreeMap<Link, u64>,
-    /// The same for the connections that carry images.
+    /// The time of the last arrival on each connection that carries snapshots.
     images: BTreeMap<Link, u64>,
     /// Counts the cuts, so that a repair ends only the one it was scheduled for.
     pub cuts: u64,
@@ -101,7 +101,7 @@ impl Env {
         self.trace.record_send(self.now, from, to, &bytes, Delivery::Arrives(arrives));
     }
 
-    /// Sends a chunk of an image. Returns false if it is lost.
+    /// Sends a chunk of a snapshot. Returns false if it is lost.
     pub fn transmit_chunk(&mut self, from: usize, to: usize, bytes: Bytes) -> bool {
         if self.is_lost(from, to, &bytes, self.swarm.faults.level(FaultClass::Loss) / 10) {
             return false;
@@ -117,8 +117,8 @@ impl Env {
         true
     }
 
-    /// A process has restarted: the connections to its former life are broken, and some peers notice when they use
-    /// them.
+    /// Breaks the connections to the previous incarnation of a restarted process. Some peers notice when they
+    /// use them.
     pub fn reset_links(&mut self, of: usize) {
         for node in (0..self.node_count).filter(|&node| node != of) {
             self.may_notice_reset(node, of);

@@ -1,7 +1,8 @@
 //! The releases that nodes run while a cluster is upgraded.
 //!
-//! With the fault class `mixed`, a node may start with another release than before: this one, or the oldest that it works with. A leader
-//! raises the cluster's level, step by step, once every node runs this release. From then on nobody goes back.
+//! With the fault class `mixed`, a node may restart with a different release: this one, or the oldest that is
+//! compatible with it. A leader raises the cluster's level, step by step, once every node runs this release.
+//! From then on no node is downgraded.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +13,12 @@ use crate::faults::Fault;
 const OLD: Levels = Levels::UNSAID;
 const NEW: Levels = Levels::OWN;
 
-/// What each node can do that has started and is not lost.
+/// The levels that each node supports, for the nodes that have started and are not lost.
 #[derive(Debug)]
 pub struct Releases {
     random: Random,
     levels: BTreeMap<usize, Levels>,
-    /// A leader has proposed to raise the level.
+    /// True once a leader has proposed to raise the level.
     is_raising: bool,
 }
 
@@ -26,7 +27,7 @@ impl Releases {
         Releases { random, levels: BTreeMap::new(), is_raising: false }
     }
 
-    /// Chooses the release with which a node starts. Returns what that changes.
+    /// Chooses the release with which a node starts. Returns the upgrade or downgrade, if this is one.
     pub fn start(&mut self, place: usize) -> Option<Fault> {
         let chosen = if self.is_raising || self.random.percent(60) { NEW } else { OLD };
         match self.levels.insert(place, chosen) {
@@ -36,17 +37,18 @@ impl Releases {
         }
     }
 
-    /// The node will never start again.
+    /// Forgets a node that will never start again.
     pub fn forget(&mut self, place: usize) {
         self.levels.remove(&place);
     }
 
-    /// The highest level that a node can do.
+    /// Returns the highest level that a node supports.
     pub fn max_level(&self, place: usize) -> u32 {
         self.levels.get(&place).map_or(NEW.max, |levels| levels.max)
     }
 
-    /// The level to which a leader raises the cluster now, if any. `is_asking` is false in a planted bug.
+    /// Returns the level to which a leader raises the cluster now, if any. A planted bug clears `is_asking`,
+    /// so that the nodes' levels are ignored.
     pub fn raise(&mut self, level: u32, is_asking: bool) -> Option<u32> {
         let next = match is_asking {
             true => level::next(level, self.levels.values().copied().chain([NEW]).map(Some)),

@@ -1,25 +1,26 @@
-//! Where clients find keyspaces: by the directory, as the operator has last read it.
+//! Routes clients to keyspaces, by the directory as the operator last read it.
 
 use quorate_group::{FIRST_GROUP, GroupId};
 
 use super::env::Env;
 
-/// The keyspace that the operator deletes and creates again. It takes no part in transactions across keyspaces.
+/// The keyspace that the operator deletes and creates again. It takes no part in transactions across
+/// keyspaces.
 pub const SCRATCH: &str = "k2";
 
 impl Env {
-    /// The default keyspace, and all others.
+    /// Returns all keyspaces, including the default one.
     pub fn keyspaces(&self) -> Vec<GroupId> {
         [FIRST_GROUP].into_iter().chain(self.directory.iter().map(|(_, listed)| listed.id)).collect()
     }
 
-    /// Those that are never deleted.
+    /// Returns the keyspaces that are never deleted.
     pub fn lasting_keyspaces(&self) -> Vec<GroupId> {
         let scratch = self.directory.get(SCRATCH).map(|listed| listed.id);
         self.keyspaces().into_iter().filter(|group| Some(*group) != scratch).collect()
     }
 
-    /// The nodes that serve a keyspace; all, if the directory names none.
+    /// Returns the nodes that serve a keyspace, or all nodes if the directory names none.
     pub fn serving(&self, group: GroupId) -> Vec<usize> {
         let listed = self.directory.iter().filter(|(_, listed)| listed.id == group);
         let nodes: Vec<usize> =

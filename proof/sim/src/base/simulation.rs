@@ -1,5 +1,5 @@
-//! The event loop: takes one event after the other until the world has recovered from its faults or a property is
-//! violated.
+//! The event loop: takes one event after the other until the world has recovered from its faults or a
+//! property is violated.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -21,7 +21,7 @@ pub trait World {
     /// Returns true once everything that must recover has recovered.
     fn has_recovered(&self) -> bool;
 
-    /// Checks what can only be checked at the end of a run.
+    /// Checks the properties that can only be checked at the end of a run.
     fn check_history(&mut self) {}
 
     /// Completes the statistics of the run.
@@ -30,7 +30,7 @@ pub trait World {
 
 /// Runs a world to its end.
 pub fn simulate<W: World>(mut world: W, options: &Options, mut sink: Option<Sink<'_>>) -> Report {
-    // A failed assertion is a finding like any other.
+    // A failed assertion is reported like any other violation.
     let ended = catch_unwind(AssertUnwindSafe(|| run(&mut world, &mut sink)));
     if ended.is_err() {
         world.base().env.checks.fail("NoPanic", panics::last());

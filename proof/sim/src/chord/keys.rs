@@ -1,9 +1,9 @@
 //! The keys of a node and their transfer to other nodes.
 //!
-//! A node offers keys to another one and keeps them until they are acknowledged. It repeats an offer without
-//! acknowledgement and gives it up after a while: the sweep of the node finds keys outside of its range and offers them
-//! to the node that is responsible by then. A key that comes back while it is offered is removed from the offer,
-//! otherwise a late acknowledgement would lose it.
+//! A node offers keys to another one and keeps them until they are acknowledged. It repeats an unacknowledged
+//! offer and abandons it after a while: the sweep of the node finds keys outside of its range and offers them
+//! to the node that is responsible by then. A key that comes back while it is offered is removed from the
+//! offer, otherwise a late acknowledgement would lose it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ impl Keys {
         self.offers.values().any(|offer| offer.to == to && offer.keys.contains(&key))
     }
 
-    /// The messages that are due.
+    /// Returns the messages that are due.
     pub fn due(&mut self, now: u64) -> Vec<(NodeId, HostMessage)> {
         let mut due = Vec::new();
         for (number, offer) in self.offers.iter_mut().filter(|(_, offer)| offer.next_attempt <= now) {
@@ -90,7 +90,7 @@ impl Keys {
         }
     }
 
-    /// For a planted bug: deletes all offered keys without an acknowledgement.
+    /// Deletes all offered keys without waiting for an acknowledgement. Only a planted bug does this.
     pub fn delete_offered(&mut self) {
         for offer in self.offers.values().filter(|offer| offer.attempts > 0) {
             for key in &offer.keys {

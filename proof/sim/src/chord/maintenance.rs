@@ -1,4 +1,5 @@
-//! The periodic work of a host: joining, sweeping its keys, checking that it can be found, lookups, and leaving.
+//! The periodic work of a host: joining, sweeping its keys, checking that it can be found, lookups, and
+//! leaving.
 
 use quorate_chord::{Chord, Event as Input, Id, Manner, Peer, Phase, Rules};
 
@@ -77,7 +78,7 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// The well-known node has found the owner of an identifier.
+    /// Handles the well-known node's answer about the owner of an identifier.
     pub(super) fn found(&mut self, id: Id, owner: Peer, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         if id != process.view.own.id || process.view.phase != Phase::Member {

@@ -35,7 +35,7 @@ const MAX_REPLIES: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub struct LookupResult {
     pub key: Id,
-    /// `None` if the lookup failed.
+    /// The key's owner, or `None` if the lookup failed.
     pub owner: Option<Peer>,
 }
 
@@ -47,7 +47,7 @@ pub struct Process<R: Rules> {
     /// Pending lookups of the load and of sweeps.
     pub lookups: BTreeMap<LookupId, Id>,
     pub results: Vec<LookupResult>,
-    /// Pending lookups for other nodes: who asked, and for which identifier.
+    /// Pending lookups for other nodes: the node that asked, and the identifier.
     finds: BTreeMap<LookupId, (NodeId, Id)>,
     last_lookup: u64,
     pub(super) ticks: u64,
@@ -66,7 +66,7 @@ pub struct Member<R: Rules> {
     stall: Stall,
     tick_us: u64,
     pub(super) up: Option<Box<Process<R>>>,
-    /// The last replies: to which node, for which request.
+    /// The most recent replies, each with its receiver and the token of its request.
     replies: Vec<(NodeId, Token, Message)>,
     /// The messages with which the node left the ring.
     pub(super) farewells: Vec<(NodeId, Message)>,
@@ -148,7 +148,7 @@ impl<R: Rules + Clone> Member<R> {
         std::mem::take(&mut self.changed)
     }
 
-    /// The replies to a request, in the order in which they were sent.
+    /// Returns the replies to a request, in the order in which they were sent.
     pub fn replies(&self, to: NodeId, token: Token) -> impl Iterator<Item = &Message> {
         let matches = move |reply: &&(NodeId, Token, Message)| (reply.0, reply.1) == (to, token);
         self.replies.iter().filter(matches).map(|(_, _, message)| message)
@@ -277,7 +277,7 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// A lookup is done: one of the load, of a sweep, or for another node.
+    /// Handles a finished lookup: one of the load, of a sweep, or for another node.
     fn lookup_done(&mut self, lookup: LookupId, owner: Option<Peer>, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         if let Some((asker, id)) = process.finds.remove(&lookup) {

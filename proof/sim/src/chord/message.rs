@@ -1,4 +1,4 @@
-//! Messages between hosts: those of Chord, and their own.
+//! Messages between hosts: Chord's messages and the hosts' own.
 
 use quorate_chord::{Id, Message, Peer};
 use quorate_protocol::layout;

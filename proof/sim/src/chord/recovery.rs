@@ -1,5 +1,5 @@
-//! The recovery phase. Within a bounded time all nodes must be members with ideal pointers, every key must be at the
-//! responsible node and nowhere else, and lookups from all nodes must find the right owner.
+//! The recovery phase. Within a bounded time all nodes must be members with ideal pointers, every key must be
+//! at the responsible node and nowhere else, and lookups from all nodes must find the right owner.
 
 use quorate_checker::chord_ring;
 use quorate_chord::{Id, Manner, Peer, Phase, Rules};
@@ -16,7 +16,7 @@ use crate::story::trace::record;
 /// Ticks between two checks.
 const CHECK_TICKS: u64 = 4;
 
-/// What the ring has not reached yet. The numbers are part of the trace hash.
+/// The next goal of the recovery. The numbers are part of the trace hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// An ideal ring.
@@ -47,8 +47,9 @@ impl<R: Rules + Clone> ChordWorld<R> {
         env.repair_links();
         env.network.stabilize();
         nodes.iter_mut().for_each(|node| node.end_faults(env));
-        // Each node may be new, one after the other. Every new node causes wrong predecessors and a wrong list of
-        // successors, each of which is corrected in a round of stabilization or within the timeout for dead nodes.
+        // Each node may be new, one after the other. Every new node causes wrong predecessors and a wrong
+        // list of successors, each of which is corrected in a round of stabilization or within the timeout
+        // for dead nodes.
         let rounds = 60 * env.swarm.nodes as u64;
         let bound_ticks = 4_000 + rounds * 8 + 20 * u64::from(timeout_ticks * attempts);
         let deadline = env.now + bound_ticks * env.swarm.tick_us;
@@ -103,7 +104,7 @@ impl<R: Rules + Clone> ChordWorld<R> {
             && chord_ring::ideal(&nodes, self.base.env.swarm.ring.successors)
     }
 
-    /// The member that is responsible for a key.
+    /// Returns the member that is responsible for a key.
     fn owner(&self, key: Id) -> Option<Peer> {
         let members = self.base.nodes.iter().filter_map(|node| {
             let view = &node.process()?.view;
@@ -151,7 +152,7 @@ impl<R: Rules + Clone> ChordWorld<R> {
         processes.into_iter().any(|process| !process.lookups.is_empty())
     }
 
-    /// Checks the results of the lookups. Returns true if there are all of them.
+    /// Checks the results of the lookups. Returns true once all of them have arrived.
     fn check_lookups(&mut self) -> bool {
         for at in 0..self.base.nodes.len() {
             let Some(process) = self.base.nodes[at].process() else { continue };

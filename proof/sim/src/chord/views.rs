@@ -1,10 +1,10 @@
 //! The nodes as Zave's invariant sees them.
 //!
-//! A node changes its pointers when it receives a reply, and no other node sees them before. So the change counts from
-//! the moment at which the reply was sent: while a reply or the farewell of a node that leaves is in flight, the
-//! receiver is checked in the state that it will have afterwards. A request that was duplicated has two replies, and it
-//! is not known yet which of them arrives first. The invariant must hold for one of them, and a node may only go if
-//! this is safe for all of them.
+//! A node changes its pointers when it receives a reply, and no other node sees them before. So the change
+//! counts from the moment at which the reply was sent: while a reply or the farewell message of a leaving
+//! node is in flight, the receiver is checked in the state that it will have afterwards. A request that was
+//! duplicated has two replies, and it is not known yet which of them arrives first. The invariant must hold
+//! for one of them, and a node may only fail or leave if this is safe for all of them.
 
 use quorate_checker::Violation;
 use quorate_checker::chord_ring::{self, Node};
@@ -14,7 +14,7 @@ use quorate_protocol::NodeId;
 use super::member::{Member, place_of};
 use super::node_id;
 
-/// A node as the invariant sees it.
+/// Converts a node's view for the invariant check.
 pub fn node(view: &View) -> Node {
     Node {
         id: view.own.id.0,
@@ -25,7 +25,7 @@ pub fn node(view: &View) -> Node {
     }
 }
 
-/// Which reply in flight counts.
+/// Which of the replies in flight is assumed to arrive.
 #[derive(Clone, Copy)]
 enum InFlight {
     First,
@@ -33,7 +33,7 @@ enum InFlight {
     None,
 }
 
-/// What may or may not arrive: a reply, and the farewells of nodes that have left.
+/// The cases to check: which reply arrives, and whether the farewell messages of departed nodes do.
 const CASES: [(InFlight, bool); 6] = [
     (InFlight::First, true),
     (InFlight::Last, true),
@@ -43,7 +43,8 @@ const CASES: [(InFlight, bool); 6] = [
     (InFlight::None, false),
 ];
 
-/// All nodes in one case, if these farewells are sent in addition.
+/// Returns the states of all running nodes in one case, assuming that the `additional` farewells are sent
+/// too.
 fn views<R: Rules + Clone>(
     nodes: &[Member<R>],
     (reply, farewells): (InFlight, bool),
@@ -89,8 +90,8 @@ pub fn check<R: Rules + Clone>(nodes: &[Member<R>], principals: usize) -> Result
     })
 }
 
-/// Returns true if the assumptions of the theorem allow a node to fail; or, with `leaves`, to leave, whether its
-/// farewells arrive or not.
+/// Returns true if the assumptions of the theorem allow a node to fail; or, with `leaves`, to leave, whether
+/// its farewells arrive or not.
 pub fn may_go<R: Rules + Clone>(nodes: &[Member<R>], gone: usize, leaves: bool, principals: usize) -> bool {
     let Some(process) = nodes[gone].process() else { return false };
     let mut effects = Vec::new();

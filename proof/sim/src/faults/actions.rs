@@ -1,13 +1,13 @@
 //! The actions of the nemesis, numbered, so that a run can be repeated without some of them.
 //!
-//! Periodic actions, `a1`, `a2` and so on, happen at random times. Triggered actions, `s1`, `s2` and so on, follow an
-//! event at a node: it was elected, or kept a promise.
+//! Periodic actions, `a1`, `a2` and so on, happen at random times. Triggered actions, `s1`, `s2` and so on,
+//! follow an event at a node: it was elected, or made a promise durable.
 //!
 //! # Invariant
 //!
-//! The time of a periodic action, and everything that an action chooses, comes from a source of randomness of its own,
-//! which depends only on the seed and on the number of the action. So leaving out an action changes no other, except
-//! through what the nodes do differently because of it.
+//! The time of a periodic action, and everything that an action chooses, comes from a source of randomness of
+//! its own, which depends only on the seed and on the number of the action. So leaving out an action changes
+//! no other, except through what the nodes do differently because of it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -71,7 +71,7 @@ impl Actions {
         self.enabled.as_ref().is_none_or(|enabled| enabled.contains(&id))
     }
 
-    /// The source of randomness for what an action chooses.
+    /// Returns the source of randomness for an action's choices.
     pub fn random(&self, id: ActionId) -> Random {
         let stream = match id {
             ActionId::Periodic(number) => number << 2,
@@ -80,7 +80,7 @@ impl Actions {
         Random::new(self.base ^ Random::new(stream).next_u64())
     }
 
-    /// The source of randomness for the time until the next periodic action.
+    /// Returns the source of randomness for the time until the next periodic action.
     pub fn delay_random(&self) -> Random {
         Random::new(self.base ^ Random::new(self.periodic << 2 | 2).next_u64())
     }

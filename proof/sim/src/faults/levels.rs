@@ -38,13 +38,13 @@ const UNBOUNDED_CLOCKS: [FaultClass; 3] = [FaultClass::Rate, FaultClass::Jump, F
 
 #[derive(Clone, Debug)]
 pub struct Faults {
-    /// By class; see [`FaultClass`].
+    /// The level of each [`FaultClass`].
     levels: [u64; FaultClass::ALL.len()],
     /// The mean time between two actions of the nemesis; 0 for no actions.
     pub every_us: u64,
-    /// How soon after an election a new leader is attacked, at most.
+    /// The longest delay between an election and the attack on the new leader.
     pub strike_within_us: u64,
-    /// How long a crashed node stays down, at most. The least is a millisecond.
+    /// The longest time that a crashed node stays down. The shortest is a millisecond.
     pub down_us: u64,
 }
 
@@ -60,13 +60,15 @@ fn draw(class: FaultClass, random: &mut Random) -> u64 {
 }
 
 impl Faults {
-    /// Draws the faults of a run. With `leases`, reads rely on clocks, so these keep to their bound.
+    /// Draws the faults of a run. With `leases`, reads rely on clocks, so the clocks stay within their drift
+    /// bound.
     ///
-    /// `timeout_us` is the election timeout, `message_us` the time that a message takes at most.
+    /// `timeout_us` is the election timeout, `message_us` the maximum latency of a message.
     pub fn draw(random: &mut Random, timeout_us: u64, message_us: u64, leases: bool) -> Self {
         // Leader after leader fails almost as soon as it is elected: logs diverge.
         let storm = random.percent(35);
-        // Voters crash as soon as they have voted, and restart while the election for the same term is still going on.
+        // Voters crash as soon as they have voted, and restart while the election for the same term is still
+        // going on.
         let amnesia = random.percent(20);
         let mut faults = Faults::default();
         for class in [FaultClass::Loss, FaultClass::Duplicates, FaultClass::Corrupt] {
@@ -117,7 +119,8 @@ impl Faults {
         }
     }
 
-    /// The level of a class: the weight of an action, the probability of a rate; 0 if the run does not have it.
+    /// Returns the level of a class: the weight of an action, the probability of a rate; 0 if the run does
+    /// not have it.
     pub fn level(&self, class: FaultClass) -> u64 {
         self.levels[class as usize]
     }

@@ -1,7 +1,7 @@
 //! Clients: each sends one request after the other to any member, on a few keys, and records what it is told.
 //!
-//! A request runs as a task of its member, as it does behind the S3 port, and ends with that member's process. A bucket that
-//! does not exist counts as an empty one in the history.
+//! A request runs as a task of its member, as it does behind the S3 port, and ends with that member's
+//! process. A bucket that does not exist counts as an empty one in the history.
 
 mod versions;
 
@@ -22,20 +22,20 @@ use crate::draw::one_of;
 pub const BUCKETS: [&str; 2] = ["red", "blue"];
 pub const KEYS: [&str; 5] = ["a/1", "a/2", "b/1", "b/2", "c"];
 
-/// No request takes longer, whatever fails.
+/// The upper bound on the duration of a request, whatever fails.
 const REQUEST_MS: u64 = 600_000;
 
-/// After this time, the others must have noticed that a member hangs.
+/// After this time, the other members must have noticed that a member hangs.
 const NOTICED_MS: u64 = 2_000;
 
-/// More than all messages and syncs of an upload take, and less than any timeout.
+/// The bound on an upload's duration: more than all its messages and syncs take, and less than any timeout.
 const PROMPT_MS: u64 = 450;
 
 /// Sends requests until the faults end.
 pub async fn run(sim: Sim) {
     while sim.with(|world| world.is_faulty) {
         let (bucket, member) = sim.with(|world| {
-            // Or all clients would soon wait for the same member.
+            // Avoid members that hang, or all clients would soon wait for the same member.
             let (now, mut members) = (sim.runtime.now(), world.up());
             members.retain(|id| !world.members[id].hang.contains(&now));
             (one_of(&mut world.random, &BUCKETS[..sim.settings.buckets]), world.pick(&members))
@@ -53,12 +53,12 @@ pub struct Request {
     member: u64,
     files: Files,
     bucket: &'static str,
-    /// Its number, which is also the stamp of its invocation.
+    /// The request's number, which is also the stamp of its invocation.
     id: u64,
 }
 
 impl Request {
-    /// Returns `None` if the member is down or crashes.
+    /// Runs a request on a member. Returns `None` if the member is down or crashes.
     pub async fn send<F: Future<Output = Result<(), Error>> + Send + 'static>(
         sim: &Sim,
         member: u64,
@@ -173,7 +173,7 @@ impl Request {
         })
     }
 
-    /// Sends the command of a request, and records what `changes` say that it does.
+    /// Sends the command of a request, and records `changes` as its effect.
     async fn execute(
         &self,
         bucket: &mut Bucket,
@@ -196,7 +196,7 @@ impl Request {
         result
     }
 
-    /// `content`: of the puts among them.
+    /// Applies `changes` to the bucket. `content` is the content of the puts among them.
     async fn change(
         &self,
         bucket: &mut Bucket,
@@ -222,7 +222,7 @@ impl Request {
         self.execute(bucket, command, changes).await
     }
 
-    /// Lets several sweeps pass, if that fault strikes.
+    /// Waits for several sweeps, if the fault that stalls clients strikes.
     async fn stall(&self) {
         if self.sim.with(|world| world.strikes(Fault::Stall)) {
             self.sim.idle(5 * self.sim.settings.files.sweep_ms).await;
@@ -244,7 +244,7 @@ impl Request {
         Ok((writer, data))
     }
 
-    /// Sometimes with the deletion of another object in the same step.
+    /// Puts an object, sometimes deleting another object in the same step.
     async fn put(&self) -> Result<(), Error> {
         let (mut bucket, key) = (self.open().await?, self.key());
         let condition = self.condition(&mut bucket, &key).await?;
@@ -272,7 +272,8 @@ impl Request {
         if result == Err(Error::NoSuchUpload) && has_expired { Ok(()) } else { result }
     }
 
-    /// Parts may be uploaded twice or left out, and the upload may be aborted or abandoned.
+    /// Performs a multipart upload. Parts may be uploaded twice or left out, and the upload may be aborted or
+    /// abandoned.
     async fn upload_parts(&self, mut bucket: Bucket, key: String, upload: u64) -> Result<(), Error> {
         let mut parts = std::collections::BTreeMap::new();
         for attempt in 0..=self.below(3) {
@@ -393,7 +394,7 @@ impl Request {
         }
     }
 
-    /// Usually empties it first.
+    /// Deletes the bucket, usually after emptying it.
     async fn delete_bucket(&self) -> Result<(), Error> {
         if self.below(4) > 0 {
             let deletes =
@@ -413,11 +414,11 @@ fn translate(condition: objects::Condition) -> Condition {
 }
 
 impl World {
-    /// After a member has stored the last blocks of an upload.
+    /// Checks the property Prompt, after a member has stored the last blocks of an upload.
     fn check_prompt(&mut self, member: u64, began_ms: u64) {
         let (now, victim) = (self.runtime.now(), self.settings.victim.filter(|victim| *victim != member));
         let Some(hang) = victim.map(|victim| self.members[&victim].hang.clone()) else { return };
-        // A call that is given up sooner does not show a hang.
+        // A call that times out sooner does not reveal a hang.
         let is_noticeable = self.settings.timeout_ms >= NOTICED_MS && self.settings.founders >= 3;
         if is_noticeable && hang.start + NOTICED_MS <= began_ms && began_ms < hang.end {
             self.count("uploads beside a hang");
@@ -427,7 +428,8 @@ impl World {
         }
     }
 
-    /// Returns true if all faults so far are masked. So is any trouble of one disk, unless another has lost a copy.
+    /// Returns true if all faults so far are masked. Any fault of a single disk counts as masked, unless
+    /// another disk has lost a copy.
     fn must_be_available(&self) -> bool {
         let is_one_of_three =
             self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;
@@ -438,7 +440,8 @@ impl World {
         self.faults_so_far().all(is_masked)
     }
 
-    /// Once no command is on its way. The buckets' logs tell which of the unanswered changes were made, and by when.
+    /// Checks the clients' history, once no command is in flight. The buckets' logs tell which of the
+    /// unanswered changes were made, and by when.
     pub fn check_history(&mut self) {
         let mut history = std::mem::take(&mut self.history);
         if let Some(request) = history.failed.iter().find(|request| history.applied.contains_key(request)) {

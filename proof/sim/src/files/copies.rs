@@ -1,7 +1,8 @@
 //! The copies of blocks: how many there are and must be, and which of them a fault may destroy.
 //!
-//! Copies are counted on the disks themselves, also of members that are down. The blocks that must exist are taken from the
-//! records of objects and parts, not from the bucket's list of blobs, which is checked against them.
+//! Copies are counted on the disks themselves, also of members that are down. The blocks that must exist are
+//! taken from the records of objects and parts, not from the bucket's list of blobs, which is checked against
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use quorate_kv::{GroupKind, Keyspace};
 
 use super::world::{Moment, World, note};
 
-/// Copies of one block that faults destroy in a run, at most.
+/// The maximum number of copies of one block that faults destroy in a run.
 const MAX_LOSSES: usize = 2;
 
 impl World {
@@ -19,7 +20,7 @@ impl World {
         self.view().directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume)
     }
 
-    /// The blocks that records name, each with since when.
+    /// Returns the blocks that records name, each with the moment since which it is named.
     pub fn named(&self) -> impl Iterator<Item = (BlockId, Moment)> {
         self.buckets.values().flat_map(|bucket| bucket.named.iter().map(|(block, since)| (*block, *since)))
     }
@@ -42,12 +43,12 @@ impl World {
         self.losses.get(&block).copied().unwrap_or(0)
     }
 
-    /// The smallest that its volume has had. None has more than three replicas.
+    /// Returns the smallest majority that the block's volume has had. No volume has more than three replicas.
     fn majority(&self, block: BlockId) -> usize {
         self.fewest_replicas.get(&block.volume).map_or(1, |replicas| 2.min(*replicas))
     }
 
-    /// Checks blocks that may have lost a copy, as far as they are named.
+    /// Checks blocks that may have lost a copy. Blocks that no record names are skipped.
     pub fn check_copies(&mut self, property: &'static str, blocks: impl IntoIterator<Item = BlockId>) {
         for block in blocks {
             let (holders, losses, majority) =
@@ -61,7 +62,7 @@ impl World {
         }
     }
 
-    /// After a bucket has applied a command.
+    /// Checks a bucket's records after it has applied a command.
     pub fn check_records(&mut self, id: u32) {
         let now = Moment { stamp: self.stamp(), ms: self.runtime.now() };
         let volumes: BTreeSet<_> = self.volumes().map(|volume| volume.id).collect();
@@ -80,7 +81,7 @@ impl World {
         self.check_copies("Durable", new);
     }
 
-    /// After the directory has changed a volume.
+    /// Checks the move of a volume after the directory has changed the volume.
     pub fn check_move(&mut self, before: &Keyspace, after: &Keyspace) {
         let stamp = self.stamp();
         if before.replicas != after.replicas {
@@ -105,7 +106,7 @@ impl World {
         }
     }
 
-    /// Ends a member for good, and returns its blocks. Those that are `lost` count as destroyed by a fault.
+    /// Ends a member permanently, and returns its blocks. The blocks in `lost` count as destroyed by a fault.
     pub fn discard(&mut self, id: u64, lost: &[BlockId]) -> Option<Vec<BlockId>> {
         let blocks = self.members.remove(&id)?.block_ids();
         note!(self, "member {id} is gone with {blocks:?}, of which {} count as lost", lost.len());
@@ -115,7 +116,7 @@ impl World {
         Some(blocks)
     }
 
-    /// Returns true if three replicas must bear the loss of one more copy.
+    /// Returns true if three replicas are required to tolerate the loss of one more copy of the block.
     pub fn can_lose_copy(&self, block: BlockId) -> bool {
         let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
         let has_spare = self.holders(block).len() >= 2

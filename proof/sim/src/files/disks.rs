@@ -1,4 +1,5 @@
-//! Faults of disks. Only a flipped bit destroys anything, so the others may hit any number of members at once.
+//! Faults of disks. Only a flipped bit destroys anything, so the others may hit any number of members at
+//! once.
 
 use quorate_files::Room;
 use quorate_wal::{Injection, Operation};
@@ -24,7 +25,7 @@ impl World {
         Some(())
     }
 
-    /// One operation fails.
+    /// Makes one disk operation fail.
     pub fn fail_disk(&mut self, id: u64) {
         let operation =
             one_of(&mut self.random, &[Operation::Write, Operation::Sync, Operation::Sync, Operation::Punch]);
@@ -54,7 +55,7 @@ impl World {
                 member.disk.set_read_only(true);
                 member.is_read_only = true;
             }
-            // The member knows it, or only finds that its writes fail.
+            // The member either knows that its disk is full, or only finds that its writes fail.
             _ => {
                 let (is_known, for_records) = (random.percent(70), random.percent(60));
                 member.disk.set_capacity(member.disk.used_bytes());

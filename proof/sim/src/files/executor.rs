@@ -1,7 +1,7 @@
 //! Tasks in virtual time, on one thread.
 //!
-//! The seed picks which of the woken tasks is polled next; time advances only when none is. A task is polled only if it was
-//! woken, so a lost wake-up shows as a task that never ends.
+//! The seed picks which of the woken tasks is polled next; time advances only when none is. A task is polled
+//! only if it was woken, so a lost wake-up shows as a task that never ends.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -12,10 +12,10 @@ use std::task::{Context, Poll, Wake, Waker};
 use quorate_files::Task;
 use quorate_protocol::Random;
 
-/// The member whose process a task ends and pauses with, if any.
+/// The member that owns a task, if any. The task ends and pauses with that member's process.
 pub type Owner = Option<u64>;
 
-/// A panic is a finding, after which the run is still reported.
+/// Locks a mutex even if it is poisoned: a panic is a finding, and the run must still be reported.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -34,7 +34,7 @@ struct Queues {
     paused_until: BTreeMap<u64, u64>,
 }
 
-/// What tasks see of the [`Executor`].
+/// The tasks' handle to the [`Executor`].
 #[derive(Clone)]
 pub struct Runtime(Arc<Mutex<Queues>>);
 
@@ -51,7 +51,7 @@ impl Runtime {
         })))
     }
 
-    /// In milliseconds.
+    /// Returns the virtual time in milliseconds.
     pub fn now(&self) -> u64 {
         lock(&self.0).now_ms
     }
@@ -87,12 +87,12 @@ impl Runtime {
         *paused_until = until.max(*paused_until);
     }
 
-    /// The end of a member's last pause; 0 if it has had none.
+    /// Returns the end of a member's last pause, or 0 if it was never paused.
     pub fn paused_until(&self, member: u64) -> u64 {
         lock(&self.0).paused_until.get(&member).copied().unwrap_or(0)
     }
 
-    /// Counted from this call.
+    /// Sleeps for `ms`, counted from this call.
     pub fn sleep(&self, ms: u64) -> impl Future<Output = ()> + use<> {
         let (runtime, until, mut registered) = (self.clone(), self.now().saturating_add(ms), None::<Waker>);
         poll_fn(move |context| {
@@ -108,7 +108,7 @@ impl Runtime {
         })
     }
 
-    /// `None` if the future has not ended `ms` after this call.
+    /// Awaits a future with a timeout. Returns `None` if it has not ended `ms` after this call.
     pub fn within<F: Future>(&self, ms: u64, future: F) -> impl Future<Output = Option<F::Output>> + use<F> {
         let timeout = self.sleep(ms);
         async move {
@@ -166,7 +166,7 @@ impl Executor {
         Executor { runtime, tasks: Vec::new() }
     }
 
-    /// Polls one task and returns its number; `None` if all wait for ever.
+    /// Polls one task and returns its number; `None` if all tasks are blocked forever.
     pub fn poll_next(&mut self) -> Option<usize> {
         self.follow_orders();
         loop {

@@ -1,10 +1,12 @@
-//! What may expire, and what must. This shares no code with the product's lifecycle rules.
+//! A model of which versions and uploads may expire, and which must. It shares no code with the product's
+//! lifecycle rules.
 //!
-//! Whatever disappears from a bucket by a command that no client has sent has expired. It must have been due just before that command:
-//! by true time, by the rules that were in force, and by its tags and its rank among the versions of its key.
+//! Whatever disappears from a bucket by a command that no client has sent has expired. It must have been due
+//! just before that command: by true time, by the rules that were in force, and by its tags and its rank
+//! among the versions of its key.
 //!
-//! A run takes seconds, so true time leaps: by 25 hours at once, on all clocks. No age comes near a whole number of days that way,
-//! and the seconds by which healthy clocks differ decide nothing.
+//! A run takes seconds, so true time leaps: by 25 hours at once, on all clocks. That way no age comes near a
+//! whole number of days, and the seconds by which healthy clocks differ do not matter.
 
 use quorate_files::Rule;
 
@@ -14,18 +16,19 @@ pub const DAY_MS: u64 = 24 * 3_600_000;
 
 pub const LEAP_MS: u64 = 25 * 3_600_000;
 
-/// By how much earlier than it is due something may expire. It covers the skew of healthy clocks.
+/// How much earlier than its due time something may expire. This covers the skew of healthy clocks.
 const TOLERANCE_MS: u64 = 60_000;
 
-/// After which an upload ends that no rule is for.
+/// The number of days after which an upload expires if no rule applies to it.
 const UPLOAD_DAYS: u32 = 7;
 
-/// A command that is late can put an earlier time above a later one.
+/// Returns the earliest write time of these versions. A late command can put an earlier time above a later
+/// one.
 fn earliest(versions: &[Version]) -> u64 {
     versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
 }
 
-/// Of the last one, by true time or by its record.
+/// Returns the write time of the last version: its true time or its recorded time, whichever is later.
 fn latest(versions: &[Version]) -> u64 {
     versions.last().map_or(0, |version| version.written_ms.max(version.summary.modified_ms))
 }
@@ -49,7 +52,8 @@ impl Lifecycle<'_> {
         self.rules.iter().filter(move |rule| rule.is_enabled && key.starts_with(&rule.prefix))
     }
 
-    /// `versions`: of the key, the newest first. `since`: from when an age counts, given the versions down to the one that
+    /// Returns true if the version at `rank` is due to expire. `versions` are the key's versions, the newest
+    /// first. `since` returns the time from which an age counts, given the versions down to the one that
     /// decides it.
     fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
         let version = &versions[rank];
@@ -83,7 +87,7 @@ impl Lifecycle<'_> {
     /// Returns the numbers of versions and of uploads that a command has expired.
     ///
     /// # Errors
-    /// The evidence, if one was not due.
+    /// Returns the evidence if a version or upload expired before it was due.
     pub fn check(&self, before: &Records, after: &Records) -> Result<(u64, u64), String> {
         let (mut expired, mut aborted) = (0, 0);
         let early = |what: String| format!("at {} ms, under {:?}, {what}", self.now_ms, self.rules);
@@ -111,7 +115,8 @@ impl Lifecycle<'_> {
         Ok((expired, aborted))
     }
 
-    /// Something that is due, also by the time in its record.
+    /// Describes a version or upload that is due to expire both by true time and by its recorded time, if
+    /// any.
     pub fn overdue(&self, records: &Records) -> Option<String> {
         let version = records.versions.iter().find_map(|(key, versions)| {
             let rank = (0..versions.len()).find(|rank| self.is_due(key, versions, *rank, latest))?;

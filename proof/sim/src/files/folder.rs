@@ -1,5 +1,5 @@
-//! The folder of a member's blocks, used as the server uses it: judged at a start, labelled before the first write, and checked once
-//! a second while it has failed or packs are left out.
+//! The folder of a member's blocks, used as the server uses it: validated at startup, labelled before the
+//! first write, and checked once a second while it has failed or packs are left out.
 
 use quorate_blocks::BlockError;
 use quorate_files::Request;
@@ -18,16 +18,16 @@ pub struct Folder {
     pub label: Option<Label>,
     /// The data directory's copy of the label.
     pub remembered: Option<Label>,
-    /// What the data directory holds until it has run.
+    /// The origin that the data directory records until its first start.
     pub origin: Option<Origin>,
     /// The label that the process has yet to write.
     pub unrecorded: Option<Label>,
-    /// Why the process takes no blocks.
+    /// The reason why the process accepts no blocks.
     pub failure: Option<String>,
 }
 
 impl Folder {
-    /// Begins a generation, unless this process has.
+    /// Begins a new generation of the label, unless this process has already begun one.
     pub fn begin_write(&mut self, store: Option<u64>) {
         if let Some(label) = self.unrecorded.take() {
             let label = Label { generation: label.generation + 1, store: label.store.or(store), ..label };
@@ -35,7 +35,7 @@ impl Folder {
         }
     }
 
-    /// A write or a removal has failed.
+    /// Records that a write or a removal has failed.
     pub fn report(&mut self, error: &BlockError) {
         if matches!(error, BlockError::Io { .. }) {
             self.failure.get_or_insert_with(|| error.to_string());
@@ -75,10 +75,10 @@ impl World {
 }
 
 impl Sim {
-    /// The part of a start that concerns the disk, as the planted bug would do it.
+    /// Performs the part of startup that concerns the disk, with the planted bug if there is one.
     ///
     /// # Errors
-    /// Why the member does not start.
+    /// Returns the reason why the member does not start.
     pub fn open_folder(&self, world: &mut World, id: u64) -> Result<(), String> {
         let label = match world.judge_folder(id) {
             Verdict::Own(label) | Verdict::Unused(label) => label,
@@ -103,7 +103,7 @@ impl Sim {
         Ok(())
     }
 
-    /// Ends with the member's process.
+    /// Checks the folder periodically, until the member's process ends.
     pub async fn watch_folder(self, id: u64) {
         let mut is_loaded = self.with(|world| world.load(id));
         loop {

@@ -1,8 +1,10 @@
-//! The model of consensus: a group is one state, to which a command is applied at the moment when it is committed.
+//! The model of consensus: a group is one state, to which a command is applied at the moment when it is
+//! committed.
 //!
-//! A member can commit and read while it reaches a majority of the group. Commands and answers take time and get lost; a
-//! command can be committed after its proposer has given up or crashed. Each member follows the directory with a lag of its
-//! own, and may be further behind after a restart. A leader that is cut off goes on believing that it leads.
+//! A member can commit and read while it reaches a majority of the group. Commands and answers take time and
+//! get lost; a command can be committed after its proposer has given up or crashed. Each member follows the
+//! directory with a lag of its own, and may be further behind after a restart. A leader that is cut off goes
+//! on believing that it leads.
 
 use bytes::Bytes;
 use quorate_checker::objects::{self, Change, Step};
@@ -19,20 +21,20 @@ use super::records::Records;
 use super::settings::Fault;
 use super::world::{BucketGroup, Sim, View, World, note};
 
-/// Between two looks of a member whether it reaches a majority again.
+/// The interval at which a member checks whether it reaches a majority again.
 const RETRY_MS: u64 = 200;
 
-/// A value after it was encoded and decoded.
+/// Returns a value after encoding and decoding it.
 pub fn transmitted<T: Encode + Decode>(value: &T) -> T {
     Reader::whole(Writer::whole(value)).expect("what was encoded can be decoded")
 }
 
-/// An operation without effect, by which a change can be told from all others.
+/// Returns an operation without effect that distinguishes a change from all others.
 pub fn tag(request: u64) -> Operation {
     Operation::Check { key: request.to_string(), condition: Condition::Always }
 }
 
-/// A deletion without effect, by which a client's deletions of versions can be told from expiry.
+/// Returns a deletion without effect that distinguishes a client's deletions of versions from expiry.
 pub fn tag_of_deletes() -> Delete {
     Delete { key: "client".into(), version: Some(VersionId::Null), condition: Condition::Always }
 }
@@ -40,12 +42,12 @@ pub fn tag_of_deletes() -> Delete {
 /// When a command was proposed.
 #[derive(Clone, Copy)]
 pub struct Proposed {
-    /// By the clock of its member.
+    /// The time by the proposing member's clock.
     pub time_ms: u64,
     pub true_ms: u64,
 }
 
-/// The number of the request that wrote a version.
+/// Returns the number of the request that wrote a version.
 pub fn version_of(etag: &str) -> u64 {
     etag.parse().expect("an ETag is the number of a request")
 }
@@ -65,9 +67,9 @@ impl World {
     fn voters(&self, group: u32) -> Vec<u64> {
         match self.view().group(group) {
             Some(group) if group.serving().next().is_some() => group.serving().collect(),
-            // It has returned to members that still vote, and those in between are gone.
+            // The group has moved back to members that still vote, and the intermediate ones are gone.
             Some(group) => group.replicas.clone(),
-            // A deleted bucket's replicas answer until they have heard of it.
+            // A deleted bucket's replicas answer until they have learned of the deletion.
             None => self.view().members.voters().collect(),
         }
     }
@@ -93,7 +95,7 @@ impl World {
         Some(leader)
     }
 
-    /// A member applies the first group's log up to a view.
+    /// Makes a member apply the first group's log up to a view.
     pub fn catch_up(&mut self, id: u64, view: usize) {
         if self.member(id).applied < view {
             note!(self, "member {id} has directory {view}");
@@ -186,7 +188,7 @@ impl World {
         }
     }
 
-    /// Adds to the history how a command has changed the current objects, if no client records that.
+    /// Records in the history how a command has changed the current objects, if no client records that.
     fn record_effect(&mut self, id: u32, before: &Records) {
         let (stamp, group) = (self.stamp(), &self.buckets[&id]);
         let (after, condition) = (&group.records, objects::Condition::Always);
@@ -212,7 +214,7 @@ impl Sim {
         result
     }
 
-    /// A member will apply what the first group has committed by now.
+    /// Makes a member apply, after its lag, everything that the first group has committed by now.
     pub fn follow(&self, member: u64) {
         let (sim, view) = (self.clone(), self.world().views.len() - 1);
         self.runtime.spawn(Some(member), async move {
@@ -228,7 +230,7 @@ impl Sim {
         }
     }
 
-    /// A linearizable read, which `read` makes at some moment between call and return.
+    /// Performs a linearizable read: `read` runs at some moment between call and return.
     pub async fn read<T>(
         &self,
         member: u64,
@@ -245,7 +247,7 @@ impl Sim {
         self.runtime.within(self.settings.timeout_ms, confirmed).await.ok_or(Error::Unavailable)
     }
 
-    /// Proposes a command once. `apply` is polled from when it is committed.
+    /// Proposes a command once. `apply` is polled once the command is committed.
     pub async fn propose<T: Send + 'static>(
         &self,
         member: u64,
@@ -268,7 +270,7 @@ impl Sim {
         answer.flatten().flatten().unwrap_or(Err(Error::OutcomeUnknown))
     }
 
-    /// Applies a committed command to a bucket, as the planted bug would.
+    /// Applies a committed command to a bucket, with the planted bug if there is one.
     pub async fn apply(self, id: u32, mut command: Command, proposed: Proposed) -> Result<Outcome, Error> {
         match (self.plant, &mut command) {
             (Some(Plant::CommitWithoutFence), Command::Sweep) if self.world().is_faulty => {
@@ -316,7 +318,7 @@ impl Sim {
         }
     }
 
-    /// Answers a query, as the planted bug would.
+    /// Answers a query, with the planted bug if there is one.
     pub fn answer(&self, world: &World, id: u32, mut query: Query) -> Result<Answer, Error> {
         let group = world.buckets.get(&id).ok_or(Error::NotHere)?;
         let mut asked_revision = 0;

@@ -29,7 +29,7 @@ struct Process {
     id: u64,
     started_ms: u64,
     shared: Mutex<Shared>,
-    /// What [`Plant::AckBeforeSync`] claims to have.
+    /// The blocks that [`Plant::AckBeforeSync`] claims to have although they are not synced.
     unsynced: Arc<Mutex<BTreeSet<BlockId>>>,
 }
 
@@ -73,7 +73,7 @@ impl Sim {
         (!self.with(is_lost)).then_some(reply)
     }
 
-    /// Serves a request, as the planted bug would.
+    /// Serves a request, with the planted bug if there is one.
     async fn serve(self, files: Files, id: u64, request: Request) -> Reply {
         let reply = match (self.plant, request.clone()) {
             (Some(Plant::RemovedTooSoon), Request::Lacks(_)) => Ok(Response::Blocks(Vec::new())),
@@ -100,7 +100,7 @@ impl Sim {
         reply
     }
 
-    /// The reply as the planted bug makes the caller see it.
+    /// Returns the reply as the caller sees it under the planted bug.
     fn misread(&self, caller: u64, request: &Request, reply: Reply) -> Reply {
         match (self.plant, request, &reply) {
             (Some(Plant::OneAckSuffices), Request::Store { block, .. }, Err(_))
@@ -120,7 +120,7 @@ impl Sim {
 }
 
 impl World {
-    /// Ends a member's process. If the power fails, what is not synced is lost or torn.
+    /// Ends a member's process. If the power fails, unsynced writes are lost or torn.
     pub fn crash(&mut self, id: u64, power: bool) {
         note!(self, "member {id} {}", if power { "loses power" } else { "is killed" });
         self.runtime.kill(id);

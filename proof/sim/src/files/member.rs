@@ -1,7 +1,7 @@
 //! A member as the world sees it: its process, its clock, and what is really on its disk.
 //!
-//! The checks must not depend on what a process makes of a disk that fails. So they read past the faults, and blocks that no
-//! process lists are looked up on a copy of the disk.
+//! The checks must not depend on how a process interprets a failing disk. So they bypass the injected faults,
+//! and blocks that no process lists are looked up on a copy of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,11 +17,11 @@ use super::folder::Folder;
 pub const ROOM: Room = Room { for_records: true, for_blocks: true };
 
 pub struct Member {
-    /// This and `blocks` are `None` while its process is down.
+    /// The running object store. This and `blocks` are `None` while the member's process is down.
     pub files: Option<Files>,
     pub blocks: Option<Blocks<MemoryDisk>>,
     pub down_since: u64,
-    /// The stamps of its last start, and of when it last agreed to its removal.
+    /// The stamp of the member's last start. `agreed_at` is the stamp at which it last agreed to its removal.
     pub started_at: u64,
     pub agreed_at: u64,
     pub disk: MemoryDisk,
@@ -31,22 +31,23 @@ pub struct Member {
     pub room: Room,
     pub is_slow: bool,
     pub is_read_only: bool,
-    /// True while it runs with another data directory, and so cannot be started with its own.
+    /// True while the member runs with another data directory, and so cannot be started with its own.
     pub is_away: bool,
     /// True while operations of its disk may fail with an I/O error.
     pub has_io_errors: bool,
-    /// The last time in which it was connected, but silent.
+    /// The most recent period in which the member was connected but silent.
     pub hang: Range<u64>,
-    /// By how much its wall clock is ahead: as a healthy one may be, and beyond that.
+    /// How far the member's wall clock is ahead, within the skew of a healthy clock. `clock_error_ms` is the
+    /// error beyond that.
     pub skew_ms: u64,
     pub clock_error_ms: i64,
-    /// Its place in [`World::views`](super::world::World::views).
+    /// The member's position in [`World::views`](super::world::World::views).
     pub applied: usize,
-    /// When that last changed.
+    /// The time at which `applied` last changed.
     pub applied_ms: u64,
-    /// The groups that it believes to lead.
+    /// The groups that the member believes it leads.
     pub leads: BTreeSet<u32>,
-    /// The right bytes of the blocks that were written here.
+    /// The correct bytes of the blocks that were written here.
     pub written: BTreeMap<BlockId, Bytes>,
     /// Blocks in which a bit was flipped here at some time.
     pub flipped: BTreeSet<BlockId>,
@@ -88,29 +89,29 @@ impl Member {
         }
     }
 
-    /// Those of its process.
+    /// Returns the block store of the member's running process.
     pub fn open(&self) -> &Blocks<MemoryDisk> {
         self.blocks.as_ref().expect("a member's tasks end with its process")
     }
 
-    /// What is on the disk, ascending.
+    /// Returns the ids of the blocks on the disk, in ascending order.
     pub fn block_ids(&self) -> Vec<BlockId> {
         let listed = self.blocks.iter().flat_map(|blocks| blocks.keys([0; 24], usize::MAX));
         let all: BTreeSet<_> = listed.map(BlockId::from_key).chain(self.dormant.keys().copied()).collect();
         all.into_iter().collect()
     }
 
-    /// Returns true if its process knows of the block, even if it is in doubt.
+    /// Returns true if the member's process knows of the block, even if it is in doubt.
     pub fn lists(&self, block: BlockId) -> bool {
         self.blocks.as_ref().is_some_and(|blocks| blocks.locate(block.to_key()).is_some())
     }
 
-    /// Returns true if its process takes the block for sound.
+    /// Returns true if the member's process considers the block intact.
     pub fn confirms(&self, block: BlockId) -> bool {
         self.blocks.as_ref().is_some_and(|blocks| blocks.contains(block.to_key()))
     }
 
-    /// A block as it is on the disk, unchecked.
+    /// Returns a block's bytes as they are on the disk, unchecked.
     pub fn raw(&self, block: BlockId) -> Option<Bytes> {
         let listed = self.blocks.as_ref().and_then(|blocks| raw(&self.disk, blocks, block));
         listed.or_else(|| self.dormant.get(&block).cloned())
@@ -120,7 +121,8 @@ impl Member {
         self.lists(block) || self.dormant.contains_key(&block)
     }
 
-    /// Returns true if it has the block, but flipped or torn. One that a process confirms is never torn.
+    /// Returns true if the member has the block, but with a flipped bit or torn. A block that a process
+    /// confirms is never torn.
     pub fn has_damaged(&self, block: BlockId) -> bool {
         let may_differ = self.flipped.contains(&block) || !self.confirms(block);
         may_differ && self.has(block) && self.raw(block).as_ref() != self.written.get(&block)
@@ -135,7 +137,7 @@ impl Member {
         !self.dormant.is_empty()
     }
 
-    /// Finds out which of the blocks that it had are still on the disk, although no process lists them.
+    /// Finds out which of the blocks in `held` are still on the disk, although no process lists them.
     pub fn survey(&mut self, held: &[BlockId]) {
         let unlisted: Vec<BlockId> = held.iter().copied().filter(|block| !self.lists(*block)).collect();
         self.dormant.clear();

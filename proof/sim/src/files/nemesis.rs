@@ -1,4 +1,5 @@
-//! The nemesis: at random times it causes one of the faults that are on. Those of single messages are drawn where they are sent.
+//! The nemesis: at random times it causes one of the faults that are enabled. Faults of single messages are
+//! drawn where the messages are sent.
 
 use super::expiry::{DAY_MS, LEAP_MS};
 use super::settings::Fault;
@@ -20,7 +21,7 @@ pub async fn run(sim: Sim) {
     }
 }
 
-/// Lets days pass while there are clients.
+/// Advances true time by days while there are clients.
 pub async fn leap(sim: Sim) {
     loop {
         sim.idle(sim.settings.faults_ms / 4).await;
@@ -34,7 +35,7 @@ pub async fn leap(sim: Sim) {
 }
 
 impl Sim {
-    /// Returns `None` if nothing has happened.
+    /// Injects a fault. Returns `None` if nothing has happened.
     fn cause(&self, fault: Fault, member: u64) -> Option<()> {
         match fault {
             Fault::Loss | Fault::Late | Fault::Duplicates | Fault::Stall => return None,
@@ -96,7 +97,8 @@ impl Sim {
         });
     }
 
-    /// One disk, or several that share their storage. Their members may be restarted meanwhile.
+    /// Injects a fault into one disk, or into several that share their storage. Their members may be
+    /// restarted meanwhile.
     fn trouble_disks(&self, fault: Fault, member: u64) {
         let (members, is_restarted) = self.with(|world| {
             let (percent, mut members) = (one_of(&mut world.random, &[0, 0, 0, 50, 100]), world.up());
@@ -119,7 +121,8 @@ impl Sim {
         self.later(move |sim| members.into_iter().for_each(|id| sim.world().mend_disk(id, fault)));
     }
 
-    /// It stays wrong for a while, or until the faults end. Those that have ever been wrong are a minority: answers can be old.
+    /// Makes a member's clock wrong for a while, or until the faults end. The clocks that have ever been
+    /// wrong must be a minority, because answers can be old.
     fn set_clock(&self, id: u64) -> Option<()> {
         let mut world = self.world();
         let count = world.wrong_clocks.len() + usize::from(!world.wrong_clocks.contains(&id));
@@ -172,7 +175,8 @@ impl World {
         self.late_until = self.late_until.max(self.runtime.now() + ms);
     }
 
-    /// Not before all members know of volumes, for until then they do not watch each other.
+    /// Makes a member hang, but only once all members know of volumes, because until then they do not monitor
+    /// each other.
     fn hang(&mut self, id: u64) -> Option<()> {
         let (ms, now) = (self.random.between(LATE_MS / 2, 2 * LATE_MS), self.runtime.now());
         let are_watching = self.members.keys().all(|id| !self.view_of(*id).directory.is_empty());

@@ -1,6 +1,7 @@
-//! Changes of the cluster: what its leaders do all the time, and what an operator asks for.
+//! Changes of the cluster: the periodic work of its leaders, and the requests of an operator.
 //!
-//! These commands are committed at once. A cluster that begins with three members or more keeps three that may have replicas.
+//! These commands are committed at once. A cluster that begins with three members or more keeps three that
+//! may have replicas.
 
 use quorate_files::folder::Origin;
 use quorate_group::FIRST_GROUP;
@@ -10,13 +11,14 @@ use quorate_kv::{Command, GroupKind, KeyspaceChange, MemberChange, Move, NodeSet
 use super::member::Member;
 use super::world::{Sim, World, published};
 
-/// Between two looks at the leaders and the placement.
+/// The interval between two checks of the leaders and the placement.
 const LOOK_MS: u64 = 250;
 
-/// Members that there ever are in a run, beyond its founders.
+/// The maximum number of members in a run, beyond its founders.
 const MAX_NEW_MEMBERS: u64 = 3;
 
-/// Elects leaders, places replicas as the balancer does, ends the moves of buckets, and gives the store its id.
+/// Elects leaders, places replicas as the balancer does, ends the moves of buckets, and gives the store its
+/// id.
 pub async fn lead(sim: Sim) {
     let mut planned_for = None;
     loop {
@@ -63,7 +65,7 @@ impl World {
         silent.map(|(id, _)| *id).collect()
     }
 
-    /// The voters that are not drained.
+    /// Returns the voters that are not drained.
     pub fn usable(&self) -> Vec<u64> {
         let view = self.view();
         view.members
@@ -76,7 +78,7 @@ impl World {
         self.usable().len() > 3
     }
 
-    /// Ends a member for good, unless that would take more than the replicas can bear.
+    /// Destroys a member permanently, unless the replicas could not tolerate the loss.
     fn destroy(&mut self, id: u64) -> Option<()> {
         let blocks = self.members.get(&id)?.block_ids();
         let is_needed =
@@ -92,7 +94,7 @@ impl World {
     }
 }
 
-/// Each returns `None` if it cannot be done now.
+/// The operator's actions. Each returns `None` if it cannot be done now.
 impl Sim {
     pub fn grow(&self) -> Option<()> {
         let id = self.world().next_member()?;

@@ -1,8 +1,9 @@
-//! Planted bugs of the object store. Each is a filter in the simulated host, so none can be enabled in a product.
+//! Planted bugs of the object store. Each is a filter in the simulated host, so none can be enabled in a
+//! product.
 //!
-//! One mistake is not planted, because no run is known to find it: a member that confirms blocks of a volume while it hands that
-//! over. To do harm, four members with two opposite views of the directory would have to remove the same block at once. A script
-//! checks that rule: `store/files/tests/it/member.rs`.
+//! One mistake is not planted, because no run is known to find it: a member that confirms blocks of a volume
+//! while it hands that over. To do harm, four members with two opposite views of the directory would have to
+//! remove the same block at once. A script checks that rule: `store/files/tests/it/member.rs`.
 
 macro_rules! plants {
     ($($plant:ident $name:literal $breaks:literal,)*) => {

@@ -10,30 +10,30 @@ use quorate_kv::{MemoryStorage, State};
 pub struct Version {
     pub summary: Summary,
     pub tags: Vec<(String, String)>,
-    /// By true time, whatever the summary says.
+    /// The true time of the write, whatever the summary says.
     pub written_ms: u64,
 }
 
 #[derive(Clone, Debug)]
 pub struct Upload {
     pub key: String,
-    /// By true time.
+    /// The true time at which the upload began.
     pub began_ms: u64,
-    /// What its record says.
+    /// The start time in the upload's record.
     pub recorded_ms: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Records {
-    /// By key, the newest first.
+    /// The versions of each key, the newest first.
     pub versions: BTreeMap<String, Vec<Version>>,
     pub uploads: BTreeMap<u64, Upload>,
-    /// Of all versions and parts.
+    /// The blobs of all versions and parts.
     pub blobs: Vec<Blob>,
 }
 
 impl Records {
-    /// The records after a command that was proposed at this true time.
+    /// Returns the records after a command that was proposed at this true time.
     pub fn after(&self, state: &State<MemoryStorage>, proposed_ms: u64) -> Records {
         let (all, mut records) = (List { limit: MAX_PAGE, ..List::default() }, Records::default());
         if let Ok(Answer::Versions(page)) = query(state, &Query::Versions(all.clone())) {
@@ -68,7 +68,7 @@ impl Records {
         self.of(key).iter().find(|version| version.summary.sequence == sequence)
     }
 
-    /// The ETag of the object that a client finds under a key.
+    /// Returns the ETag of the object that a client finds under a key.
     pub fn current(&self, key: &str) -> Option<&str> {
         let latest = &self.of(key).first()?.summary;
         (!latest.is_delete_marker).then_some(&latest.etag)

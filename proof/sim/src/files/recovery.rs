@@ -1,4 +1,5 @@
-//! The course of a run: clients and faults, then none, and the checks of what must follow from that.
+//! The course of a run: a phase with clients and faults, a phase without them, and the checks of the
+//! recovery.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use super::settings::Fault;
 use super::world::{Sim, World, note};
 use super::{folder, nemesis, operator, status};
 
-/// For each stage of the recovery.
+/// The deadline for each stage of the recovery.
 const DEADLINE_MS: u64 = 90_000;
 
 const CHECK_MS: u64 = 250;
@@ -38,7 +39,7 @@ pub async fn direct(sim: Sim) {
     sim.runtime.sleep(late_ms + sim.settings.timeout_ms.min(1_000)).await;
     let verdict = recover(&sim).await;
     let mut world = sim.world();
-    // A wrong answer says more than what follows from it.
+    // Check the history first: a wrong answer is more informative than its consequences.
     world.check_history();
     if let Err((property, detail)) = verdict {
         world.fail(property, detail);
@@ -75,7 +76,7 @@ async fn recover(sim: &Sim) -> Verdict {
         Some(group) => Err(("Liveness", format!("the move of {group:?} does not settle"))),
         None => Ok(()),
     };
-    // Twice: placement looks at a group again after it has settled.
+    // Wait twice, because placement examines a group again after it has settled.
     for _ in 0..2 {
         until(sim, moves_settle).await?;
         sim.runtime.sleep(2 * CHECK_MS).await;
@@ -97,13 +98,14 @@ async fn recover(sim: &Sim) -> Verdict {
     read_everything(sim).await
 }
 
-/// Entries of a pack that a start could not read are tried again only by the next start, as the member's log says.
+/// Restarts the members that could not read some entries of a pack. Only the next start retries those, as the
+/// member's log says.
 async fn restart_incomplete(sim: &Sim) {
     let incomplete = |world: &mut World| {
         world.up().into_iter().filter(|id| world.members[id].has_dormant()).collect::<Vec<_>>()
     };
     if !sim.with(incomplete).is_empty() {
-        // Whole packs are loaded without that.
+        // Whole packs are loaded without a restart.
         sim.runtime.sleep(2 * folder::CHECK_MS).await;
     }
     for id in sim.with(incomplete) {
@@ -136,7 +138,8 @@ async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
     }
 }
 
-/// The blob of an abandoned upload is not garbage before its reservation has run out, which takes two sweeps itself.
+/// Sweeps twice, and checks that no garbage remains. The blob of an abandoned upload is not garbage before
+/// its reservation has run out, which takes two sweeps itself.
 async fn sweep_twice(sim: &Sim) -> Verdict {
     let reserved = sim.with(|world| {
         world.stored().map(|(_, block)| block).filter(|block| world.is_listed(*block)).collect()
@@ -171,7 +174,7 @@ async fn read_everything(sim: &Sim) -> Verdict {
 }
 
 impl World {
-    /// Every block on every disk, with its member.
+    /// Returns every block on every disk, with its member.
     fn stored(&self) -> impl Iterator<Item = (u64, BlockId)> {
         self.members.iter().flat_map(|(id, member)| member.block_ids().into_iter().map(|block| (*id, block)))
     }

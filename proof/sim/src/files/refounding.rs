@@ -1,7 +1,9 @@
-//! A member that is started with a new or restored data directory, while its folder still has the blocks of the old one.
+//! A member that is started with a new or restored data directory, while its folder still has the blocks of
+//! the old one.
 //!
-//! That is a world of its own, without faults, which shares one disk with the first. It has the same cluster id, and gives out the
-//! same ids of groups. Afterwards the member gets its old data directory back, and must have all that it had.
+//! That member is a world of its own, without faults, which shares one disk with the first. It has the same
+//! cluster id, and gives out the same ids of groups. Afterwards the member gets its old data directory back,
+//! and must have all that it had.
 
 use quorate_files::folder::{Label, Origin};
 use quorate_protocol::Random;
@@ -11,22 +13,22 @@ use super::folder::Folder;
 use super::settings::Settings;
 use super::world::{Sim, note};
 
-/// The same folder, beside a data directory that does not know its blocks.
+/// Returns the same folder, paired with a data directory that does not know its blocks.
 fn beside(folder: Folder, random: &mut Random) -> Folder {
     let (origin, remembered) = match random.below(5) {
         0 => (Some(Origin::Founded), None),
         1 => (Some(Origin::Joined), None),
-        // It has run, without a folder or with another one.
+        // The data directory has been used, without a folder or with another one.
         2 => (None, None),
         3 => (None, folder.label.map(|label| Label { folder: random.next_u64(), ..label })),
-        // An older copy.
+        // The data directory is an older copy.
         _ => (None, folder.label.map(|label| Label { generation: label.generation - 1, ..label })),
     };
     Folder { origin, remembered, ..folder }
 }
 
 impl Sim {
-    /// Returns `None` if the member has no blocks.
+    /// Runs a member with another data directory. Returns `None` if the member has no blocks.
     pub fn refound(&self, id: u64) -> Option<()> {
         let mut world = self.world();
         let held = Some(world.member(id).block_ids()).filter(|held| !held.is_empty())?;
@@ -58,7 +60,8 @@ impl Sim {
         Some(())
     }
 
-    /// If its lone member starts, creates a bucket and sweeps it until all garbage is gone. Returns false if it does not start.
+    /// If the only member of this world starts, creates a bucket and sweeps it until all garbage is gone.
+    /// Returns false if it does not start.
     async fn operate(&self, id: u64) -> bool {
         self.start(id);
         let Some(files) = self.with(|world| world.files(id)) else { return false };

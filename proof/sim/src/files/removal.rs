@@ -1,8 +1,8 @@
 //! An operator who removes members without draining them, and relies on the guard, as the server does.
 //!
-//! The guard vouches for the blocks of a member that answers. Any other member is lost with its disk as by a fault, so the operator
-//! gives up if three replicas need not bear that. Of a block that a start could not read, the guard promises only that it is not the
-//! last copy of a named one.
+//! The guard vouches for the blocks of a member that answers. Any other member is lost with its disk as by a
+//! fault, so the operator gives up if three replicas are not required to tolerate that loss. For a block that
+//! a start could not read, the guard promises only that it is not the last copy of a named one.
 
 use quorate_files::BlockId;
 use quorate_kv::{Command, GroupKind, MemberChange};
@@ -81,7 +81,8 @@ impl World {
             && 2 * self.wrong_clocks.len() < voters
     }
 
-    /// The copies of a member for which the guard does not vouch; `None` if they cannot be spared.
+    /// Returns the member's copies for which the guard does not vouch, or `None` if their loss cannot be
+    /// tolerated.
     fn unsecured(&self, id: u64, began: u64) -> Option<Vec<BlockId>> {
         let member = self.members.get(&id)?;
         let has_answered = member.agreed_at > began.max(member.started_at)

@@ -1,6 +1,7 @@
-//! What a seed draws: the size of the cluster, its speeds, its load, and which faults are on (swarm testing).
+//! The settings that a seed draws: the size of the cluster, its speeds, its load, and which faults are on
+//! (swarm testing).
 //!
-//! Objects have some dozen bytes and sweeps come every second or so, so that a short run has many of both.
+//! Objects have a few dozen bytes and sweeps come every second or so, so that a short run has many of both.
 
 use quorate_protocol::Random;
 
@@ -55,7 +56,7 @@ faults! {
 }
 
 impl Fault {
-    /// Returns true if no request may fail because of it.
+    /// Returns true if no request may fail because of this fault.
     pub(super) fn is_masked(self) -> bool {
         use Fault::{BitFlip, Clock, Drain, Duplicates, Grow, Move};
         matches!(self, Duplicates | BitFlip | Move | Drain | Grow | Clock)
@@ -66,19 +67,19 @@ impl Fault {
     }
 }
 
-/// What determines a run.
+/// The options that determine a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     pub seed: u64,
-    /// Members at first; `None` for as many as the seed says.
+    /// The initial number of members; `None` draws it from the seed.
     pub nodes: Option<usize>,
-    /// Only these, as far as the seed draws them; `None` for all.
+    /// The faults that are allowed, if the seed draws them; `None` allows all.
     pub faults: Option<Vec<Fault>>,
     pub plant: Option<Plant>,
 }
 
 impl Options {
-    /// The command that repeats the run.
+    /// Returns the command that repeats the run.
     pub fn command(&self) -> String {
         let names = |faults: &Vec<Fault>| match faults.is_empty() {
             true => "none".into(),
@@ -101,30 +102,31 @@ impl Options {
 pub struct Settings {
     pub founders: u64,
     pub files: quorate_files::Options,
-    /// The nemesis picks from these, so one that is named several times is more frequent.
+    /// The faults from which the nemesis picks. One that is listed several times is more frequent.
     pub faults: Vec<Fault>,
     /// The only member that faults hit, in some runs.
     pub victim: Option<u64>,
-    /// For how long there are clients and faults.
+    /// The duration of the phase with clients and faults.
     pub faults_ms: u64,
     /// The longest time between two actions of the nemesis.
     pub nemesis_ms: u64,
-    /// The chance that a message is lost, late or duplicated, where that is on.
+    /// The chance that a message is lost, late or duplicated, if that fault is enabled.
     pub mishap_percent: u64,
-    /// The longest usual times of a message, of a sync, and for a member to learn of a change of the directory.
+    /// The longest usual latency of a message. `sync_ms` is that of a sync, and `lag_ms` the time that a
+    /// member takes to learn of a change of the directory.
     pub network_ms: u64,
     pub sync_ms: u64,
     pub lag_ms: u64,
-    /// After which a call or a command is given up.
+    /// The timeout of a call or a command.
     pub timeout_ms: u64,
-    /// After which the replicas of a member that is down are replaced.
+    /// The time after which the replicas of a member that is down are replaced.
     pub dead_ms: u64,
     pub clients: u64,
     pub buckets: usize,
     pub has_versions: bool,
-    /// Buckets have lifecycle rules, and days pass.
+    /// Whether buckets have lifecycle rules, and days pass.
     pub has_lifecycle: bool,
-    /// At the end an operator scrubs and sweeps. Otherwise the members' periodic work must suffice.
+    /// Whether an operator scrubs and sweeps at the end. Otherwise the members' periodic work must suffice.
     pub is_attended: bool,
 }
 
@@ -140,7 +142,7 @@ impl Settings {
             faults.extend(random.percent(50).then_some(Fault::SlowDisk));
             faults.extend(vec![Fault::Move; faults.len() + 1]);
         }
-        // Among other faults, the cost of one member's trouble could not be told.
+        // The effect of one member's fault could not be isolated among other faults.
         let has_one_victim = !is_restless && founders == 3 && random.percent(25);
         if has_one_victim {
             let choices = [Fault::Hang, Fault::Hang, Fault::ReadError, Fault::ReadOnly, Fault::DiskFull];

@@ -1,23 +1,23 @@
-//! Compares what the members say of themselves with what is on their disks.
+//! Compares the status that members report with what is on their disks.
 //!
-//! Members are well by their own word if they have counted their missing blocks and found none. What one of them misses of an upload
-//! is known at first only to the writer. So there are two demands:
+//! A member reports itself healthy if it has counted its missing blocks and found none. At first only the
+//! writer knows which blocks of an upload a member has missed. So there are two requirements:
 //!
-//! | if this is well | it lacks no block that records have named |
+//! | if this is healthy | it lacks no block that records have named |
 //! |---|---|
 //! | a member | since before it started |
-//! | every member, while all know the directory and none has left another out | for some seconds, unless a crash since then may have lost a writer's word |
+//! | every member, while all know the directory and none has left another out | for some seconds, unless a crash since then may have lost a writer's report |
 
 use quorate_files::{BlockId, Health};
 
 use super::plant::Plant;
 use super::world::{Sim, World};
 
-/// The longest time between two looks.
+/// The longest time between two audits.
 const LOOK_MS: u64 = 800;
 
-/// For how long a block may be on its way to its last replica while no member knows that it is late, and a member
-/// may take to act on a move.
+/// How long a block may be in transit to its last replica before any member knows that it is late. Also how
+/// long a member may take to act on a move.
 const UNNOTICED_MS: u64 = 2_100;
 
 pub async fn audit(sim: Sim) {
@@ -54,7 +54,7 @@ impl World {
         for (id, health) in reports.iter().filter(|(_, health)| is_well(health)) {
             let member = &self.members[id];
             let is_replica = |block: BlockId| {
-                // It has heard of the last move.
+                // The member must have learned of the last move.
                 let (volume, own) = (self.view().group(block.volume), self.view_of(*id).group(block.volume));
                 volume.zip(own).is_some_and(|(volume, own)| {
                     volume.generation == own.generation && volume.replicas.contains(id)

@@ -21,7 +21,7 @@ use crate::story::trace::Trace;
 /// The longest delay of anything that is late.
 pub const LATE_MS: u64 = 4_000;
 
-/// The true time at which a run begins, since 1970.
+/// The true time at which a run begins, in milliseconds since 1970.
 const BEGIN_MS: u64 = 1_800_000_000_000;
 
 /// Records a remark: `note!(world, "member {id} crashes")`.
@@ -46,7 +46,7 @@ pub struct View {
 pub struct Moment {
     /// See [`World::stamp`].
     pub stamp: u64,
-    /// In virtual time.
+    /// The virtual time.
     pub ms: u64,
 }
 
@@ -54,21 +54,22 @@ pub struct BucketGroup {
     pub name: String,
     pub state: State<MemoryStorage>,
     pub index: u64,
-    /// The [stamp](World::stamp) of its creation; `None` once it is closed.
+    /// The [stamp](World::stamp) of the bucket's creation; `None` once it is closed.
     pub open_since: Option<u64>,
     pub records: Records,
-    /// As clients have set them.
+    /// The lifecycle rules, as clients have set them.
     pub rules: Vec<Rule>,
-    /// The blocks that its records name, each with since when.
+    /// The blocks that the bucket's records name, each with the moment since which it is named.
     pub named: BTreeMap<BlockId, Moment>,
     /// Sweeps that [`Plant::CommitWithoutFence`] has kept from the state.
     pub hidden_sweeps: u32,
 }
 
-/// What clients have done. Each request has a number; a version is known by the number of the request that wrote it.
+/// The history of the clients' requests. Each request has a number; a version is known by the number of the
+/// request that wrote it.
 #[derive(Default)]
 pub struct History {
-    /// By the name of the bucket.
+    /// The answered operations, by bucket name.
     pub answered: BTreeMap<String, Vec<objects::Operation>>,
     /// Changes without an answer: bucket, stamp of the invocation, and what they do.
     pub unanswered: BTreeMap<u64, (&'static str, u64, Vec<objects::Change>)>,
@@ -77,7 +78,8 @@ pub struct History {
     /// Changes that a bucket has made, with the stamp.
     pub applied: BTreeMap<u64, u64>,
     pub contents: BTreeMap<u64, Bytes>,
-    /// Multipart uploads that their clients have aborted, and those that have expired: by the name of the bucket and their id.
+    /// Multipart uploads that their clients have aborted, and those that have expired: by the name of the
+    /// bucket and their id.
     pub aborted: BTreeSet<(String, u64)>,
     pub expired: BTreeSet<(String, u64)>,
 }
@@ -86,23 +88,24 @@ pub struct World {
     pub runtime: Runtime,
     pub settings: Settings,
     pub random: Random,
-    /// Those whose disks exist, by id.
+    /// The members whose disks exist, by id.
     pub members: BTreeMap<u64, Member>,
     pub last_member: u64,
-    /// Links that carry nothing, the lower id first, with true if their ends know it.
+    /// The cut links, the lower id first. The value is true if both ends know of the cut.
     pub cuts: BTreeMap<(u64, u64), bool>,
     pub first_group: State<MemoryStorage>,
     pub views: Vec<View>,
     pub buckets: BTreeMap<u32, BucketGroup>,
     /// How many copies of a block faults have destroyed.
     pub losses: BTreeMap<BlockId, usize>,
-    /// By volume, the fewest replicas that it has ever had.
+    /// The fewest replicas that each volume has ever had.
     pub fewest_replicas: BTreeMap<u32, usize>,
-    /// By volume and member, the stamp of when it last began to join.
+    /// The stamp at which a member last began to join a volume, by volume and member.
     pub joined: BTreeMap<(u32, u64), u64>,
-    /// The stamp at which a replica last refused a block because it was still handing over a volume that had returned to it.
+    /// The stamp at which a replica last refused a block because it was still handing over a volume that had
+    /// returned to it.
     pub refused_at: u64,
-    /// By how much true time has leapt.
+    /// How far true time has leapt.
     pub leapt_ms: u64,
     /// Members whose clocks have been wrong at some time.
     pub wrong_clocks: BTreeSet<u64>,
@@ -113,7 +116,7 @@ pub struct World {
     pub history: History,
     /// True while there are faults.
     pub is_faulty: bool,
-    /// When the last of what is late has arrived.
+    /// The time by which everything that is delayed has arrived.
     pub late_until: u64,
     pub has_recovered: bool,
     pub violation: Option<Violation>,
@@ -131,13 +134,13 @@ impl World {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// A time that is later at every call.
+    /// Returns a logical timestamp that increases with every call.
     pub fn stamp(&mut self) -> u64 {
         self.stamp += 1;
         self.stamp
     }
 
-    /// The true time, since 1970.
+    /// Returns the true time, in milliseconds since 1970.
     pub fn true_ms(&self) -> u64 {
         BEGIN_MS + self.leapt_ms + self.runtime.now()
     }
@@ -152,7 +155,7 @@ impl World {
         strikes
     }
 
-    /// The faults that have struck in this run.
+    /// Returns the faults that have struck in this run.
     pub fn faults_so_far(&self) -> impl Iterator<Item = Fault> {
         Fault::ALL.iter().copied().filter(|fault| self.counts.contains_key(fault.name()))
     }
@@ -197,7 +200,7 @@ impl World {
             && !self.members[&to].hang.contains(&self.runtime.now())
     }
 
-    /// What is committed.
+    /// Returns the committed state of the first group.
     pub fn view(&self) -> &View {
         self.views.last().expect("the founding is a view")
     }
@@ -212,7 +215,7 @@ impl View {
         self.groups().find(|group| group.id == id)
     }
 
-    /// Buckets and volumes.
+    /// Returns the buckets and volumes.
     pub fn groups(&self) -> impl Iterator<Item = &Keyspace> {
         self.directory.iter().map(|(_, group)| group)
     }
@@ -241,7 +244,7 @@ impl Sim {
         sim
     }
 
-    /// A new cluster, whose members are not started yet. Their ids begin with `first`.
+    /// Creates a cluster whose members are not started yet. Their ids begin with `first`.
     pub fn found(
         runtime: Runtime,
         settings: Settings,
@@ -287,7 +290,8 @@ impl Sim {
         lock(&self.world)
     }
 
-    /// Unlike [`Sim::world`], this can stand in an expression that also awaits.
+    /// Calls `act` on the locked world. Unlike [`Sim::world`], this can be used in an expression that also
+    /// awaits.
     pub fn with<T>(&self, act: impl FnOnce(&mut World) -> T) -> T {
         act(&mut self.world())
     }

@@ -38,12 +38,12 @@ fn hex(id: u64) -> String {
     format!("{id:016x}")
 }
 
-/// A place on the ring, as text: most are above 2^53.
+/// Formats a position on the ring as text, because most are above 2^53.
 fn place(id: u64) -> Value {
     Value::Text(hex(id))
 }
 
-/// The first digits of an identifier, which are enough for a dozen nodes.
+/// Returns the first digits of an identifier, which are enough for a dozen nodes.
 fn short(id: u64) -> String {
     format!("{:04x}", id >> 48)
 }

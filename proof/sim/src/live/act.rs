@@ -1,11 +1,11 @@
-//! What a visitor can do in a world.
+//! The actions that a visitor can take in a world.
 
 const LONGEST_PAUSE_US: u64 = 3_600_000_000;
 
-/// An account never holds so much that a sum could overflow.
+/// The largest amount of a transfer, so that no sum of balances can overflow.
 const MOST_MONEY: i64 = 1_000_000_000;
 
-/// Nodes and sites are numbered from 1.
+/// An action of a visitor. Nodes and sites are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Kills the process; with `power`, unsynced writes are lost or torn.
@@ -41,26 +41,27 @@ pub enum Act {
         node: usize,
         key: String,
     },
-    /// A client moves money between the accounts of two sites, and the first coordinates; only in worlds of atomic commit.
+    /// A client moves money between the accounts of two sites, and the first coordinates; only in worlds of
+    /// atomic commit.
     Transfer {
         from: usize,
         to: usize,
         amount: i64,
     },
-    /// This node looks up who is responsible for a key; only in Chord.
+    /// This node looks up which node is responsible for a key; only in Chord.
     LookUp {
         node: usize,
         key: u64,
     },
-    /// This node leaves in order; only in Chord.
+    /// This node leaves gracefully; only in Chord.
     Leave {
         node: usize,
     },
 }
 
 impl Act {
-    /// Parses `crash 3`, `power 3`, `start 3`, `pause 3 200000`, `cut 1 2`, `mend 1 2`, `put 1 x 7`, `get 1 x`, `transfer 1 2 30`,
-    /// `look-up 1 ff00000000000000`, `leave 3`.
+    /// Parses `crash 3`, `power 3`, `start 3`, `pause 3 200000`, `cut 1 2`, `mend 1 2`, `put 1 x 7`,
+    /// `get 1 x`, `transfer 1 2 30`, `look-up 1 ff00000000000000`, `leave 3`.
     pub fn parse(text: &str) -> Option<Act> {
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
         let node = |at: usize| words.get(at)?.parse::<usize>().ok().filter(|node| *node > 0);
@@ -83,7 +84,7 @@ impl Act {
         })
     }
 
-    /// The nodes that it names, or sites.
+    /// Returns the nodes or sites that the act names.
     pub(super) fn places(&self) -> Vec<usize> {
         match self {
             Act::Crash { node, .. }

@@ -1,4 +1,4 @@
-//! What is shown of a node.
+//! The state of a node, as it is shown to a visitor.
 //!
 //! | node | fields of its event `state` |
 //! |---|---|
@@ -27,21 +27,22 @@ use crate::node::ledger::data::account;
 use crate::story::event::role_name;
 use crate::story::json::{Object, array};
 
-/// The entries of a log that are shown, from its end.
+/// The number of entries shown from the end of a log.
 const SHOWN: u64 = 24;
 
 /// A node that can be shown.
 pub trait Shown: SimNode {
-    /// A number that differs if the node has changed; `None` while it is down.
+    /// Returns a number that changes whenever the node does, or `None` while the node is down.
     fn state(&self) -> Option<u64>;
 
-    /// Ticks until it campaigns, if it waits for a leader.
+    /// Returns the ticks until the node campaigns, if it is waiting for a leader.
     fn ticks_left(&self) -> Option<u64>;
 
-    /// Writes its state. Entries of its log that were `shown` before are left out; those that it has now are `shown` then.
+    /// Writes the node's state. Log entries that are in `shown` are left out, and `shown` is then updated to
+    /// the current entries.
     fn describe(&self, shown: &mut Vec<LogId>, line: &mut Object);
 
-    /// Start it, if it is down.
+    /// Starts the node, if it is down.
     fn start_now(&mut self, env: &mut Env);
 }
 
@@ -130,7 +131,7 @@ fn text_of(entry: Entry) -> String {
     }
 }
 
-/// The kind of a record, as `prepare`.
+/// Returns the kind of a record in lower case, such as `prepare`.
 fn name_of(record: &Record) -> String {
     let text = format!("{record:?}");
     text.split(' ').next().unwrap_or_default().to_lowercase()

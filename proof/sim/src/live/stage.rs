@@ -1,4 +1,4 @@
-//! A world on which somebody acts, whatever its nodes are.
+//! A world on which a visitor acts, with any kind of node.
 
 use quorate_protocol::LogId;
 
@@ -13,13 +13,13 @@ use crate::story::json::Object;
 use crate::story::record::Recorder;
 use crate::story::trace::record;
 
-/// The client number of whoever acts on the world.
+/// The client number of the visitor who acts on the world.
 pub const VISITOR: usize = 1000;
 
-/// A crashed node stays down until it is started.
+/// The downtime of a crashed node: in effect, it stays down until the visitor starts it.
 const FOREVER_US: u64 = 1 << 50;
 
-/// A world without the type of its nodes.
+/// A world with its node type erased.
 pub trait Watched {
     fn advance(&mut self, until_us: u64, out: &mut Recorder<Vec<u8>>);
     fn act(&mut self, act: &Act, out: &mut Recorder<Vec<u8>>) -> bool;
@@ -27,7 +27,7 @@ pub trait Watched {
     fn digest(&mut self) -> (u64, u64);
 }
 
-/// What was last reported of a node.
+/// The last reported state of a node.
 #[derive(Clone, Debug, Default)]
 struct Seen {
     state: Option<u64>,
@@ -61,7 +61,8 @@ impl<W: Visitable> Stage<W> {
         self.report(node, out);
     }
 
-    /// Writes what has happened, and the nodes that have changed: only this one can have, if given.
+    /// Writes the new events, and the states of the nodes that have changed. If `only` is given, no other
+    /// node can have changed.
     fn report(&mut self, only: Option<usize>, out: &mut Recorder<Vec<u8>>) {
         let Base { env, nodes } = self.world.base();
         env.trace.flush(&mut Some(&mut |entry| out.write(entry)));
@@ -89,7 +90,7 @@ fn report_node<N: Shown>(
     out: &mut Recorder<Vec<u8>>,
 ) {
     let Some(state) = node.state() else {
-        // Its crash was reported already.
+        // The node's crash was already reported.
         return *seen = Seen::default();
     };
     let begin = |kind| {

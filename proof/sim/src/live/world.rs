@@ -1,4 +1,4 @@
-//! What a visitor can ask of each kind of world.
+//! The requests that a visitor can make in each kind of world.
 //!
 //! Two requests occur only here: `Transfer` with `txn`, `from`, `to` and `amount`, and `LookUp` with `key`.
 
@@ -25,12 +25,13 @@ use crate::verdict::commit::txn_of;
 use crate::world::commit::CommitWorld;
 use crate::world::consensus::ConsensusWorld;
 
-/// The time that a visitor's request takes to a node.
+/// The time that a visitor's request takes to reach a node.
 const REQUEST_US: u64 = 100;
 
 /// A world whose nodes can be shown.
 pub trait Visitable: World<Node: Shown> {
-    /// Sends a request, the visitor's `number`th. Returns false if this world has none like it.
+    /// Sends the visitor's request with this sequence number. Returns false if this world does not support
+    /// the request.
     fn request(&mut self, act: &Act, number: u64) -> bool;
 }
 

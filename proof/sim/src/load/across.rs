@@ -1,6 +1,7 @@
 //! Transactions across keyspaces, on the keys that all clients use.
 //!
-//! One is a compare-and-swap in its client's keyspace and a put in others. The history of each keyspace has it as that operation.
+//! Each transaction is a compare-and-swap in its client's keyspace and a put in others. The history of each
+//! keyspace records the part that applies to it.
 
 use bytes::Bytes;
 use quorate_checker::history::{Call, Completion, Return};
@@ -16,7 +17,7 @@ use crate::base::event::{Reply, Request};
 use crate::draw::one_of;
 use crate::verdict::store::Transaction;
 
-/// The places of a transaction in the histories.
+/// The positions of a transaction in the histories.
 #[derive(Clone, Debug)]
 pub struct Across {
     transaction: usize,
@@ -24,7 +25,8 @@ pub struct Across {
 }
 
 impl Across {
-    /// Extends a compare-and-swap, which has this place in the history of a keyspace, to one or two others.
+    /// Extends a compare-and-swap, which has this position in the history of a keyspace, to one or two other
+    /// keyspaces.
     pub fn draw(
         own: GroupId,
         operation: usize,
@@ -57,7 +59,7 @@ impl Across {
                 &[Protocol::Parallel, Protocol::TwoPhase, Protocol::ThreePhase(Termination::Quorum)],
             ),
             works,
-            // The node that is asked puts itself here.
+            // The node that receives the request fills in its own id.
             client: NodeId(0),
             is_outcome_enough: random.percent(40),
         };
@@ -65,7 +67,8 @@ impl Across {
         (Request::Transact(Box::new(begin)), Across { transaction, operations })
     }
 
-    /// An operation whose result is missing stays ambiguous: its revision is unknown.
+    /// Records the reply in the histories. An operation whose result is missing stays ambiguous: its revision
+    /// is unknown.
     pub fn record(&self, reply: &Reply, answered: u64, env: &mut Env) {
         env.stats.transactions_committed +=
             u64::from(matches!(reply, Reply::Transaction(TxnResult::Committed { .. })));

@@ -1,8 +1,8 @@
 //! Clients that read and write the store, one request at a time each, and record their history.
 //!
-//! A request ends in one of three ways that the checks must distinguish: with a reply; refused, so that it certainly
-//! was not and will not be executed; or with an unknown outcome, when the reply does not arrive or the connection is
-//! lost. Every value is written once, so a read identifies the write it saw.
+//! A request ends in one of three ways that the checks must distinguish: with a reply; refused, so that it
+//! certainly was not and will not be executed; or with an unknown outcome, when the reply does not arrive or
+//! the connection is lost. Every value is written once, so a read identifies the write it saw.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ enum Kind {
     Delete,
     Cas,
     Across(Across),
-    /// A request about a lease. A put of a leased key has its place in a history of its own.
+    /// A request about a lease. A put of a leased key has a position in a separate history.
     Leased(Option<usize>),
     Other,
 }
@@ -47,7 +47,7 @@ enum Kind {
 struct Client {
     node: usize,
     group: GroupId,
-    /// A probe keeps its node and puts until it has been served once.
+    /// True for a probe, which stays with its node and puts until it has been served once.
     probe: bool,
     served: bool,
     number: u64,
@@ -62,7 +62,7 @@ struct Client {
 #[derive(Debug, Default)]
 pub struct Clients {
     clients: Vec<Client>,
-    /// Only probes send further requests.
+    /// True once the load has stopped: only probes send further requests.
     pub stopped: bool,
 }
 
@@ -86,7 +86,7 @@ impl Clients {
         }
     }
 
-    /// The ids of the nodes whose probe has not been served yet.
+    /// Returns the ids of the nodes whose probe has not been served yet.
     pub fn unserved(&self) -> Vec<usize> {
         let unserved = self.clients.iter().filter(|client| client.probe && !client.served);
         unserved.map(|client| client.node + 1).collect()
@@ -115,7 +115,7 @@ impl Clients {
         client.number += 1;
         client.may_change_keyspace(env);
         let (request, kind, operations) = client.draw(at, env);
-        // Every third client is the guest, as far as the model of rights goes.
+        // Every third client is the guest, for the requests that the permission model covers.
         let is_guest =
             at % 3 == 2 && !client.probe && matches!(kind, Kind::Puts | Kind::Get | Kind::Delete | Kind::Cas);
         let request = if is_guest && client.group != FIRST_GROUP {
@@ -167,7 +167,8 @@ impl Clients {
 }
 
 impl Client {
-    /// Clients go from keyspace to keyspace, so that some are crowded and others rest.
+    /// Sometimes moves the client to another keyspace, so that some keyspaces are crowded and others are
+    /// quiescent.
     fn may_change_keyspace(&mut self, env: &mut Env) {
         if env.swarm.keyspaces > 0
             && !self.probe
@@ -331,7 +332,7 @@ impl Client {
     }
 }
 
-/// The outcome of one operation.
+/// Derives the outcome of one operation from the reply.
 fn outcome(kind: &Kind, call: &Call, reply: &Reply) -> Completion {
     match (kind, reply) {
         (_, Reply::Lost) => Completion::Ambiguous,
@@ -386,8 +387,8 @@ mod tests {
     use crate::story::trace::Trace;
     use quorate_protocol::{Caps, Random};
 
-    /// In a run that lasts a day clients think for minutes. A probe whose request was lost once did the same, and the
-    /// recovery timed out.
+    /// Clients think for minutes in a run that lasts a day. A probe whose request is lost must retry sooner,
+    /// or the recovery times out.
     #[test]
     fn a_probe_retries_soon() {
         let options = Options::default();

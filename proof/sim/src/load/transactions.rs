@@ -1,9 +1,9 @@
 //! Clients that run transactions over several sites, one at a time each, and record their history.
 //!
-//! A client draws a transaction ([`super::workload`]) and sends it to a node of the coordinating site. Without a reply
-//! it retries under the same name, there or at another node, until it knows the outcome or the name has expired. An
-//! aborted transaction is tried again under a new name with the same age and new values: every value is written once,
-//! so a read identifies the write it saw.
+//! A client draws a transaction ([`super::workload`]) and sends it to a node of the coordinating site.
+//! Without a reply it retries under the same name, there or at another node, until it knows the outcome or
+//! the name has expired. An aborted transaction is tried again under a new name with the same age and new
+//! values: every value is written once, so a read identifies the write it saw.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ struct Pending {
 
 #[derive(Debug, Default)]
 struct Client {
-    /// The site at which one transaction must succeed.
+    /// For a probe, the site at which one transaction must succeed.
     probe: Option<usize>,
     served: bool,
     number: u64,
@@ -201,7 +201,7 @@ impl TransactionClients {
     }
 }
 
-/// What a reply means for the task.
+/// The effect of a reply on the task.
 enum Progress {
     Done,
     /// The replies of other sites are missing.
@@ -224,7 +224,7 @@ fn receive_balance(at: Timestamp, found: &mut BTreeMap<usize, i64>, reply: Reply
             env.commit_checks.balances.push((reader, balances));
             Progress::Done
         }
-        // A snapshot read is soon given up.
+        // A snapshot read is abandoned after a short time.
         _ if env.now > at.0 + 2 * env.swarm.load.patience_us => Progress::Done,
         _ => Progress::Retry,
     }
@@ -314,7 +314,7 @@ fn balance(result: &Bytes) -> Option<i64> {
     data::decode_found(result).ok()?.first()?.1.last().copied()
 }
 
-/// The writes of a transaction for its history. `before` is the number of versions that each key had.
+/// Returns the writes of a transaction for its history. `before` is the number of versions that each key had.
 fn recorded_writes(work: &Work, before: Option<&BTreeMap<(usize, Bytes), usize>>) -> Vec<Recorded> {
     let mut recorded = Vec::new();
     for (site, ops) in work {
@@ -333,7 +333,7 @@ fn recorded_writes(work: &Work, before: Option<&BTreeMap<(usize, Bytes), usize>>
     recorded
 }
 
-/// The reads and writes of a committed transaction for its history.
+/// Returns the reads and writes of a committed transaction for its history.
 fn recorded_ops(work: &Work, first: bool, answers: &[(SiteId, Bytes)]) -> Vec<Recorded> {
     let mut recorded = Vec::new();
     let mut before = BTreeMap::new();

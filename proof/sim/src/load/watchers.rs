@@ -1,8 +1,9 @@
-//! Clients that watch the store, over connections that are lost, and record everything they receive.
+//! Clients that watch the store, over connections that can be lost, and record everything they receive.
 //!
-//! A watcher knows the next revision that it needs. When its connection is lost, because the node crashed or because
-//! the watcher closed it, it connects to any node and continues from this revision. What it has received over all its
-//! connections is one `Stream`, which is compared with the history of the store at the end of the run.
+//! A watcher knows the next revision that it needs. When its connection is lost, because the node crashed or
+//! because the watcher closed it, it connects to any node and continues from this revision. The messages from
+//! all its connections form one `Stream`, which is compared with the history of the store at the end of the
+//! run.
 
 use bytes::Bytes;
 use quorate_checker::watch::{Received, Stream};
@@ -22,12 +23,13 @@ use crate::verdict::store::recorded_event;
 struct Watcher {
     template: WatchCreate,
     record: Stream,
-    /// The first revision that it has not received; unknown until a watch "from now" has been created.
+    /// The first revision that the watcher has not received; unknown until a watch "from now" has been
+    /// created.
     next: Option<u64>,
     stream: Option<StreamId>,
     node: usize,
     group: GroupId,
-    /// How long it takes to consume a message, at most.
+    /// The longest time that the watcher takes to consume a message.
     consume_us: u64,
     connected_before: bool,
 }
@@ -36,7 +38,7 @@ struct Watcher {
 pub struct Watchers {
     watchers: Vec<Watcher>,
     streams: u64,
-    /// Watchers no longer close their connections and consume messages quickly.
+    /// True once watchers no longer close their connections, and consume messages quickly.
     pub stable: bool,
 }
 
@@ -105,7 +107,8 @@ impl Watchers {
         record!(env, TraceEvent::WatchMessage { watcher: at as u64, label: label::of_watch(&message) });
         env.stats.watched += message.events.len() as u64;
         let consumed = NodeEvent::Consumed { stream }.to(watcher.node, watcher.group);
-        // During recovery nobody is slow: catching up with a long history would take longer than the bound.
+        // During recovery no watcher is slow: catching up with a long history would take longer than the
+        // bound.
         let consume_us = if self.stable { 300 } else { watcher.consume_us };
         let delay = 200 + env.random.watchers.below(consume_us + 1);
         env.schedule(delay, consumed);
@@ -131,7 +134,8 @@ impl Watchers {
         }
     }
 
-    /// Lets all watchers that have not received everything request a progress notification, and returns their number.
+    /// Lets all watchers that have not received everything request a progress notification, and returns their
+    /// number.
     pub fn request_progress(&self, env: &mut Env) -> usize {
         let (mut lagging, groups) = (0, env.keyspaces());
         for watcher in self.watchers.iter().filter(|watcher| groups.contains(&watcher.group)) {
@@ -145,7 +149,8 @@ impl Watchers {
         lagging
     }
 
-    /// Adds what the watchers have received to the histories. That must be everything, unless the keyspace was deleted.
+    /// Adds what the watchers have received to the histories. That must be everything, unless the keyspace
+    /// was deleted.
     pub fn finish(self, env: &mut Env) {
         for Watcher { group, record, .. } in self.watchers {
             let (exists, history) = (env.keyspaces().contains(&group), env.checks.store(group));

@@ -1,4 +1,4 @@
-//! What the transactions of clients do, drawn anew for each.
+//! The operations of the clients' transactions, drawn anew for each transaction.
 //!
 //! | kind | what it reveals |
 //! |---|---|
@@ -32,7 +32,7 @@ impl Generator {
         Generator { client, transactions: 0, values: 0 }
     }
 
-    /// The number of the next transaction, which is a part of its name.
+    /// Returns the number of the next transaction, which is a part of its name.
     pub fn next_number(&mut self) -> u64 {
         self.transactions += 1;
         self.transactions
@@ -66,7 +66,7 @@ impl Generator {
         (0..count.min(env.swarm.groups as u64)).map(pick).collect()
     }
 
-    /// A write at a site and at the next one.
+    /// Returns the work of a probe: a write at a site and at the next one.
     pub fn probe(&self, site: usize, env: &Env) -> Work {
         let put = |site: usize| vec![Op::Put(Bytes::from(format!("r{site}.probe")), 0)];
         let next = (site + 1) % env.swarm.groups;

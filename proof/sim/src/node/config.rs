@@ -1,4 +1,4 @@
-//! The product's settings, from those of a run.
+//! Derives the product's settings from those of a run.
 
 use quorate_commit::SiteId;
 use quorate_group::cluster::{Timing, election_priority};
@@ -10,7 +10,8 @@ use crate::base::env::Env;
 use crate::faults::Fault;
 use crate::plant::Plant;
 
-/// The configuration of a node. With the fault class `mixed` it differs between nodes and between lives.
+/// Returns the configuration of a node. With the fault class `mixed` it differs between nodes and between
+/// incarnations.
 pub fn config(id: NodeId, group: GroupId, env: &mut Env) -> Config {
     let mut config = Config {
         election_ticks: env.swarm.election_ticks,

@@ -1,4 +1,5 @@
-//! A node with keyspaces: carries out what [`Replicas`] and the [`Balancer`] make of the directory.
+//! A node with keyspaces: carries out the actions that [`Replicas`] and the [`Balancer`] derive from the
+//! directory.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,25 +23,25 @@ use crate::story::trace::log;
 /// An idle group may keep this many of the newest segments.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
-/// Copies of its reports of complete moves that a node proposes late, at most.
+/// The maximum number of copies of move-completion reports that a node holds back and proposes late.
 const MAX_LATE_REPORTS: usize = 8;
 
-/// Groups that need a target, each with the index that it had applied then.
+/// Groups that need a target, each with the index that it had applied when it began to wait.
 type Waiting = BTreeMap<GroupId, Index>;
 
 pub struct Follower {
     replicas: Replicas,
     balancer: Balancer,
-    /// What the log has of groups that do not run.
+    /// The log's data for groups that are not running.
     stopped: BTreeMap<GroupId, (Stored, Recovered)>,
     pub has_changed: bool,
     next_balance: u64,
-    /// For the next linearizable read of the directory, if one is needed.
+    /// The groups that wait for the next linearizable read of the directory, if one is needed.
     waiting: Option<Waiting>,
-    /// For the read in flight.
+    /// The groups that wait for the read in flight.
     reading: Option<Waiting>,
     late_reports: VecDeque<KeyspaceChange>,
-    /// For [`Plant::DeletedDataRevived`].
+    /// The data of a deleted keyspace, kept for [`Plant::DeletedDataRevived`].
     deleted: Option<MemoryStorage>,
 }
 
@@ -74,14 +75,15 @@ impl Follower {
     }
 }
 
-/// Returns true once moves have generations. Before, `docs/upgrading.md` asks operators not to move replicas back and forth.
+/// Returns true once moves have generations. Until then, `docs/upgrading.md` asks operators not to move
+/// replicas back and forth.
 pub fn may_move_freely(directory: &Directory, env: &Env) -> bool {
     directory.iter().all(|(_, listed)| listed.generation > 0)
         || env.plant == Some(Plant::MoveWithoutGeneration)
 }
 
 impl<C: Consensus> Host<C> {
-    /// A group's entry in the directory, as applied here.
+    /// Returns a group's entry in the directory, as applied here.
     pub(super) fn listed(&self, group: GroupId) -> Option<&Keyspace> {
         self.first()
             .meta()
@@ -133,7 +135,8 @@ impl<C: Consensus> Host<C> {
         }
     }
 
-    /// Between two frames of the log, since removing a replica writes one of its own.
+    /// Acts on changes of the directory. Runs only between two frames of the log, since removing a replica
+    /// writes a frame of its own.
     pub(super) fn follow_directory(&mut self, env: &mut Env) {
         if self.process.is_writing() || !std::mem::take(&mut self.directory.has_changed) {
             return;
@@ -241,8 +244,9 @@ impl<C: Consensus> Host<C> {
         act(&cluster, &mut self.directory.balancer)
     }
 
-    /// A node repeats a report until the directory has it, and any of the copies can be delayed. The network rarely delays one for
-    /// two more moves, so some are held back here.
+    /// Proposes some reports of completed moves late. A node repeats a report until the directory has it, and
+    /// any of the copies can be delayed. The network rarely delays one for two more moves, so some are held
+    /// back here.
     fn report_late(&mut self, report: Option<&KeyspaceChange>, directory: &Directory, env: &mut Env) {
         let late = &mut self.directory.late_reports;
         if let Some(report) = report {

@@ -1,16 +1,17 @@
 //! Faults of the disk that holds a log: those that are armed, and those that have happened.
 //!
-//! Every operation of a node's log asks its [`DiskFaults`] for a verdict. One fault at a time can be armed: the n-th
-//! operation of a kind fails, or is acknowledged without having been made as asked. In addition a disk can be full for
-//! a while.
+//! Every operation of a node's log asks its [`DiskFaults`] for a verdict. One fault at a time can be armed:
+//! the n-th operation of a kind fails, or is acknowledged without having been made as asked. In addition a
+//! disk can be full for a while.
 //!
-//! Faults are limited by what a log can detect. A lost or misdirected write and a flipped bit are detected with the
-//! help of a later frame. So after a silent fault the node does not crash, and its disk has no other fault, before the
-//! next frame is durable (see `unconfirmed_frames` in [`Host`](super::host::Host)), and bits are flipped only before
-//! the last frame. Damage to the very last frame, followed by a power failure, cannot be told from a torn write by any
-//! log. Only a minority of the voters is damaged at a time; with flexible quorums, only as many that the others can elect a
-//! leader, accept its proposals, and still hold every accepted value. A node is repaired once it has restarted and has all
-//! entries that it is known to have held, or has been replaced.
+//! Faults are limited by what a log can detect. A lost or misdirected write and a flipped bit are detected
+//! with the help of a later frame. So after a silent fault the node does not crash, and its disk has no other
+//! fault, before the next frame is durable (see `unconfirmed_frames` in [`Host`](super::host::Host)), and
+//! bits are flipped only before the last frame. Damage to the very last frame, followed by a power failure,
+//! cannot be distinguished from a torn write by any log. Only a minority of the voters is damaged at a time;
+//! with flexible quorums, only so many that the others can still elect a leader, accept its proposals, and
+//! still hold every accepted value. A node is repaired once it has restarted and has all entries that it is
+//! known to have held, or has been replaced.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -38,11 +39,11 @@ impl Operations {
     }
 }
 
-/// What is to happen to one operation.
+/// A fault that is to hit one operation.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskFault {
     pub operations: Operations,
-    /// How many of these operations succeed before.
+    /// How many of these operations succeed before the fault.
     pub after: u64,
     pub verdict: Injection,
     pub fault: Fault,
@@ -57,7 +58,7 @@ struct State {
     halted: bool,
     /// An operation that was acknowledged without having been made as asked.
     silent: Option<Injection>,
-    /// No later frame is durable yet that would detect the silent fault.
+    /// True while no later frame that would detect the silent fault is durable.
     unconfirmed: bool,
 }
 
@@ -127,13 +128,13 @@ impl DiskFaults {
         (state.armed, state.full) = (None, false);
     }
 
-    /// Forgets the failures of the former process.
+    /// Forgets the failures of the previous incarnation.
     pub fn begin_life(&self) {
         let mut state = self.lock();
         (state.failed, state.halted, state.silent, state.unconfirmed) = (false, false, None, false);
     }
 
-    /// Returns true if an operation of this life has failed.
+    /// Returns true if an operation of this incarnation has failed.
     pub fn has_failed(&self) -> bool {
         self.lock().failed
     }
@@ -148,7 +149,7 @@ impl DiskFaults {
         self.lock().silent.take()
     }
 
-    /// A later frame is durable that detects the silent fault.
+    /// Records that a later frame, which detects the silent fault, is durable.
     pub fn confirm(&self) {
         self.lock().unconfirmed = false;
     }

@@ -1,4 +1,4 @@
-//! What survives a crash, and its recovery.
+//! The state of a node that survives a crash, and its recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,13 +20,14 @@ const FUZZ_PERCENT: u64 = 50;
 pub struct Durable {
     pub disk: MemoryDisk,
     pub checkpoints: BTreeMap<GroupId, MemoryStorage>,
-    /// What the log must still contain.
+    /// The data that the log must still contain, by group.
     pub logs: BTreeMap<GroupId, DurableLog>,
-    /// The segment and offset of the last frame that was synced. The log can detect damage to everything before it.
+    /// The segment and offset of the last frame that was synced. The log can detect damage to everything
+    /// before it.
     pub last_frame: (u64, u64),
 }
 
-/// The log, and what there is of each group.
+/// The open log, and the data recovered for each group.
 pub type Opened = (Wal<MemoryDisk>, BTreeMap<GroupId, (Stored, Recovered)>);
 
 impl Durable {
@@ -51,7 +52,7 @@ impl Durable {
     ) -> Result<Opened, WalError> {
         let identity = Identity { cluster: 1, node: place as u64 + 1, protocol: protocol.into() };
         let options = Options { segment_bytes: env.swarm.segment_bytes, spares: 1 };
-        // Copies get groups of their own.
+        // Fuzzed copies get groups of their own, so worlds with keyspaces are skipped.
         if env.swarm.keyspaces == 0 && env.random.host.percent(FUZZ_PERCENT) {
             self.fuzz_copy(place, &identity, options, sparse, env);
         }
@@ -71,7 +72,8 @@ impl Durable {
             if let Some(missing) = self.logs.get(&group).and_then(|log| log.missing_from(&found, sparse)) {
                 env.checks.fail("LogRecovery", format!("node {} {missing}", place + 1));
             }
-            // The checkpoint was lost. The node discards its entries, keeps its promises, and gets an image.
+            // The checkpoint was lost. The node discards its entries, keeps its promises, and gets a
+            // snapshot.
             if stored != Stored::Deleted && found.applied.index < found.base.index {
                 if !env.damaged.contains_key(&place) {
                     let Recovered { applied, base, .. } = found;

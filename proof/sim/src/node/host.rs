@@ -1,7 +1,7 @@
-//! The process on a node: its replicas, and the way of events and packets to them.
+//! The process on a node: its replicas, and the routing of events and packets to them.
 //!
-//! Everything that decides is the product's (`quorate-group`, `quorate-keyspace`), and so are the log and the frames between peers.
-//! This folder stands for the server's threads, files and sockets.
+//! All decision logic is the product's (`quorate-group`, `quorate-keyspace`), and so are the log and the
+//! frames between peers. This folder stands in for the server's threads, files and sockets.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ use crate::base::network::PacketState;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// Ticks between two looks of a leader at the levels that the others can do.
+/// The number of ticks between a leader's checks of the levels that the other nodes support.
 const LEVEL_TICKS: u64 = 20;
 
 /// See the [module](self).
@@ -72,7 +72,7 @@ impl<C: Consensus> Host<C> {
         self.process.end()
     }
 
-    /// The replica of the first group.
+    /// Returns the replica of the first group.
     pub fn first(&self) -> &Replica<C> {
         &self.replicas[&FIRST_GROUP]
     }
@@ -100,7 +100,7 @@ impl<C: Consensus> Host<C> {
         self.with(group, env, |replica, cx| replica.step(input, cx));
     }
 
-    /// Proposes a command with the rights of the node. Nobody waits for it.
+    /// Proposes a command with the node's own permissions. No client waits for the result.
     pub fn propose(&mut self, group: GroupId, command: &Command, env: &mut Env) {
         let principal = if group == FIRST_GROUP { Principal::Anonymous } else { Principal::Node };
         let data = encode_request_by(self.level(), &principal, 0, self.process.next_number(), command);
@@ -152,7 +152,8 @@ impl<C: Consensus> Host<C> {
         self.raise_level(env);
     }
 
-    /// See [`Releases`](crate::base::releases::Releases). Nothing else in a world without keyspaces depends on the level.
+    /// Raises the cluster's level if this node leads; see [`Releases`](crate::base::releases::Releases).
+    /// Nothing else in a world without keyspaces depends on the level.
     fn raise_level(&mut self, env: &mut Env) {
         let interval = if env.swarm.keyspaces > 0 { env.swarm.heartbeat_ticks.into() } else { LEVEL_TICKS };
         if (env.swarm.mixed || env.swarm.keyspaces > 0)
@@ -199,7 +200,8 @@ impl<C: Consensus> Host<C> {
         !self.first().meta().members.is_removed(from.0) || self.replicas.values().any(is_member)
     }
 
-    /// An error closes the connection, as in production; `state` tells whether there must be one.
+    /// Handles a packet. A decoding error closes the connection, as in production; `state` tells whether an
+    /// error is expected.
     fn receive_packet(&mut self, from: usize, bytes: &Bytes, state: PacketState, env: &mut Env) {
         if !self.accepts_from(node_id(from)) {
             return;
@@ -263,7 +265,7 @@ impl<C: Consensus> Host<C> {
         Ok(())
     }
 
-    /// A message whose image is incomplete is dropped.
+    /// Handles a message. A message whose snapshot is incomplete is dropped.
     fn receive(
         &mut self,
         group: GroupId,

@@ -1,4 +1,4 @@
-//! Numbers that the files of a node share.
+//! Identifiers that the modules of a node share.
 
 use quorate_group::GroupId;
 use quorate_protocol::NodeId;
@@ -6,7 +6,7 @@ use quorate_protocol::NodeId;
 /// The group number in the frames of messages between the sites of a world of atomic commit.
 pub const SITES: GroupId = GroupId::MAX;
 
-/// The same for frames with a group and a `PeerRequest` to it.
+/// The group number in frames that carry a group and a `PeerRequest` to it.
 pub const NOTICES: GroupId = GroupId::MAX - 1;
 
 pub fn node_id(place: usize) -> NodeId {

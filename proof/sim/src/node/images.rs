@@ -1,8 +1,9 @@
-//! Images of a state, on their way to another node.
+//! Snapshots of a state (*images* in the code), in transit to another node.
 //!
-//! An image is sent in chunks, at a limited rate, over a connection of its own. The message of the core follows the
-//! last chunk on the same connection. When a chunk is lost, so is the connection: the sender notices it at once or not
-//! at all; the receiver notices the missing chunk, discards the image and never sees the message.
+//! A snapshot is sent in chunks, at a limited rate, over a connection of its own. The message of the core
+//! follows the last chunk on the same connection. When a chunk is lost, so is the connection: the sender
+//! notices it at once or not at all; the receiver notices the missing chunk, discards the snapshot and never
+//! sees the message.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ use crate::story::trace::log;
 
 const CHUNK_BYTES: usize = 1024;
 
-/// A replica's images, by the peer that they are for.
+/// A replica's outgoing snapshots, by receiving peer.
 #[derive(Default)]
 pub struct Outgoing(BTreeMap<usize, Image>);
 
@@ -35,7 +36,7 @@ struct Image {
 struct Transfer {
     stream: u64,
     sent: usize,
-    /// The frame that follows the image.
+    /// The frame that follows the snapshot.
     message: Bytes,
 }
 
@@ -48,7 +49,7 @@ impl Outgoing {
         self.0.insert(to, Image { id, content, transfer: None });
     }
 
-    /// Sends the image that belongs to a message of the core, then the message.
+    /// Sends the snapshot that belongs to a message of the core, then the message.
     pub fn send(&mut self, to: usize, id: LogId, message: Bytes, cx: &mut Cx<'_>) {
         match self.0.get_mut(&to).filter(|image| image.id == id) {
             Some(image) => {
@@ -56,7 +57,7 @@ impl Outgoing {
                 image.transfer = Some(Transfer { stream, sent: 0, message });
                 self.send_chunk(to, stream, cx);
             }
-            // A newer image has replaced it.
+            // A newer snapshot has replaced the requested one.
             None => cx.process.schedule(1, cx.group, NodeEvent::SnapshotSent { to, ok: false }, cx.env),
         }
     }
@@ -95,7 +96,7 @@ impl Outgoing {
 pub struct Incoming(BTreeMap<(usize, u64), Vec<Bytes>>);
 
 impl Incoming {
-    /// Returns the image, if it is complete now.
+    /// Adds a chunk, and returns the snapshot if it is now complete.
     pub fn receive(
         &mut self,
         from: usize,
@@ -114,7 +115,7 @@ impl Incoming {
     }
 }
 
-/// Decodes an image whose message names this entry.
+/// Decodes a snapshot whose message names this entry.
 pub fn decode(chunks: &[Bytes], id: LogId, env: &mut Env) -> Option<MemoryStorage> {
     let mut storage = MemoryStorage::new();
     match image::decode(chunks, &mut storage).map(|_| applied_id(&storage.meta())) {

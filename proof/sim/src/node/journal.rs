@@ -1,11 +1,11 @@
-//! What the process of a node knows about the log of a replica: what it has written, and what is durable.
+//! A process's record of the log of one replica: which writes it has made, and which are durable.
 
 use quorate_protocol::{LogId, Recovered, Seq, Status};
 
 use crate::verdict::log_recovery::{PendingWrites, last_entry, log_order};
 
 pub struct Journal {
-    /// Tells this replica from earlier ones of its group on the node.
+    /// Distinguishes this replica from earlier ones of its group on the node.
     pub replica: u64,
     /// The last write that was appended to the log.
     pub appended: Seq,
@@ -35,7 +35,7 @@ impl Journal {
         }
     }
 
-    /// The replica has finished a step with this status.
+    /// Records that the replica has finished a step with this status.
     pub fn stepped(&mut self, status: Status) {
         self.lost_to = self.lost_to.filter(|held| log_order(*held) > log_order(status.last));
         self.pending.log_ends_at(self.lost_to.unwrap_or(status.last));

@@ -1,4 +1,5 @@
-//! The clients of a keyspace at one replica: their requests go to the product's machine, and its outputs become replies.
+//! The clients of a keyspace at one replica: their requests go to the product's machine, and its outputs
+//! become replies.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ use crate::verdict::rights::{GUEST, ROOT};
 
 type Kind = Executor<MemoryStorage>;
 
-/// No client writes more at once.
+/// The most bytes that a client writes in one request.
 const MAX_REQUEST_BYTES: u64 = 512;
 
 pub struct KeyspaceService {
@@ -47,7 +48,7 @@ struct Read {
 struct Write {
     waiter: Waiter,
     proposal: Bytes,
-    /// What it takes of the quota, until its client gives up.
+    /// The bytes of the quota that this write occupies until its client gives up.
     bytes: u64,
     until_us: u64,
 }
@@ -234,7 +235,8 @@ impl KeyspaceService {
         }
     }
 
-    /// A proposal of another node may have the same number.
+    /// Takes the client that waits for a proposal. The origin matters, because a proposal of another node may
+    /// have the same number.
     fn take_writer(&mut self, origin: u64, number: u64, cx: &Cx<'_>) -> Option<Waiter> {
         Some((origin == cx.process.id().0).then(|| self.writes.remove(&number))??.waiter)
     }

@@ -1,6 +1,6 @@
 //! A site in the worlds of atomic commit, with its clients and its observers.
 //!
-//! A message to another site goes to all its replicas, and those that do not drive ignore it.
+//! A message to another site goes to all its replicas, and all but its driver ignore it.
 
 pub mod data;
 pub mod kind;
@@ -35,7 +35,7 @@ use kind::Ledger;
 pub struct LedgerService {
     pub site: usize,
     running: Running<Ledger>,
-    /// As the observers know it.
+    /// Whether this replica is the site's driver, as last reported to the observers.
     is_driver: bool,
     transactions: BTreeMap<TxnId, Vec<Waiter>>,
     reads: BTreeMap<ReadId, Waiter>,
@@ -171,7 +171,7 @@ impl LedgerService {
         }
     }
 
-    /// For [`Plant::YesForgotten`]: a Yes takes effect without having been in the log.
+    /// Proposes a command under [`Plant::YesForgotten`]: a Yes takes effect without having been in the log.
     fn propose_unless_yes(&mut self, round: u64, command: Bytes, cx: &mut Cx<'_>) {
         let Some(Ok(record @ Record::Prepare { .. })) = decode_record(&command) else {
             return pass_on::<Effect>(Output::LeaderCommands { round, commands: vec![command] }, cx);
@@ -236,7 +236,7 @@ impl LedgerService {
         }
     }
 
-    /// Checks the invariants, and tells the checks who drives.
+    /// Checks the invariants, and tells the checks which replica is the driver.
     fn check_driver(&mut self, place: usize, env: &mut Env) {
         if !env.plant.is_some_and(Plant::violates_core_invariant)
             && let Err(violation) = self.driver().check(&self.running.state.site)

@@ -1,21 +1,23 @@
 //! Damage to copies of a log, far beyond what a run could tolerate.
 //!
-//! In a run a disk may only be damaged as far as the cluster can make up for it, so most of the code for recovery would
-//! hardly ever be executed. But the log of a node that is about to start is realistic, with torn ends, recycled
-//! segments and earlier damage, and a copy of it can be damaged at will. The copy never affects the run; only
-//! violations are reported:
+//! In a run a disk may only be damaged as far as the cluster can compensate, so most of the code for recovery
+//! would hardly ever be executed. But the log of a node that is about to start is realistic, with torn ends,
+//! recycled segments and earlier damage, and a copy of it can be damaged at will. The copy never affects the
+//! run; only violations are reported:
 //!
-//! * Whatever the damage, a log that opens has everything that was durable before its last frame, or reports that it
-//!   has lost it (**LogRecovery**); a log that is refused stays unchanged.
+//! * Whatever the damage, a log that opens has everything that was durable before its last frame, or reports
+//!   that it has lost it (**LogRecovery**); a log that is refused stays unchanged.
 //! * Flipped bits before the last frame never lead to a refusal.
-//! * These must be refused: the log of another node, a mixture of two logs, a log without a readable superblock.
+//! * These must be refused: the log of another node, a mixture of two logs, a log without a readable
+//!   superblock.
 //!
 //! This is done with the logs of all protocols, also with small segments, many groups and large frames.
 //!
-//! Not reached in the log: what only another version of the program can have written (another format, frames of an
-//! unknown kind, a segment without a start frame); a commit of more than 1 GiB; two logs that diverge exactly at a change
-//! of segment, or behind a damaged frame with an intact header; a device that fails on more than 256 sectors of one
-//! segment, or with another error while the log reads around one; a truncation to the very base.
+//! These cases in the log's code are not reached: data that only another version of the program can have
+//! written (another format, frames of an unknown kind, a segment without a start frame); a commit of more
+//! than 1 GiB; two logs that diverge exactly at a change of segment, or behind a damaged frame with an intact
+//! header; a device that fails on more than 256 sectors of one segment, or with another error while the log
+//! reads around one; a truncation to the very base.
 
 use std::collections::BTreeMap;
 
@@ -143,7 +145,7 @@ impl<'a> LogCopy<'a> {
         Some((file, random.below(size)))
     }
 
-    /// Bits before the last frame and in one copy of the superblock: the log must open.
+    /// Flips bits before the last frame and in one copy of the superblock. The log must open.
     fn flip_bits(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let mut flipped = Vec::new();
         for _ in 0..random.between(1, 7) {
@@ -201,8 +203,8 @@ impl<'a> LogCopy<'a> {
 
     fn truncate_file(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
-        // The log knows that its newest segment is incomplete even if only the start frame is damaged, but not if the
-        // file ends behind another lost frame.
+        // The log knows that its newest segment is incomplete even if only the start frame is damaged, but
+        // not if the file ends behind another lost frame.
         let is_start_frame = |damage: &Damage| damage.offset == 0 && damage.frames == 1;
         if self.known.iter().any(|damage| damage.file.ends_with(&segment(newest)) && !is_start_frame(damage))
         {
@@ -212,14 +214,14 @@ impl<'a> LogCopy<'a> {
             if random.percent(50) { Some((segment(newest), bytes)) } else { self.draw_offset(copy, random) };
         let Some((file, size)) = place else { return Ok("nothing") };
         let Some(mut content) = copy.content(&file) else { return Ok("nothing") };
-        // To nothing, or behind the last frame.
+        // Truncate the file to nothing, or after the last frame.
         content.truncate(if random.percent(20) { 0 } else { (size + random.below(4) * SECTOR) as usize });
         copy.create(&file).expect("a copy has no disk faults");
         overwrite(copy, &file, content, 0);
         self.check(copy).map(|_| "short")
     }
 
-    /// Without a readable superblock the log must be refused.
+    /// Damages the superblocks. Without a readable superblock the log must be refused.
     fn damage_superblocks(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let gone = random.percent(50);
         for file in ["superblock-a", "superblock-b"] {
@@ -236,14 +238,14 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// A damaged frame, and everything but the header of the last frame, which describes the damaged one.
+    /// Damages a frame, and everything but the header of the last frame, which describes the damaged one.
     fn damage_summary(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
         if bytes >= 2 * SECTOR {
             copy.flip(&segment(newest), bytes - SECTOR + random.below(40), 2);
             copy.flip(&segment(newest), bytes + 40 + random.below(100), 2);
             if random.percent(30) {
-                // Also the start frame of the newest segment.
+                // Also damage the start frame of the newest segment.
                 (0..bytes / SECTOR).for_each(|sector| {
                     copy.flip(&segment(newest), sector * SECTOR + 3, 2);
                 });
@@ -272,7 +274,8 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// Two logs with a common past, written on separately and then mixed on one disk: they must be refused.
+    /// Writes separately to two logs with a common past, and mixes them on one disk. The mixture must be
+    /// refused.
     fn mix_logs(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         if self.open(copy).is_err() {
             return Ok("nothing");
@@ -296,7 +299,7 @@ impl<'a> LogCopy<'a> {
                 }
             }
         }
-        // A place where both have the beginning of a frame, but not of their first new one.
+        // Find an offset where both logs begin a frame, other than their first new one.
         let shared = theirs[1..].iter().find(|place| mine[1..].contains(place)).copied();
         let Some((number, offset)) = shared else { return Ok("nothing") };
         let (end, first_frame) = (one.position(), mine[0].1);

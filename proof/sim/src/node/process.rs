@@ -1,6 +1,8 @@
-//! What all replicas of a node share: the clock, the connections, and the log, which is written in frames and synced one at a time.
+//! The resources that all replicas of a node share: the clock, the connections, and the log, which is written
+//! and synced one frame at a time.
 //!
-//! After an error of the log the process may neither do nor send anything more: [`Process::failed`] is set, and the node ends it.
+//! After an error of the log the process may neither do nor send anything more: [`Process::failed`] is set,
+//! and the node ends it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,7 +31,7 @@ const SCRUB_PERCENT: u64 = 2;
 /// The node's own linearizable read of the first group.
 pub const DIRECTORY_READ: ReadId = ReadId(u64::MAX);
 
-/// From one part of a process to another, about a group. It is delivered before the next event.
+/// A message about a group, from one part of a process to another. It is delivered before the next event.
 pub enum Mail {
     Durable(Seq),
     Propose(Vec<Bytes>),
@@ -57,11 +59,12 @@ pub struct Process {
     started_us: u64,
     numbers: u64,
     pub mail: VecDeque<(GroupId, Mail)>,
-    /// The peers that it believes to be connected, with their lives. Kept only in worlds with keyspaces.
+    /// The peers that the process believes to be connected, with their incarnations. Kept only in worlds with
+    /// keyspaces.
     connections: BTreeMap<usize, u64>,
     pub durable: Durable,
     pub wal: Wal<MemoryDisk>,
-    /// Of the replicas that run.
+    /// The journals of the running replicas.
     pub journals: BTreeMap<GroupId, Journal>,
     /// While a frame is being synced: where the log ended before it.
     in_flight: Option<(u64, u64)>,
@@ -121,13 +124,14 @@ impl Process {
         node_id(self.place)
     }
 
-    /// By the node's own clock.
+    /// Returns the time by the node's own clock.
     pub fn now(&self) -> Now {
         let us = self.ticks * self.tick_us;
         Now { monotonic_ms: us / 1000, wall_us: self.started_us + us }
     }
 
-    /// Unique across lives: an entry or a chunk of one life may arrive in the next.
+    /// Returns a number that is unique across incarnations, because an entry or a chunk of one incarnation
+    /// may arrive in the next.
     pub fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
@@ -156,7 +160,8 @@ impl Process {
         self.connections.contains_key(&place_of(peer))
     }
 
-    /// Stands for pings. Returns the peers whose connections have begun or ended.
+    /// Updates the connections, standing in for pings. Returns the peers whose connections have begun or
+    /// ended.
     pub fn update_connections(&mut self, env: &Env) -> Vec<usize> {
         let own = self.place;
         let has_changed = |&peer: &usize| {
@@ -195,7 +200,8 @@ impl Process {
         self.in_flight.is_some()
     }
 
-    /// The periodic work on the log: seals it when it is idle, prepares the next segment, scrubs a part.
+    /// Performs the periodic work on the log: seals it when it is idle, prepares the next segment, scrubs a
+    /// part.
     pub fn maintain_log(&mut self, env: &mut Env) {
         if self.failed {
             return;
@@ -206,7 +212,8 @@ impl Process {
         } else {
             Ok(())
         };
-        // Nothing depends on a seal that was lost. But a misdirected seal may have overwritten the last frame.
+        // Nothing depends on a seal that was lost. But a misdirected seal may have overwritten the last
+        // frame.
         if let Some(Injection::Misdirect(_)) = self.disk_faults.take_silent() {
             self.unconfirmed_frames = self.unconfirmed_frames.max(1);
         }
@@ -216,8 +223,8 @@ impl Process {
         }
     }
 
-    /// Scrubs a part of the log. All damage that it finds must be known. The operator may restart the node because of
-    /// it.
+    /// Scrubs a part of the log. All damage that it finds must be known. The operator may restart the node
+    /// because of it.
     fn scrub(&mut self, env: &mut Env) {
         let bytes = env.random.host.between(1, env.swarm.segment_bytes);
         let found = match self.wal.scrub(bytes) {
@@ -233,7 +240,7 @@ impl Process {
         self.failed |= !found.is_empty() && self.unconfirmed_frames == 0 && env.random.host.percent(50);
     }
 
-    /// The log says from now on that it may hold what has the cluster's level.
+    /// Records in the log that it may hold data of the cluster's level from now on.
     pub fn raise_level(&mut self, level: u32, env: &mut Env) {
         if level > self.wal.level() {
             let raised = self.wal.raise_level(level);
@@ -241,7 +248,7 @@ impl Process {
         }
     }
 
-    /// An error of the log ends the process. There must be a disk fault that has caused it.
+    /// Ends the process on an error of the log, and checks that a disk fault has caused the error.
     fn check_log(&mut self, result: Result<(), WalError>, env: &mut Env) {
         if let Err(error) = result {
             self.failed = true;
@@ -262,14 +269,15 @@ impl Process {
         }
     }
 
-    /// The fsync in progress has finished.
+    /// Handles the completion of the fsync in progress.
     pub fn synced(&mut self, env: &mut Env) {
         let synced = self.wal.sync();
         self.check_log(synced, env);
         self.end_frame(env);
     }
 
-    /// Lets the log write and sync at once, with everything that has been appended. Only between two frames.
+    /// Lets the log write and sync at once, with everything that has been appended. Must be called between
+    /// two frames.
     pub fn commit<T>(
         &mut self,
         commit: impl FnOnce(&mut Wal<MemoryDisk>) -> Result<T, WalError>,

@@ -1,6 +1,7 @@
 //! A replica of one group: carries out what its orderer asks for.
 //!
-//! What the server does on several threads at once is split into events: an fsync takes a while, and so does applying entries.
+//! The work that the server does concurrently on several threads is split into events: an fsync takes a
+//! while, and so does applying entries.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -33,7 +34,7 @@ pub struct Replica<C: Consensus> {
     pub service: Box<dyn Service>,
     pub role: Role,
     pub leader: Option<NodeId>,
-    /// It has begun a transfer of this leadership.
+    /// True once the replica has begun a transfer of its current leadership.
     has_transferred: bool,
     outbox: Outbox<C::Message>,
     /// Committed entries that are not applied yet, and the changes of role behind them.
@@ -42,12 +43,13 @@ pub struct Replica<C: Consensus> {
     since_checkpoint: u64,
     is_checkpointing: bool,
     images: Outgoing,
-    /// The image that came with the message being processed.
+    /// The snapshot that came with the message being processed.
     pub staged: Option<MemoryStorage>,
 }
 
 impl<C: Consensus> Replica<C> {
-    /// Starts with the group's checkpoint and what was recovered from the log. `leads_first`: it should lead a new group.
+    /// Starts with the group's checkpoint and what was recovered from the log. With `leads_first`, the
+    /// replica should be the first leader of a new group.
     pub fn start(found: Recovered, leads_first: bool, cx: &mut Cx<'_>) -> Self {
         let checkpoint = cx.process.durable.checkpoints.entry(cx.group).or_default().clone();
         let meta = checkpoint.meta();
@@ -86,7 +88,7 @@ impl<C: Consensus> Replica<C> {
         self.service.store().meta()
     }
 
-    /// The service, if it is of this kind.
+    /// Returns the service, if it is of this kind.
     pub fn service<S: Service>(&self) -> Option<&S> {
         (&*self.service as &dyn Any).downcast_ref()
     }
@@ -259,18 +261,18 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    /// A checkpoint is durable, so the log may be compacted.
+    /// Handles a checkpoint that has become durable, which allows the log to be compacted.
     fn checkpointed(&mut self, storage: MemoryStorage, cx: &mut Cx<'_>) {
         self.is_checkpointing = false;
         let index = storage.meta().applied_index;
-        // An image that was installed meanwhile is newer.
+        // A snapshot that was installed meanwhile is newer.
         if index >= cx.checkpoint().meta().applied_index {
             *cx.checkpoint() = storage;
             self.step(Event::Compact(Index(index)).into(), cx);
         }
     }
 
-    /// Replaces the state by the staged image, durably.
+    /// Replaces the state with the staged snapshot, durably.
     fn install(&mut self, id: LogId, cx: &mut Cx<'_>) {
         cx.record(|node| TraceEvent::InstallImage { node, at: id.to_string() });
         let Some(storage) = self.staged.take() else {

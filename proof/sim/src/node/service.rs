@@ -15,7 +15,7 @@ use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 use crate::verdict::checks::ReplicaId;
 
-/// The surroundings of a replica.
+/// The context in which a replica runs.
 pub struct Cx<'a> {
     pub group: GroupId,
     pub process: &'a mut Process,
@@ -44,7 +44,7 @@ impl Cx<'_> {
     }
 }
 
-/// From the orderer and the node to a service.
+/// An input from the orderer or the node to a service.
 pub enum Work {
     Tick,
     Apply(Entry),
@@ -58,9 +58,9 @@ pub enum Work {
     ReadsConfirmed(Vec<ReadId>, Index),
     ReadFailed(ReadId),
     Dropped(Vec<Bytes>),
-    /// Replace the state by a checkpoint or an image.
+    /// Replace the state with a checkpoint or a snapshot.
     Restore(MemoryStorage),
-    /// Of a client or a watcher.
+    /// An event of a client or a watcher.
     Event(NodeEvent),
     /// The replica ends, and all its connections with it.
     End,
@@ -69,7 +69,7 @@ pub enum Work {
 pub trait Service: Any {
     fn store(&self) -> &State<MemoryStorage>;
 
-    /// The store, with everything that a checkpoint must have.
+    /// Returns the store, with everything that a checkpoint must have.
     fn saved(&mut self) -> &State<MemoryStorage>;
 
     /// Returns true if a transaction is unfinished.

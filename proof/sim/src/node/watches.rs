@@ -8,7 +8,7 @@ use crate::base::env::Env;
 use crate::base::event::{Connection, NodeEvent};
 use crate::plant::{self, Plant};
 
-/// Messages that are sent to a watcher before it has consumed them.
+/// The number of messages that may be sent to a watcher before it has consumed them.
 const STREAM_CAPACITY: usize = 4;
 
 pub struct Watches {

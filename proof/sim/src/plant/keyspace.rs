@@ -24,7 +24,7 @@ pub fn alter_command(plant: Option<Plant>, place: usize, group: GroupId, entry: 
     }
 }
 
-/// Applies a command without a look at the locks. The machine then passes its entry over.
+/// Applies a command without checking the locks. The machine then skips its entry.
 pub fn overtake_locks(
     plant: Option<Plant>,
     state: &mut Keyspace<MemoryStorage>,

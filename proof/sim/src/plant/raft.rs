@@ -21,13 +21,13 @@ broken_rules! {
     fn counts_lost_entries() -> bool { DamageForgotten => false }
 }
 
-/// What a node recovers that has not stored its vote.
+/// Returns the state that a node recovers if it has not stored its vote.
 pub fn without_vote(found: Recovered) -> Recovered {
     Recovered { promised: Ballot { node: NodeId(0), ..found.promised }, ..found }
 }
 
-/// The same heartbeat with the leader's commit index. Normally a leader sends no index above what the follower has
-/// matched, so the rule is enforced at both ends and must be broken at both.
+/// Returns the same heartbeat with the leader's commit index. Normally a leader sends no index above what the
+/// follower has matched, so the rule is enforced at both ends and must be broken at both.
 pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {
@@ -37,7 +37,7 @@ pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> 
     convert(&message)
 }
 
-/// The same forwarded proposals under a name that depends on when they are sent.
+/// Returns the same forwarded proposals under a name that depends on when they are sent.
 pub fn renamed_forward<M: Encode + Decode>(message: &M, now: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {

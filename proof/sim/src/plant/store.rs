@@ -1,4 +1,4 @@
-//! Bugs in checkpoints and images of the state.
+//! Bugs in checkpoints and snapshots of the state.
 
 use quorate_kv::{MemoryStorage, Meta, Storage};
 
@@ -17,7 +17,7 @@ pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &Mem
     }
 }
 
-/// The older state that an image contains instead of the present one, if any.
+/// Returns the older state that a snapshot contains instead of the current one, if any.
 pub fn outdated_image(
     plant: Option<Plant>,
     old: &MemoryStorage,
@@ -36,7 +36,7 @@ fn applied_at(meta: Meta, other: &Meta) -> Meta {
     Meta { applied_index: other.applied_index, applied_ballot: other.applied_ballot, ..meta }
 }
 
-/// Returns true if an installed image is durable at once.
+/// Returns true if an installed snapshot is durable at once.
 pub fn persists_image(plant: Option<Plant>) -> bool {
     plant != Some(Plant::SnapshotAckedEarly)
 }

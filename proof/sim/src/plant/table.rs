@@ -2,8 +2,8 @@
 
 use crate::protocol::Protocol;
 
-/// Makes the type of all bugs. Each has a name for `--plant`, the protocols that can have it, the source of the rule
-/// that it breaks, and its effect.
+/// Defines the enum of all bugs. Each has a name for `--plant`, the protocols that can have it, the source of
+/// the rule that it breaks, and its effect.
 macro_rules! bugs {
     ($($(#[$doc:meta])* $bug:ident: $name:literal, $protocols:expr, $origin:literal, $breaks:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +55,8 @@ bugs! {
     AppendWithoutCheck: "append-without-check", RAFT,
         "a textbook version of Raft §5.3",
         "logs that differ before an equal entry";
-    /// A follower applies everything that the leader has committed, even entries that may differ from the leader's.
+    /// A follower applies everything that the leader has committed, even entries that may differ from the
+    /// leader's.
     ApplyUnmatched: "apply-unmatched", ANY,
         "Raft fig. 2: the index of the last new entry",
         "an uncommitted entry is applied";
@@ -131,7 +132,7 @@ bugs! {
     ReadWithoutQuorumRound: "read-without-quorum-round", ANY,
         "Raft §8; dissertation §6.4",
         "a stale read";
-    /// A restarted node reuses the read tokens of its former life.
+    /// A restarted node reuses the read tokens of its previous incarnation.
     ReadTokensReused: "read-tokens-reused", ANY,
         "etcd issue 20418",
         "a stale read";
@@ -159,11 +160,11 @@ bugs! {
     DamageForgotten: "damage-forgotten", ANY,
         "Alagappan and others, FAST 2018",
         "a leader without committed entries";
-    /// An image is acknowledged before it is durable.
+    /// A snapshot is acknowledged before it is durable.
     SnapshotAckedEarly: "snapshot-acked-early", ANY,
         "Raft §7: stored before it is answered",
         "a state machine behind its log";
-    /// An image is older than the index that it is labelled with.
+    /// A snapshot is older than the index that it is labelled with.
     ImageOlderThanLabel: "image-older-than-label", ANY,
         "data inconsistencies of etcd after a snapshot",
         "a follower with another state";
@@ -175,11 +176,11 @@ bugs! {
     DataSavedFirst: "data-saved-before-index", ANY,
         "the reverse of etcd issue 13766",
         "an entry is applied twice";
-    /// A node proposes requests without a reply again to a new leader.
+    /// A node proposes unanswered requests again to a new leader.
     RetriedProposal: "proposal-retried", ANY,
         "Raft §8: a command may be executed twice",
         "a write is executed twice";
-    /// The level is raised before all nodes can do the next.
+    /// The level is raised before all nodes support the next one.
     LevelNotAsked: "level-not-asked", ANY,
         "docs/upgrading.md: a command waits for its level",
         "a member cannot read a committed command";
@@ -211,7 +212,7 @@ bugs! {
     CancelLost: "compaction-cancel-lost", ANY,
         "etcd API guarantees: a watch is reliable",
         "a watcher misses events without notice";
-    /// A node serves a watch from the present revision, whichever it asks for.
+    /// A node serves a watch from the present revision, whichever revision the watch asks for.
     WatchPositionLost: "watch-position-lost", ANY,
         "etcd API guarantees: a watch is resumable",
         "a watcher that changes members misses events";
@@ -255,11 +256,11 @@ bugs! {
     DeletedDataRevived: "deleted-data-revived", ANY,
         "docs/keyspaces.md: a keyspace is deleted with all its data",
         "members that differ";
-    /// A group at rest does not notice that a connection has ended.
+    /// A quiescent group does not notice that a connection has ended.
     RestsThroughReset: "rests-through-reset", ANY,
         "docs/keyspaces.md: at rest",
         "a dead leader is not replaced";
-    /// A group at rest does not wake for a member that campaigns.
+    /// A quiescent group does not wake for a member that campaigns.
     RestsThroughCampaign: "rests-through-campaign", ANY,
         "docs/keyspaces.md: at rest",
         "a member stays without a leader";
@@ -342,8 +343,8 @@ bugs! {
 }
 
 impl Plant {
-    /// Returns true if the invariants of the core would find the bug at once. They are not checked then, so that the
-    /// other checks must find it.
+    /// Returns true if the invariants of the core would find the bug at once. They are not checked then, so
+    /// that the other checks must find it.
     pub fn violates_core_invariant(self) -> bool {
         matches!(
             self,
@@ -351,27 +352,27 @@ impl Plant {
         )
     }
 
-    /// Returns true if only a world with keyspaces can have it. These bugs stand together in the table.
+    /// Returns true if only a world with keyspaces can have the bug. These bugs are adjacent in the table.
     pub fn needs_keyspaces(self) -> bool {
         (Plant::LockOvertaken..=Plant::RestsThroughCampaign).contains(&self)
     }
 
-    /// The name in `--plant`.
+    /// Returns the bug's name in `--plant`.
     pub fn name(self) -> &'static str {
         self.row().0
     }
 
-    /// The protocols that can have it.
+    /// Returns the protocols that can have the bug.
     pub fn protocols(self) -> &'static [Protocol] {
         self.row().1
     }
 
-    /// The source of the rule that it breaks.
+    /// Returns the source of the rule that the bug breaks.
     pub fn origin(self) -> &'static str {
         self.row().2
     }
 
-    /// Its effect.
+    /// Returns a description of the bug's effect.
     pub fn breaks(self) -> &'static str {
         self.row().3
     }

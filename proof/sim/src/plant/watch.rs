@@ -2,7 +2,7 @@
 
 use super::Plant;
 
-/// The revision from which a watcher resumes that has received everything below `next`.
+/// Returns the revision from which a watcher resumes after it has received everything below `next`.
 pub fn resume_from(plant: Option<Plant>, next: u64) -> u64 {
     match plant {
         Some(Plant::WatchResumesOneLate) => next + 1,
@@ -10,7 +10,7 @@ pub fn resume_from(plant: Option<Plant>, next: u64) -> u64 {
     }
 }
 
-/// The revision from which a node serves a watch that requests `start`.
+/// Returns the revision from which a node serves a watch that requests `start`.
 pub fn serve_from(plant: Option<Plant>, start: i64) -> i64 {
     match plant {
         Some(Plant::WatchRepeats) if start > 1 => start - 1,

@@ -9,11 +9,11 @@ use super::run;
 use crate::settings::options::Options;
 use crate::verdict::report::{Report, Stats};
 
-/// Runs one world for every seed, `jobs` at a time, each on a thread of its own. `each` receives every report, in no
-/// particular order, and returns false to stop. Returns the sum of the statistics.
+/// Runs one world for every seed, `jobs` at a time, each on a thread of its own. `each` receives every
+/// report, in no particular order, and returns false to stop. Returns the sum of the statistics.
 ///
-/// Runs start in the order of their seeds. So if `each` stops at the first failure, the lowest seed that fails is among
-/// the reported ones.
+/// Runs start in the order of their seeds. So if `each` stops at the first failure, the lowest seed that
+/// fails is among the reported ones.
 pub fn explore(
     seeds: Range<u64>,
     jobs: usize,
@@ -29,7 +29,7 @@ pub fn explore(
     stats
 }
 
-/// The same for any kind of run.
+/// Works like `explore`, for any kind of run.
 pub fn in_parallel<R>(
     seeds: Range<u64>,
     jobs: usize,

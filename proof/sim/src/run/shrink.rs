@@ -1,24 +1,25 @@
 //! Shrinking: from a failed run to a smaller one that fails in the same way.
 //!
-//! A run has no list of inputs from which parts could be removed: everything is drawn as the run goes on, and one
-//! client less makes it another run. So delta debugging (Zeller and Hildebrandt, IEEE TSE 2002) is not enough. Instead
-//! simpler settings are tried with the same and with other random choices, and kept if one of these runs violates the
-//! same property. Of several such runs the one with the fewest events is kept. The steps are:
+//! A run has no list of inputs from which parts could be removed: everything is drawn as the run goes on, and
+//! one client fewer makes it another run. So delta debugging (Zeller and Hildebrandt, IEEE TSE 2002) is not
+//! enough. Instead simpler settings are tried with the same and with other random choices, and kept if one of
+//! these runs violates the same property. Of several such runs the one with the fewest events is kept. The
+//! steps are:
 //!
 //! 1. a shorter fault phase, if the property is violated after it;
 //! 2. other random choices, for a shorter run;
-//! 3. fewer nodes; fault classes switched off, all at once, by groups, one by one; fewer watchers, clients and keys, no
-//!    leases, no compaction;
+//! 3. fewer nodes; fault classes switched off, all at once, by groups, one by one; fewer watchers, clients
+//!    and keys, no leases, no compaction;
 //! 4. steps 2 and 3 again: the shorter the runs, the more random choices can be tried;
-//! 5. actions of the nemesis left out: all, halves, quarters, single ones. This is proper delta debugging, since each
-//!    action has a source of randomness of its own.
+//! 5. actions of the nemesis left out: all, halves, quarters, single ones. This is proper delta debugging,
+//!    since each action has a source of randomness of its own.
 //!
 //! # Invariants
 //!
 //! 1. The result violates the same property and is no longer than the original run.
 //! 2. The result is determined by [`Options`] alone, so one command repeats it.
-//! 3. The effort is limited by the events of all runs together and, on request, by time. If it is limited by events
-//!    only, the result is deterministic, whatever the number of jobs.
+//! 3. The effort is limited by the events of all runs together and, on request, by time. If it is limited by
+//!    events only, the result is deterministic, whatever the number of jobs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -36,27 +37,27 @@ use crate::settings::options::Options;
 use crate::story::event::{TraceEntry, TraceEvent};
 use crate::verdict::report::{Failure, Report};
 
-/// How much may be tried.
+/// The limits on the work that shrinking may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
     /// The approximate limit of the events of all runs together.
     pub events: u64,
     pub time: Option<Duration>,
-    /// Runs in parallel.
+    /// The number of runs in parallel.
     pub jobs: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
     pub nodes: usize,
-    /// Fault classes.
+    /// The number of fault classes.
     pub classes: usize,
-    /// Actions of the nemesis.
+    /// The number of actions of the nemesis.
     pub actions: usize,
     pub clients: usize,
     pub watchers: usize,
     pub keys: u64,
-    /// Events until the violation.
+    /// The number of events until the violation.
     pub events: u64,
 }
 
@@ -86,14 +87,14 @@ pub struct Shrunk {
 /// Every simplification is tried with at least this many random choices.
 const MIN_ROLLS: u64 = 12;
 
-/// The share of the effort that a simplification may cost if [`MIN_ROLLS`] cost less.
+/// A simplification may cost the effort divided by this number, if [`MIN_ROLLS`] runs cost less.
 const SHARES: u64 = 150;
 
-/// Runs between two looks at the results.
+/// The number of runs between two checks of the results.
 const BATCH: u64 = 4;
 
-/// Searches a smaller run that fails like this one. `progress` receives the number of runs so far and the size of the
-/// smallest run that fails; its actions are counted only at the end.
+/// Searches for a smaller run that fails like this one. `progress` receives the number of runs so far and the
+/// size of the smallest run that fails; its actions are counted only at the end.
 pub fn shrink(failure: &Failure, effort: Effort, progress: &mut dyn FnMut(u64, &Size)) -> Shrunk {
     let began = Instant::now();
     let before = measure(failure);
@@ -160,8 +161,8 @@ impl Search<'_> {
         self.spent >= self.effort.events || self.until.is_some_and(|until| Instant::now() >= until)
     }
 
-    /// Keeps the candidate that violates the same property with the fewest events, if there is one with at most `max`
-    /// events.
+    /// Keeps the candidate that violates the same property with the fewest events, if there is one with at
+    /// most `max` events.
     fn try_all(&mut self, mut candidates: Vec<Options>, max: u64) -> bool {
         if self.is_exhausted() {
             return false;
@@ -185,7 +186,8 @@ impl Search<'_> {
         is_found
     }
 
-    /// Tries simpler settings with the same and with other random choices. The run may become somewhat longer.
+    /// Tries simpler settings with the same and with other random choices. The run may become somewhat
+    /// longer.
     fn try_settings(&mut self, options: Options) -> bool {
         let max = self.original_events.min(self.size.events * 3 / 2);
         let last = self.spent + self.effort.events / SHARES;
@@ -214,7 +216,7 @@ impl Search<'_> {
         options
     }
 
-    /// Step 3.
+    /// Step 3: tries fewer nodes, fewer fault classes and a smaller load.
     fn simplify(&mut self) {
         loop {
             let before = self.best.options.clone();
@@ -277,7 +279,7 @@ impl Search<'_> {
         }
     }
 
-    /// Step 1.
+    /// Step 1: shortens the fault phase.
     fn end_faults_earlier(&mut self) {
         if self.best.at_us < self.best.options.swarm().chaos_us {
             return;
@@ -298,7 +300,7 @@ impl Search<'_> {
         }
     }
 
-    /// Step 5.
+    /// Step 5: leaves out actions of the nemesis.
     fn remove_actions(&mut self) {
         let mut actions: Vec<ActionId> = actions_of(&self.best.options).into_iter().collect();
         if actions.is_empty() {
@@ -339,7 +341,7 @@ const SIMPLER: &[(&str, &[u64])] = &[
     ("load.participants", &[2, 3]),
 ];
 
-/// The actions of the nemesis in a run.
+/// Returns the actions of the nemesis in a run.
 fn actions_of(options: &Options) -> BTreeSet<ActionId> {
     let mut actions = BTreeSet::new();
     let mut collect = |entry: &TraceEntry| {

@@ -38,7 +38,8 @@ with_fault_classes!(switches);
 pub struct Allowed(BTreeSet<&'static str>);
 
 impl Allowed {
-    /// Parses a comma-separated list of classes and groups, `all` or `none`. The error is the first unknown word.
+    /// Parses a comma-separated list of classes and groups, `all` or `none`. The error is the first unknown
+    /// word.
     pub fn parse(list: &str) -> Result<Self, String> {
         let mut allowed = BTreeSet::new();
         for word in list.split(',').map(str::trim).filter(|word| !word.is_empty() && *word != "none") {
@@ -53,7 +54,7 @@ impl Allowed {
         Ok(Allowed(allowed))
     }
 
-    /// The classes that a run has.
+    /// Returns the classes that a run has.
     pub fn of(swarm: &Swarm) -> Self {
         let had = FaultClass::ALL.iter().filter(|class| swarm.has(**class));
         Allowed(had.map(|class| class.name()).collect())
@@ -87,7 +88,7 @@ impl Allowed {
     }
 }
 
-/// In the form that [`Allowed::parse`] reads.
+/// Prints the form that [`Allowed::parse`] reads.
 impl fmt::Display for Allowed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {

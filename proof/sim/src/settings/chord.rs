@@ -35,8 +35,8 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     // A ring of fewer than r + 2 nodes cannot lose a member.
     let drawn = random.between(6, 13) as usize;
     swarm.nodes = nodes.unwrap_or(drawn).max(ring.successors + 2);
-    // Chord has no elections, but the duration of faults, and so the request timeout, is derived from the election
-    // timeout.
+    // Chord has no elections, but the duration of faults, and so the request timeout, is derived from the
+    // election timeout.
     (swarm.election_ticks, swarm.mixed, swarm.lease_drift, swarm.catch_up) =
         (one_of(random, &[4, 6]), false, None, false);
     let timeout_us = u64::from(swarm.election_ticks) * swarm.tick_us;
@@ -55,7 +55,8 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
         copy(&mut faults, FaultClass::Loss);
         copy(&mut faults, FaultClass::Corrupt);
         ROUGH.into_iter().for_each(|class| copy(&mut faults, class));
-        // Rarely drawn, because a ring suffers most from a node that joins, becomes known and fails again.
+        // Crash loops are rarely drawn, because a ring suffers most from a node that joins, becomes known and
+        // fails again.
         let again = if random.percent(25) { random.between(1, 5) } else { 0 };
         faults.set(FaultClass::CrashLoop, again);
     }
@@ -64,9 +65,10 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     swarm.faults = if faultless { Faults::default() } else { faults };
 }
 
-/// The timeout of a request in ticks, and how often it is sent.
+/// Returns the timeout of a request in ticks, and how often the request is sent.
 ///
-/// In gentle runs the timeout is longer than both ends can pause and slow links can take, even on the fastest clock.
+/// In gentle runs the timeout is longer than both ends can pause and slow links can take, even on the fastest
+/// clock.
 pub fn request_timeout(swarm: &Swarm) -> (u32, u32) {
     let election_us = swarm.election_us();
     let slowest_us = swarm.timing.network_us.1 + swarm.timing.tail_us + election_us + 1_000;

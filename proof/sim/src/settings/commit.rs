@@ -1,8 +1,9 @@
 //! The settings that only runs of atomic commit have.
 //!
-//! There are few groups, but few or many single processes. Where a site is one process, no other replica can replace it
-//! and its disk never loses what it has acknowledged: these runs show how the other sites fare while it is down.
-//! After a restart such a site needs up to an election timeout before it has a driver again, like any group.
+//! There are few groups, but few or many single processes. Where a site is one process, no other replica can
+//! replace it and its disk never loses what it has acknowledged: these runs show how the other sites fare
+//! while it is down. After a restart such a site needs up to an election timeout before it has a driver
+//! again, like any group.
 
 use quorate_protocol::Random;
 
@@ -12,7 +13,7 @@ use crate::draw::one_of;
 use crate::faults::FaultClass;
 use crate::protocol::Sites;
 
-/// Sites of a run whose sites are groups, at most.
+/// The maximum number of sites in a run whose sites are groups.
 const MAX_GROUPS: u64 = 4;
 
 impl Swarm {
@@ -58,16 +59,16 @@ impl Swarm {
         Allowed::of(self).count() == 0
     }
 
-    /// How long a site may be in doubt after the faults have ended: two election timeouts. In three-phase commit a
-    /// participant waits at least as long as the coordinator may take, and again for each participant before it, before
-    /// it starts the termination protocol; this time is added.
+    /// Returns how long a site may be in doubt after the faults have ended: two election timeouts. In
+    /// three-phase commit a participant waits at least as long as the coordinator may take, and again for
+    /// each participant before it, before it starts the termination protocol; this time is added.
     ///
-    /// Where a node accepts so few proposals at once that the records of a site crowd each other out, only the bound of
-    /// the whole recovery applies.
+    /// Where a node accepts so few proposals at once that the records of a site crowd each other out, only
+    /// the bound of the whole recovery applies.
     pub fn doubt_us(&self, three_phases: bool) -> u64 {
         let Commit { vote_ticks, retry_ticks, doubt_ticks, .. } = self.commit;
         let termination_ticks = vote_ticks + doubt_ticks + self.groups as u64 * retry_ticks;
-        // On the slowest clock.
+        // Assume the slowest clock.
         let termination_us = termination_ticks * self.tick_us * 115 / 100;
         2 * self.election_us() + if three_phases { termination_us } else { 0 }
     }

@@ -1,6 +1,7 @@
 //! Runs with keyspaces: `--set keyspaces=3`.
 //!
-//! They have every fault of a run with one group. They are storms of some dozen election timeouts, on enough nodes for replicas to move.
+//! They have every fault of a run with one group. They are storms (short runs) of a few dozen election
+//! timeouts, on enough nodes for replicas to move.
 
 use quorate_protocol::Random;
 
@@ -17,7 +18,7 @@ const DAMAGE: [FaultClass; 6] = [
 ];
 
 impl Swarm {
-    /// `nodes` overrides the number of nodes.
+    /// Draws the settings of a run with keyspaces. `nodes` overrides the number of nodes.
     pub fn with_keyspaces(mut random: Random, keyspaces: usize, nodes: Option<usize>) -> Self {
         let nodes = nodes.unwrap_or(random.between(4, 7) as usize);
         let mut drawn = std::iter::repeat_with(|| Swarm::draw(random.fork(), Some(nodes)));
@@ -29,7 +30,7 @@ impl Swarm {
         swarm.load.clients += 2;
         swarm.load.think_us = swarm.load.think_us.max(30_000);
         swarm.load.move_percent = 100;
-        // Every group triggers these.
+        // Every group triggers these faults, so their rates are divided by the number of groups.
         for class in [
             FaultClass::Strike,
             FaultClass::CrashAfterPromise,
@@ -38,7 +39,7 @@ impl Swarm {
         ] {
             swarm.faults.set(class, swarm.faults.level(class).div_ceil(keyspaces as u64 + 1));
         }
-        // Data may be destroyed only while nothing moves, so some runs have much of the one and little of the other.
+        // Data may be destroyed only while nothing moves, so some runs have much damage and few moves.
         if random.percent(30) {
             DAMAGE.into_iter().for_each(|class| swarm.faults.set(class, random.below(16)));
             (swarm.faults.every_us, swarm.load.move_percent) = (swarm.election_us(), 20);

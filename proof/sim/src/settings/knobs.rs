@@ -1,8 +1,8 @@
 //! `--set`: every number that a seed draws, by name.
 //!
-//! `--set load.clients=1,timing.disk_max_us=300` changes them, the header of a trace file lists them, and shrinking
-//! lowers them. The list is complete: [`name_all_fields`] does not compile while a field is missing, and the levels of
-//! fault classes come from their table.
+//! `--set load.clients=1,timing.disk_max_us=300` changes them, the header of a trace file lists them, and
+//! shrinking lowers them. The list is complete: [`name_all_fields`] does not compile while a field is
+//! missing, and the levels of fault classes come from their table.
 
 use super::swarm::{Commit, Load, QueueLimits, Ring, Swarm, Timing};
 use crate::faults::{FaultClass, Faults, with_fault_classes};
@@ -75,7 +75,7 @@ macro_rules! knobs {
             $action_text:literal $action_counters:tt;)* }
         settings $settings:tt
     ) => {
-        /// In the order in which they are listed.
+        /// All knobs, in the order in which they are listed.
         pub static KNOBS: &[Knob] = &[
             knob!("chaos_us" in 0..=604_800_000_000: chaos_us),
             knob!("tick_us" in 1_000..=1_000_000: tick_us),
@@ -126,7 +126,7 @@ macro_rules! knobs {
             knob!("commit.close_ticks" in 0..=10_000: commit.close_ticks),
             knob!("ring.successors" in 0..=16: ring.successors),
             knob!("ring.gentle" in 0..=1: ring.gentle),
-            // The percentage plus 1; 0 for no leases.
+            // The value is the drift percentage plus 1, or 0 for no leases.
             Knob {
                 name: "lease_drift",
                 bounds: (0, 100),
@@ -138,8 +138,8 @@ macro_rules! knobs {
 }
 with_fault_classes!(knobs);
 
-/// Names every field of the settings: a new field does not compile until it is named here, and needs a knob in the list
-/// above. `nodes` and `groups` are flags of their own.
+/// Names every field of the settings: a new field does not compile until it is named here, and needs a knob
+/// in the list above. `nodes` and `groups` are flags of their own.
 #[rustfmt::skip]
 const fn name_all_fields(swarm: &Swarm) {
     let Swarm {

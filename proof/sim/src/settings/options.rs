@@ -1,4 +1,4 @@
-//! What identifies a run: the seed, and the flags that change what the seed draws.
+//! The options that identify a run: the seed, and the flags that change what the seed draws.
 
 use quorate_protocol::Random;
 
@@ -7,13 +7,13 @@ use super::swarm::Swarm;
 use crate::plant::Plant;
 use crate::protocol::{Protocol, Sites};
 
-/// Equal options give equal runs.
+/// The options of a run. Equal options give equal runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     pub protocol: Protocol,
     /// Decides everything that the other options leave open.
     pub seed: u64,
-    /// Replicas, or sites of atomic commit; by default drawn from the seed.
+    /// The number of replicas, or of sites of atomic commit; by default drawn from the seed.
     pub nodes: Option<usize>,
     /// The kind of sites of atomic commit; by default drawn from the seed.
     pub sites: Option<Sites>,
@@ -24,7 +24,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The command that repeats this run.
+    /// Returns the command that repeats this run.
     pub fn command(&self) -> String {
         let nodes = self.nodes.map_or(String::new(), |nodes| format!(" --nodes {nodes}"));
         let plant = self.plant.map_or(String::new(), |plant| format!(" --plant {}", plant.name()));
@@ -59,18 +59,18 @@ impl Options {
         swarm
     }
 
-    /// The kind of sites, if the protocol is one of atomic commit.
+    /// Returns the kind of sites, if the protocol is one of atomic commit.
     pub fn sites(&self) -> Option<Sites> {
         let drawn = || Sites::draw(&mut Random::new(!self.seed));
         self.protocol.is_atomic().then(|| self.sites.unwrap_or_else(drawn))
     }
 
-    /// The protocol between the replicas of a group.
+    /// Returns the protocol between the replicas of a group.
     pub fn consensus(&self) -> Protocol {
         self.sites().map_or(self.protocol, Sites::consensus)
     }
 
-    /// The source of randomness for everything that happens during the run.
+    /// Returns the source of randomness for everything that happens during the run.
     pub fn random(&self) -> Random {
         let mut random = Random::new(self.plan.random_seed(self.seed));
         // The first fork draws the settings.

@@ -1,8 +1,8 @@
-//! Changes to what a seed draws: fewer fault classes, other numbers, other random choices, only some actions of the
-//! nemesis.
+//! Changes to what a seed draws: fewer fault classes, other numbers, other random choices, only some actions
+//! of the nemesis.
 //!
-//! A [`Plan`] is printed as flags of `quorate-lab sim` and parsed from them, so a run that was made smaller is repeated
-//! by one command like any other.
+//! A [`Plan`] is printed as flags of `quorate-lab sim` and parsed from them, so a run that was made smaller
+//! is repeated by one command like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +17,7 @@ use crate::faults::actions::ActionId;
 pub struct Plan {
     /// The fault classes that are allowed; by default all.
     pub faults: Option<Allowed>,
-    /// Numbers by name.
+    /// The numbers that `--set` overrides, by name.
     set: BTreeMap<&'static str, u64>,
     /// Selects other random choices during the run, with the same settings.
     pub roll: u64,
@@ -36,7 +36,7 @@ const MAX_RANGE: u64 = 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlanError {
     UnknownFault(String),
-    /// Not of the form `name=number`.
+    /// The argument is not of the form `name=number`.
     Syntax(String),
     UnknownNumber(String),
     OutOfBounds {
@@ -140,13 +140,13 @@ impl Plan {
         }
     }
 
-    /// The seed for the random choices during a run whose settings are drawn from `seed`.
+    /// Returns the seed for the random choices during a run whose settings are drawn from `seed`.
     pub fn random_seed(&self, seed: u64) -> u64 {
         seed.wrapping_add(self.roll.wrapping_mul(0x2545_f491_4f6c_dd1d))
     }
 }
 
-/// In the form that [`Plan::enable_only`] reads.
+/// Formats actions in the form that [`Plan::enable_only`] reads.
 fn ranges(actions: &BTreeSet<ActionId>) -> String {
     let mut ranges: Vec<(ActionId, u64)> = Vec::new();
     for action in actions {
@@ -167,7 +167,7 @@ fn ranges(actions: &BTreeSet<ActionId>) -> String {
     if ranges.is_empty() { "none".into() } else { ranges.iter().map(word).collect::<Vec<_>>().join(",") }
 }
 
-/// As flags, each with a space before it.
+/// Prints the plan as flags, each preceded by a space.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(faults) = &self.faults {

@@ -1,16 +1,18 @@
-//! What a seed draws: the size of the cluster, its speeds, its load and its faults.
+//! The settings that a seed draws: the size of the cluster, its speeds, its load and its faults.
 //!
-//! All of it is drawn once, before the run begins. Each fault class is on or off and, when on, mild or severe: swarm
-//! testing (Groce and others, ISSTA 2012). A run in which everything fails at once rarely gets far enough to meet a
-//! subtle bug; most bugs need two or three kinds of faults and the absence of the others.
+//! All of it is drawn once, before the run begins. Each fault class is on or off and, when on, mild or
+//! severe: swarm testing (Groce and others, ISSTA 2012). A run in which everything fails at once rarely gets
+//! far enough to meet a subtle bug; most bugs need two or three kinds of faults and the absence of the
+//! others.
 //!
-//! Most runs are storms of some seconds. Some last a virtual hour or a day, with longer ticks and with load and faults
-//! spread over the time: there clocks drift, segments are recycled again and again, leases and leaderships live long,
-//! and no fault is ever near. Idle time costs only ticks, so a day takes about a second.
+//! Most runs are *storms*: a few seconds of dense faults. Some last a virtual hour or a day, with longer
+//! ticks and with load and faults spread over the time: there clocks drift, segments are recycled again and
+//! again, leases and leaderships live long, and faults are far apart. Idle time costs only ticks, so a day
+//! takes about a second.
 //!
-//! Lease reads rely on clocks. In runs with them clocks differ by as much as the configured bound and no more: they
-//! neither jump nor freeze, and a node that was paused processes the ticks that it missed before anything else. In runs
-//! where clocks jump, leases of keys may expire early, and this is not checked.
+//! Lease reads rely on clocks. In runs with them clocks differ by as much as the configured bound and no
+//! more: they neither jump nor freeze, and a node that was paused processes the ticks that it missed before
+//! anything else. In runs where clocks jump, leases of keys may expire early, and this is not checked.
 //!
 //! Times are microseconds of virtual time.
 
@@ -22,15 +24,15 @@ use crate::faults::Faults;
 /// See the [module](self).
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// Replicas, in all groups together.
+    /// The number of replicas, in all groups together.
     pub nodes: usize,
-    /// Groups of replicas, each with its own log.
+    /// The number of groups of replicas, each with its own log.
     pub groups: usize,
-    /// Keyspaces beside the default one. Their replicas are on the same nodes.
+    /// The number of keyspaces besides the default one. Their replicas are on the same nodes.
     pub keyspaces: usize,
     /// How long the faults last.
     pub chaos_us: u64,
-    /// A tick of an accurate clock.
+    /// The length of a tick of an accurate clock.
     pub tick_us: u64,
     /// Whether clocks run at different rates.
     pub skew: bool,
@@ -55,15 +57,16 @@ pub struct Swarm {
     /// Entries applied between two checkpoints.
     pub checkpoint_every: u64,
     pub segment_bytes: u64,
-    /// How many voters must accept a value, if the protocol leaves this open and there are as many; 0 for a majority.
+    /// How many voters must accept a value, if the protocol leaves this open and there are that many voters;
+    /// 0 for a majority.
     pub write_quorum: u32,
     pub limits: QueueLimits,
     pub timing: Timing,
     pub faults: Faults,
     pub load: Load,
-    /// Only drawn for Chord.
+    /// The settings of the ring, which are drawn only for Chord.
     pub ring: Ring,
-    /// Only drawn for atomic commit, otherwise 0.
+    /// The settings of atomic commit, which are drawn only for such runs and are otherwise 0.
     pub commit: Commit,
 }
 
@@ -82,11 +85,12 @@ pub struct Commit {
     pub retry_ticks: u64,
     pub doubt_ticks: u64,
     pub close_ticks: u64,
-    /// Records proposed and not yet committed, at most. Not a number of ticks.
+    /// The maximum number of records that are proposed and not yet committed. Not a number of ticks.
     pub max_proposed: usize,
 }
 
-/// How much a node queues before it refuses more, and for how long. In some runs so little that nodes are overloaded.
+/// How much a node queues before it refuses more, and for how long. In some runs so little that nodes are
+/// overloaded.
 #[derive(Clone, Debug)]
 pub struct QueueLimits {
     /// See `quorate_protocol::Config`.
@@ -102,40 +106,40 @@ pub struct QueueLimits {
 /// How long things take.
 #[derive(Clone, Debug)]
 pub struct Timing {
-    /// The latency of a message: least and greatest.
+    /// The minimum and maximum latency of a message.
     pub network_us: (u64, u64),
-    /// Messages that take up to [`Self::tail_us`] longer, of a hundred.
+    /// The percentage of messages that take up to [`Self::tail_us`] longer.
     pub tail_percent: u64,
     pub tail_us: u64,
     /// Whether each link keeps the order of its messages.
     pub fifo: bool,
-    /// An fsync: least and greatest.
+    /// The minimum and maximum duration of an fsync.
     pub disk_us: (u64, u64),
-    /// Between commit and application of an entry, at most.
+    /// The longest time between the commit of an entry and its application.
     pub apply_us: u64,
-    /// Between two chunks of an image: its rate is limited.
+    /// The time between two chunks of a snapshot, whose rate is limited.
     pub chunk_us: u64,
 }
 
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// Clients with one request at a time each.
+    /// The number of clients, each with one request at a time.
     pub clients: usize,
     pub keys: u64,
-    /// Between a reply and the next request, at most.
+    /// The longest time between a reply and the next request.
     pub think_us: u64,
     /// The timeout of a request.
     pub patience_us: u64,
-    /// Reads, of a hundred requests.
+    /// The percentage of requests that are reads.
     pub read_percent: u64,
     pub watchers: usize,
     /// Whether clients compact the history.
     pub compact: bool,
     /// Whether clients use leases.
     pub leases: bool,
-    /// Sites that take part in one transaction, mostly at most.
+    /// The usual maximum of sites that take part in one transaction.
     pub participants: usize,
-    /// Of a hundred occasions to move a keyspace, those that its operator takes.
+    /// The percentage of opportunities to move a keyspace that its operator takes.
     pub move_percent: u64,
 }
 
@@ -187,7 +191,7 @@ impl Swarm {
         let mut timing = Timing::draw(random, timeout_us);
         let mut load = Load::draw(random, timeout_us);
         if lease_drift.is_some() {
-            // A stale read by lease is a matter of milliseconds, between two elections that follow closely.
+            // A stale lease read is possible only for milliseconds, between two close elections.
             (load.think_us, load.read_percent) = (3_000, 85);
             if random.percent(75) {
                 timing = Timing { disk_us: (100, 1_000), apply_us: 200, ..timing };
@@ -197,7 +201,7 @@ impl Swarm {
         let faultless = random.percent(6);
         let mut faults = Faults::draw(random, timeout_us, timing.network_us.1, lease_drift.is_some());
         if length != Length::Storm {
-            // As many faults and requests as in some storms, spread over the time.
+            // Spread as many faults and requests as a few storms have over the whole run.
             faults.every_us = faults.every_us.max(chaos_us / random.between(30, 250));
             load.think_us = chaos_us / random.between(60, 300);
         }
@@ -236,24 +240,25 @@ impl Swarm {
         swarm
     }
 
-    /// The longest time that a follower with an accurate clock waits before it campaigns.
+    /// Returns the longest time that a follower with an accurate clock waits before it campaigns.
     pub fn election_us(&self) -> u64 {
         let slowest = if self.mixed { 3 } else { 2 };
         slowest * u64::from(self.election_ticks) * self.tick_us
     }
 
-    /// How many times longer the ticks of this run are than those of a storm.
+    /// Returns how many times longer the ticks of this run are than those of a storm.
     pub fn stretch(&self) -> u64 {
         self.tick_us / TICK_US
     }
 
-    /// Far more events than a run has in which each message causes a bounded number of messages.
+    /// Returns a limit on events, far above what a run has if each message causes a bounded number of
+    /// messages.
     pub fn max_events(&self) -> u64 {
         500_000 + 40 * self.nodes as u64 * (self.chaos_us / self.tick_us)
     }
 
-    /// The rate of a clock: the length of its ticks in thousandths of an accurate tick. Where leases rely on a bound,
-    /// clocks are at one end of it.
+    /// Draws the rate of a clock: the length of its ticks in thousandths of an accurate tick. Where leases
+    /// rely on a bound, clocks are at one end of it.
     pub fn draw_rate(&self, random: &mut Random) -> u64 {
         let (low, high) = self.rates();
         match self.lease_drift {
@@ -262,7 +267,7 @@ impl Swarm {
         }
     }
 
-    /// The least and the greatest length of a tick, in thousandths of an accurate tick.
+    /// Returns the least and the greatest length of a tick, in thousandths of an accurate tick.
     fn rates(&self) -> (u64, u64) {
         match self.lease_drift {
             // Two clocks differ by no more than the bound that leases are configured with.
@@ -280,7 +285,7 @@ const TICK_US: u64 = 10_000;
 pub const FASTEST_PERMILLE: u64 = 850;
 
 impl QueueLimits {
-    /// More than clients with one request at a time can fill.
+    /// Returns limits that clients with one request at a time cannot reach.
     fn ample() -> Self {
         QueueLimits { uncommitted_bytes: 1 << 20, proposals: 100, reads: 100, patience_tenths: 40 }
     }
@@ -316,7 +321,7 @@ impl Timing {
         }
     }
 
-    /// The timing of the recovery phase: everything is quick and in order.
+    /// Returns the timing of the recovery phase: everything is quick and in order.
     pub fn quick() -> Self {
         Timing {
             network_us: (100, 300),

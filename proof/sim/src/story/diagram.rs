@@ -7,9 +7,9 @@
 //!    0.040000     ✖       │       │     node 1 loses power, restarts in 8000 us
 //! ```
 //!
-//! A message is drawn when it arrives or, if it never does, when it is sent. `┃` is a node that believes that it is the
-//! leader, `╎` a paused node; a node that is down has no line. Background messages are left out, and so is everything
-//! but elections and faults at the beginning of a long run.
+//! A message is drawn when it arrives or, if it never does, when it is sent. `┃` is a node that believes that
+//! it is the leader, `╎` a paused node; a node that is down has no line. Background messages are left out,
+//! and so is everything but elections and faults at the beginning of a long run.
 
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ pub fn is_milestone(entry: &TraceEntry) -> bool {
     weight(&entry.event) == Weight::Milestone
 }
 
-/// Characters per node.
+/// The width of a node's column, in characters.
 const WIDTH: usize = 8;
 
 /// How important a line is.
@@ -36,12 +36,12 @@ enum Weight {
     Milestone,
 }
 
-/// What a line shows across the columns.
+/// The figure that a line shows across the columns.
 enum Shape {
     Blank,
     /// A node and a symbol.
     Mark(u64, char),
-    /// From, to, and whether the message arrives.
+    /// An arrow: sender, receiver, and whether the message arrives.
     Arrow(u64, u64, bool),
 }
 
@@ -54,7 +54,7 @@ enum Line {
 
 struct Diagram {
     lines: Vec<Line>,
-    /// By node, the end of its last pause.
+    /// The end of each node's last pause.
     paused_until: Vec<u64>,
 }
 
@@ -119,7 +119,7 @@ fn choose(weights: &[Weight], limit: usize) -> Vec<bool> {
 
 fn weight(event: &TraceEvent) -> Weight {
     match event {
-        // Drawn when it arrives.
+        // The message is drawn when it arrives.
         TraceEvent::Send { delivery: Delivery::Arrives(_), .. } => Weight::None,
         TraceEvent::Send { label, .. } | TraceEvent::Receive { label, .. } => match label {
             Some(label) if label.background => Weight::None,

@@ -1,7 +1,7 @@
 //! Everything that can happen in a run. Transcripts, trace files and diagrams are made of these events.
 //!
-//! Nodes are numbered from 1, as by their ids; clients and watchers from 0. A message gets a number when it is sent and
-//! keeps it until it arrives, so a diagram can connect both ends of an arrow.
+//! Nodes are numbered from 1, as by their ids; clients and watchers from 0. A message gets a number when it
+//! is sent and keeps it until it arrives, so a diagram can connect both ends of an arrow.
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ pub enum TraceEvent {
         id: u64,
         from: u64,
         to: u64,
-        /// `None` if the message cannot be decoded.
+        /// The message's label, or `None` if it cannot be decoded.
         label: Option<Label>,
         delivery: Delivery,
     },
@@ -52,7 +52,7 @@ pub enum TraceEvent {
         id: Option<u64>,
         from: u64,
         to: u64,
-        /// `None` if the message cannot be decoded.
+        /// The message's label, or `None` if it cannot be decoded.
         label: Option<Label>,
     },
     /// A message arrives after the link was cut or the node went down.
@@ -67,7 +67,7 @@ pub enum TraceEvent {
     Role {
         node: u64,
         role: Role,
-        /// For Raft the term.
+        /// The round, which Raft calls the term.
         round: u64,
         leader: Option<u64>,
     },
@@ -95,7 +95,7 @@ pub enum TraceEvent {
     },
     Cut {
         what: &'static str,
-        /// Each in one direction: from, to.
+        /// The links, each in one direction: from, to.
         links: Vec<(u64, u64)>,
     },
     LinksRepaired,
@@ -105,10 +105,10 @@ pub enum TraceEvent {
         id: ActionId,
         what: &'static str,
     },
-    /// A node replaces its state by an image.
+    /// A node replaces its state with a snapshot.
     InstallImage {
         node: u64,
-        /// The last entry that the image contains.
+        /// The last entry that the snapshot contains.
         at: String,
     },
     Request {
@@ -126,7 +126,7 @@ pub enum TraceEvent {
     Watch {
         watcher: u64,
         node: u64,
-        /// 0 for a watch from now on.
+        /// The first revision requested; 0 for a watch from now on.
         start_revision: u64,
     },
     WatchMessage {
@@ -157,7 +157,7 @@ pub fn role_name(role: Role) -> &'static str {
 }
 
 impl TraceEvent {
-    /// The kind in a trace file.
+    /// Returns the event's kind in a trace file.
     pub fn kind(&self) -> &'static str {
         match self {
             TraceEvent::Send { .. } => "send",
@@ -182,7 +182,7 @@ impl TraceEvent {
         }
     }
 
-    /// The node at which the event happens, if any.
+    /// Returns the node at which the event happens, if any.
     pub fn node(&self) -> Option<u64> {
         match self {
             TraceEvent::Send { from: node, .. }
@@ -200,7 +200,7 @@ impl TraceEvent {
         }
     }
 
-    /// The other fields, in a fixed order.
+    /// Returns the event's other fields, in a fixed order.
     pub fn fields(&self) -> Vec<(&'static str, Value)> {
         match self {
             TraceEvent::Send { id, to, label, delivery, .. } => {

@@ -1,4 +1,5 @@
-//! A writer for the JSON of trace files: one object per line, with its keys in the order in which they are added.
+//! A writer for the JSON of trace files: one object per line, with its keys in the order in which they are
+//! added.
 
 use std::fmt::Write;
 
@@ -44,7 +45,7 @@ impl Object {
     }
 }
 
-/// An array of values that are JSON already.
+/// Formats an array of values that are JSON already.
 pub fn array(items: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", items.into_iter().collect::<Vec<_>>().join(","))
 }

@@ -42,11 +42,12 @@ impl From<&str> for Value {
 pub struct Label {
     /// The name in the paper or in etcd's API.
     pub name: String,
-    /// In a fixed order.
+    /// The most important fields, in a fixed order.
     pub fields: Vec<(&'static str, Value)>,
-    /// Name and fields for people.
+    /// The name and fields as human-readable text.
     pub text: String,
-    /// Diagrams omit background messages: heartbeats and their replies, progress notifications.
+    /// True for background messages, which diagrams omit: heartbeats and their replies, progress
+    /// notifications.
     pub background: bool,
 }
 
@@ -63,7 +64,7 @@ impl Label {
         Label { name: name.into(), fields, text, background: false }
     }
 
-    /// A label with the name of the Rust type.
+    /// Creates a label with the name of the Rust type.
     pub fn of_debug(what: &impl fmt::Debug) -> Self {
         let text = format!("{what:?}");
         let name = text.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();

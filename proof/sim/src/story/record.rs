@@ -1,7 +1,7 @@
 //! Trace files: JSON lines, one for each event, between a header and an end.
 //!
-//! `docs/trace.md` describes the format. A change of the format increments [`FORMAT_VERSION`]. Numbers that may exceed
-//! 2^53, the greatest that every JSON reader represents exactly, are written as strings.
+//! `docs/trace.md` describes the format. A change of the format increments [`FORMAT_VERSION`]. Numbers that
+//! may exceed 2^53, the greatest that every JSON reader represents exactly, are written as strings.
 
 use std::io::{self, Write};
 
@@ -84,7 +84,7 @@ impl<W: Write> Recorder<W> {
 }
 
 impl Recorder<Vec<u8>> {
-    /// What was written since the last call.
+    /// Returns the bytes written since the last call.
     pub(crate) fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.out)
     }

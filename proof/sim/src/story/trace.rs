@@ -1,8 +1,9 @@
-//! The trace of a run: a hash of everything, and a record of every event if somebody reads it.
+//! The trace of a run: a hash of everything, and a record of every event if there is a reader.
 //!
-//! The hash covers every event that the world processes, with its time, its node and its bytes. Two runs with equal
-//! hashes were equal. It depends on nothing but the seed: no addresses, no order of a hash map, no floating point,
-//! nothing in which debug and release builds differ. It does not depend on whether events are recorded.
+//! The hash covers every event that the world processes, with its time, its node and its bytes. Two runs with
+//! equal hashes were equal. It depends on nothing but the seed: no addresses, no order of a hash map, no
+//! floating point, nothing in which debug and release builds differ. It does not depend on whether events are
+//! recorded.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +19,7 @@ pub type Sink<'a> = &'a mut dyn FnMut(&TraceEntry);
 /// Names the message in a packet, if it can be decoded.
 pub type Reader = fn(&Bytes) -> Option<Label>;
 
-/// By sender, receiver and digest, the numbers of the messages that have not arrived yet.
+/// The numbers of the messages that have not arrived yet, by sender, receiver and digest.
 type InFlight = BTreeMap<(usize, usize, u64), VecDeque<u64>>;
 
 /// See the [module](self).
@@ -48,7 +49,7 @@ impl Trace {
         self.hash
     }
 
-    /// The number of events so far.
+    /// Returns the number of events so far.
     pub fn events(&self) -> u64 {
         self.events
     }
@@ -119,7 +120,8 @@ impl Trace {
     }
 }
 
-/// Records an event: `record!(env, TraceEvent::LinksRepaired)`. The event is only created if the run is recorded.
+/// Records an event: `record!(env, TraceEvent::LinksRepaired)`. The event is only created if the run is
+/// recorded.
 macro_rules! record {
     ($env:expr, $event:expr) => {
         if $env.trace.is_recording() {

@@ -1,17 +1,18 @@
 //! The observers of a run of replicas: they see what no node can see, and check the properties.
 //!
-//! Each property is implemented in a file of its own in `quorate-checker`; here they receive their events. During the
-//! run: ElectionSafety, LeaderCompleteness, CommittedStable, StateHash, PromiseKept, OneValuePerBallot, ChosenStays,
-//! ChosenFirst, and the invariants of every core; for protocols with dense logs also LogMatching,
-//! Integrity, LocalPrimaryOrder and GlobalPrimaryOrder. The observers of the data are in [`super::store`]. And:
+//! Each property is implemented in a file of its own in `quorate-checker`; here they receive their events.
+//! During the run: ElectionSafety, LeaderCompleteness, CommittedStable, StateHash, PromiseKept,
+//! OneValuePerBallot, ChosenStays, ChosenFirst, and the invariants of every core; for protocols with dense
+//! logs also LogMatching, Integrity, LocalPrimaryOrder and GlobalPrimaryOrder. The observers of the data are
+//! in [`super::store`]. This module also checks:
 //!
 //! | property | |
 //! |---|---|
 //! | TransferBeforeRemoval | a leader gives up its vote only after an attempt at a transfer, if a voter that stays is answering |
 //! | ReplicaKept | no node removes a replica that votes in its group |
 //!
-//! Where the ballot of an entry can be replaced in place (`Caps::sparse_log`), entries are compared without their
-//! ballots, and a leader is elected for a whole ballot instead of a round.
+//! Where the ballot of an entry can be replaced in place (`Caps::sparse_log`), entries are compared without
+//! their ballots, and a leader is elected for a whole ballot instead of a round.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,7 @@ use super::store::{History, Transaction};
 
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaId {
-    /// The same for all replicas of a group.
+    /// The number of the log, which is the same for all replicas of a group.
     log: usize,
     node: u64,
 }
@@ -52,7 +53,7 @@ pub struct Checks {
     /// The resolution of a node's clock: a tick. `None` if clocks may jump, since then leases may end early.
     pub(super) clock_us: Option<u64>,
     pub(super) stores: BTreeMap<GroupId, History>,
-    /// Across keyspaces.
+    /// The transactions across keyspaces.
     pub transactions: Vec<Transaction>,
     /// The first violation: the property and the evidence.
     pub failure: Option<(String, String)>,
@@ -69,7 +70,7 @@ struct Group {
     hashes: StateHash,
     chosen_first: ChosenFirst,
     promises: PromiseKept,
-    /// The last one committed, with its index.
+    /// The last committed membership, with its index.
     membership: (u64, Membership),
     applied: u64,
 }
@@ -104,7 +105,7 @@ struct Orders {
     global: GlobalPrimaryOrder,
 }
 
-/// An entry as the checker sees it.
+/// Converts an entry for the checker.
 fn recorded_entry(entry: &Entry) -> LogEntry {
     let kind = match entry.kind {
         EntryKind::Noop => 0,
@@ -125,7 +126,7 @@ fn promise(promised: Ballot, joined: Ballot) -> Promise {
     Promise { promised: of(promised), joined: of(joined) }
 }
 
-/// The log of a core as the checker sees it.
+/// Converts the log of a core for the checker.
 fn log_of<C: Consensus>(node: u64, core: &C) -> Log {
     let status = core.status();
     let entries = core.entries(status.base.index.next(), status.last.index);
@@ -156,7 +157,8 @@ impl Checks {
         self.group_of[place]
     }
 
-    /// Worlds with several sites have no keyspaces, so the numbers of the two never meet.
+    /// Returns the id of a node's replica of a group. Worlds with several sites have no keyspaces, so site
+    /// and keyspace numbers never collide.
     pub fn replica(&self, place: usize, group: GroupId) -> ReplicaId {
         let log = if group == FIRST_GROUP { self.group_of(place) } else { group as usize };
         ReplicaId { log, node: place as u64 + 1 }
@@ -179,7 +181,7 @@ impl Checks {
         }
     }
 
-    /// A unique timestamp for the history of requests.
+    /// Returns a unique timestamp for the history of requests.
     pub fn next_timestamp(&mut self) -> u64 {
         self.last_timestamp += 1;
         self.last_timestamp
@@ -193,7 +195,8 @@ impl Checks {
         }
     }
 
-    /// The ballot for which a leader is elected. Where a round has only one leader, the node does not count.
+    /// Returns the ballot for which a leader is elected. Where a round has only one leader, the node does not
+    /// count.
     fn leader_ballot(&self, ballot: Ballot) -> LogBallot {
         LogBallot { round: ballot.round, node: if self.sparse { ballot.node.0 } else { 0 } }
     }
@@ -206,7 +209,8 @@ impl Checks {
         self.check(verdict);
     }
 
-    /// A node that has promised `ballot` learns that an entry is committed; `membership` is the one in force there.
+    /// Records that a node that has promised `ballot` learns that an entry is committed; `membership` is the
+    /// one in force there.
     pub fn committed(
         &mut self,
         ReplicaId { log, node }: ReplicaId,
@@ -243,18 +247,18 @@ impl Checks {
         }
     }
 
-    /// A node has restarted and recovered this.
+    /// Records that a node has restarted and recovered this state.
     pub fn restarted(&mut self, ReplicaId { log, node }: ReplicaId, found: &Recovered) {
         self.group(log).promises.restarted(node, promise(found.promised, found.joined));
         self.group(log).chosen_first.restarted(node, found, |entry| recorded_entry(entry).digest);
     }
 
-    /// All writes of a node up to this one are durable.
+    /// Records that all writes of a node up to this one are durable.
     pub fn durable(&mut self, ReplicaId { log, node }: ReplicaId, upto: Seq) {
         self.group(log).chosen_first.durable(node, upto);
     }
 
-    /// A node that has promised `ballot` writes to its log.
+    /// Records that a node that has promised `ballot` writes to its log.
     pub fn written(&mut self, ReplicaId { log, node }: ReplicaId, ballot: Ballot, seq: Seq, ops: &[WriteOp]) {
         self.group(log).chosen_first.written(node, seq, ops, |entry| recorded_entry(entry).digest);
         for op in ops {
@@ -285,7 +289,7 @@ impl Checks {
         }
     }
 
-    /// A node has applied an entry. Returns true if it is the first node to do so.
+    /// Records that a node has applied an entry. Returns true if it is the first node to do so.
     pub fn applied(&mut self, ReplicaId { log, node }: ReplicaId, index: u64) -> bool {
         let group = self.group(log);
         let next = group.applied + 1;
@@ -302,7 +306,8 @@ impl Checks {
         true
     }
 
-    /// A replica with this status has taken a step towards its target, and has this membership now.
+    /// Checks TransferBeforeRemoval after a replica has taken a step towards its target. `before` is its
+    /// earlier status, `now` its new membership.
     pub fn reconciled(&mut self, before: &Status, now: &Membership, has_transferred: bool) {
         let votes = |node| [&before.membership, now].map(|membership| membership.voters().contains(node));
         let successor = before.peers.iter().find(|peer| peer.active && votes(peer.node) == [true, true]);
@@ -324,7 +329,7 @@ impl Checks {
         }
     }
 
-    /// The digest of a node's state at an applied index.
+    /// Records and compares the digest of a node's state at an applied index.
     pub fn state_hash(&mut self, ReplicaId { log, node }: ReplicaId, index: u64, hash: u64) {
         let verdict = self.group(log).hashes.observe(node, index, hash);
         self.check(verdict);
@@ -338,7 +343,7 @@ impl Checks {
         }
     }
 
-    /// The number of rounds with a leader, and of committed entries.
+    /// Returns the number of rounds with a leader, and of committed entries.
     pub fn counts(&self) -> (u64, u64) {
         let rounds = self.groups.values().map(|group| group.elections.rounds() as u64).sum();
         (rounds, self.groups.values().map(|group| group.applied).sum())

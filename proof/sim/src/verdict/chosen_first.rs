@@ -1,18 +1,19 @@
 //! Property **ChosenFirst**: an entry is committed only after it was chosen.
 //!
-//! Every slot has an instance of single-decree Paxos whose learner ([`quorate_synod::Learner`]) sees only what nodes
-//! have accepted *durably*. When the first node commits an entry, this learner must have learned the same value: a
-//! quorum of voters holds it, all under one ballot. Source: Lamport 2001, §2.3, and Raft §5.3: "a log entry is
-//! committed once … replicated on a majority"; the same is true for the histories of Zab. The leader need not be among
-//! these voters, since its own disk may be the slowest.
+//! Every slot has an instance of single-decree Paxos whose learner ([`quorate_synod::Learner`]) sees only
+//! what nodes have accepted *durably*. When the first node commits an entry, this learner must have learned
+//! the same value: a quorum of voters holds it, all under one ballot. Source: Lamport 2001, §2.3, and Raft
+//! §5.3: "a log entry is committed once … replicated on a majority"; the same is true for the histories of
+//! Zab. The leader need not be among these voters, since its own disk may be the slowest.
 //!
-//! The learner sees only the acceptances of the value that is committed. Another value may be on the disks of a quorum
-//! without having been chosen, because the quorum was another one then, or because an entry of a dense log (Raft, Zab)
-//! keeps its ballot when it is replicated under a later one (Raft, figure 8). For the same reason the entry of a dense
-//! log counts only with its own ballot. That a chosen value is never replaced is checked by ChosenStays.
+//! The learner sees only the acceptances of the value that is committed. Another value may be on the disks of
+//! a quorum without having been chosen, because the quorum was another one then, or because an entry of a
+//! dense log (Raft, Zab) keeps its ballot when it is replicated under a later one (Raft, figure 8). For the
+//! same reason the entry of a dense log counts only with its own ballot. That a chosen value is never
+//! replaced is checked by ChosenStays.
 //!
-//! The quorum is that of the membership in force at the node that commits. A node whose disk fails later has accepted
-//! the value nevertheless, so acceptances are never taken back.
+//! The quorum is that of the membership in force at the node that commits. A node whose disk fails later has
+//! accepted the value nevertheless, so acceptances are never taken back.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,9 +26,9 @@ type Accepted = (u64, Ballot, u64);
 /// The observer of one group of replicas; see the [module](self).
 #[derive(Default)]
 pub struct ChosenFirst {
-    /// By node, the writes that may not be durable yet.
+    /// The writes of each node that may not be durable yet.
     under_way: BTreeMap<u64, VecDeque<(Seq, Vec<Accepted>)>>,
-    /// By slot, what is durable and not committed yet.
+    /// The acceptances in each slot that are durable but not committed yet.
     slots: BTreeMap<u64, Vec<(NodeId, Proposal<u64>)>>,
     /// The last slot that has been committed and checked.
     committed: u64,
@@ -46,7 +47,7 @@ impl ChosenFirst {
         }
     }
 
-    /// All writes of a node up to this one are durable.
+    /// Records that all writes of a node up to this one are durable.
     pub fn durable(&mut self, node: u64, upto: Seq) {
         let waiting = self.under_way.entry(node).or_default();
         let mut accepted = Vec::new();
@@ -56,7 +57,8 @@ impl ChosenFirst {
         self.accept(node, accepted);
     }
 
-    /// A node has restarted and recovered this. Some of it may have become durable without the node having been told.
+    /// Records that a node has restarted and recovered this state. Some of it may have become durable without
+    /// the node having been told.
     pub fn restarted(&mut self, node: u64, found: &Recovered, digest: impl Fn(&Entry) -> u64) {
         self.under_way.remove(&node);
         self.accept(node, found.entries.iter().map(|entry| accepted_of(entry, &digest)).collect());
@@ -71,8 +73,8 @@ impl ChosenFirst {
         }
     }
 
-    /// A node commits a value, given by its digest; `ballot` is that of the entry in a dense log, `membership` the one
-    /// in force.
+    /// Checks a value that a node commits, given by its digest; `ballot` is that of the entry in a dense log,
+    /// `membership` the one in force.
     pub fn committed(
         &mut self,
         index: u64,

@@ -1,10 +1,12 @@
 //! The properties of atomic commit, checked as records are applied, and how long sites are in doubt.
 //!
-//! A vote or a decision counts from the moment at which the first replica of its site applies the record, since then it
-//! is durable in the log of the site. Each replica reports it, and reports it again after a restart.
+//! A vote or a decision counts from the moment at which the first replica of its site applies the record,
+//! since then it is durable in the log of the site. Each replica reports it, and reports it again after a
+//! restart.
 //!
-//! For AC5 everything is repaired once the faults have ended and each site has a driver. How long a group takes to
-//! elect its leader is not a property of atomic commit; the bound of the whole recovery applies to it.
+//! For AC5 everything is repaired once the faults have ended and each site has a driver. How long a group
+//! takes to elect its leader is not a property of atomic commit; the bound of the whole recovery applies to
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +47,7 @@ pub struct CommitChecks {
     /// The first decision about each transaction.
     decisions: BTreeMap<Txn, Decision>,
     faults_ended_at: Option<u64>,
-    /// By site, the nodes that are its driver.
+    /// For each site, the nodes that are its driver.
     drivers: Vec<BTreeSet<usize>>,
     pub doubts: Doubts,
     pub history: Vec<Transaction>,
@@ -53,12 +55,12 @@ pub struct CommitChecks {
     pub balances: Vec<(u64, Vec<i64>)>,
 }
 
-/// The name of a transaction as the checker sees it.
+/// Converts the name of a transaction for the checker.
 pub fn txn_of(txn: quorate_commit::TxnId) -> Txn {
     Txn { epoch: txn.epoch, coordinator: txn.coordinator.0, number: txn.number }
 }
 
-/// A decision as the checker sees it.
+/// Converts a decision for the checker.
 pub fn decision_of(decision: quorate_commit::Decision) -> Decision {
     match decision {
         quorate_commit::Decision::Commit { .. } => Decision::Commit,
@@ -67,8 +69,8 @@ pub fn decision_of(decision: quorate_commit::Decision) -> Decision {
 }
 
 impl CommitChecks {
-    /// After everything is repaired, no site may be in doubt for longer than `bound_us`. AC4 holds only in `faultless`
-    /// runs.
+    /// Creates the checks. After everything is repaired, no site may be in doubt for longer than `bound_us`.
+    /// AC4 holds only in `faultless` runs.
     pub fn new(sites: usize, bound_us: u64, faultless: bool) -> Self {
         let mut checks = CommitChecks {
             agreement: Agreement::new(),
@@ -96,7 +98,8 @@ impl CommitChecks {
         checks
     }
 
-    /// A visitor makes something fail in a run that has no faults of its own. AC4 is about runs without failures.
+    /// Records that a visitor has caused a failure in a run that has no faults of its own. AC4 applies only
+    /// to runs without failures.
     pub fn run_has_faults(&mut self) {
         self.faultless = false;
         self.non_triviality.failed();
@@ -119,7 +122,8 @@ impl CommitChecks {
         }
     }
 
-    /// The process of a driver ends: this prolongs the doubt of its site and of those that it coordinates.
+    /// Records that the process of a driver ends. This prolongs the doubt of its site and of those that it
+    /// coordinates.
     pub fn driver_crashed(&mut self, site: usize, node: usize) {
         self.driver_stopped(site, node);
         for ((txn, at), in_doubt) in &mut self.in_doubt {
@@ -142,7 +146,7 @@ impl CommitChecks {
         }
     }
 
-    /// A client begins a transaction at these sites.
+    /// Records that a client begins a transaction at these sites.
     pub fn begun(&mut self, txn: Txn, sites: impl Iterator<Item = u64> + Clone) {
         self.validity.begun(txn, sites.clone());
         self.non_triviality.begun(txn, sites);
@@ -158,13 +162,13 @@ impl CommitChecks {
         self.non_triviality.voted(site as u64, txn, vote)
     }
 
-    /// A site has voted Yes and decided in the same record, so it was never in doubt.
+    /// Records that a site has voted Yes and decided in the same record, so it was never in doubt.
     pub fn voted_and_decided(&mut self, site: usize, txn: Txn) -> Result<(), Violation> {
         self.validity.voted(site as u64, txn, Vote::Yes)?;
         self.non_triviality.voted(site as u64, txn, Vote::Yes)
     }
 
-    /// A participant knows the decision.
+    /// Records that a participant knows the decision.
     pub fn resolved(&mut self, now: u64, site: usize, txn: Txn, decision: Decision) -> Result<(), Violation> {
         self.termination.decided(site as u64, txn);
         self.resolved.insert((txn, site));
@@ -177,7 +181,7 @@ impl CommitChecks {
         self.decided(site, txn, decision)
     }
 
-    /// A site has recorded a decision, as coordinator or as participant.
+    /// Checks a decision that a site has recorded, as coordinator or as participant.
     pub fn decided(&mut self, site: usize, txn: Txn, decision: Decision) -> Result<(), Violation> {
         self.decisions.entry(txn).or_insert(decision);
         let site = site as u64;
@@ -188,13 +192,13 @@ impl CommitChecks {
         self.durable.durable(txn, decision)
     }
 
-    /// A site has executed a transaction, which became this revision.
+    /// Records that a site has executed a transaction, which became this revision.
     pub fn executed(&mut self, site: usize, txn: Txn, revision: u64) -> Result<(), Violation> {
         self.revisions.applied(site as u64, txn, revision)
     }
 
-    /// A coordinator has aborted because votes were missing. AC4 does not cover transactions that take too long, for
-    /// example because of locks.
+    /// Records that a coordinator has aborted because votes were missing. AC4 does not cover transactions
+    /// that take too long, for example because of locks.
     pub fn vote_timed_out(&mut self) {
         self.non_triviality.failed();
         if self.faultless {
@@ -202,7 +206,7 @@ impl CommitChecks {
         }
     }
 
-    /// A client has received the outcome.
+    /// Records that a client has received the outcome.
     pub fn replied(&mut self, client: usize, txn: Txn, decision: Decision) -> Result<(), Violation> {
         self.durable.told(client as u64, txn, decision)
     }
@@ -212,19 +216,19 @@ impl CommitChecks {
         self.termination.check(now)
     }
 
-    /// The number of sites in doubt, summed over all transactions.
+    /// Returns the number of sites in doubt, summed over all transactions.
     pub fn in_doubt(&self) -> u64 {
         self.termination.open() as u64
     }
 
-    /// The numbers of committed and of aborted transactions.
+    /// Returns the numbers of committed and of aborted transactions.
     pub fn counts(&self) -> (u64, u64) {
         let committed = self.decisions.values().filter(|decision| **decision == Decision::Commit).count();
         (committed as u64, (self.decisions.len() - committed) as u64)
     }
 
-    /// Checks the history at the end of a run. `state` has all lists and registers of the sites, `accounts` the
-    /// balances.
+    /// Checks the history at the end of a run. `state` has all lists and registers of the sites, `accounts`
+    /// the balances.
     pub fn check_history(
         &mut self,
         now: u64,
@@ -248,12 +252,13 @@ impl CommitChecks {
     }
 }
 
-/// Returns true for the keys of lists. Other keys are registers, or accounts, which are not part of the history.
+/// Returns true for the keys of lists. Other keys are registers, or accounts, which are not part of the
+/// history.
 pub fn is_list(key: &Bytes) -> bool {
     key.starts_with(b"l")
 }
 
-/// A read of a list or a register for the history, from the values of all its versions.
+/// Builds a read of a list or a register for the history, from the values of all its versions.
 pub fn recorded_read(key: Bytes, versions: &[i64]) -> Op {
     let value = |value: &i64| *value as u64;
     if is_list(&key) {

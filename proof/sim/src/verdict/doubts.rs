@@ -1,12 +1,12 @@
 //! How long sites of atomic commit are in doubt: from their Yes until they know the decision.
 //!
-//! A site in doubt holds locks, so this is what a crash costs the other sites. It depends on which site crashes, and
-//! when: this is the difference between two phases and three.
+//! A site in doubt holds locks, so this is what a crash costs the other sites. It depends on which site
+//! crashes, and when: this is the difference between two phases and three.
 
 use std::fmt;
 use std::ops::AddAssign;
 
-/// The crash that prolonged a doubt; of several the last in this order.
+/// The crash that prolonged a doubt. If there were several, the last in this order counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DoubtCause {
     NoCrash,
@@ -58,7 +58,7 @@ impl AddAssign<&Doubt> for Doubt {
     }
 }
 
-/// In milliseconds.
+/// Prints the durations in milliseconds.
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (mean, most) = (self.mean_us() as f64 / 1000.0, self.most_us as f64 / 1000.0);

@@ -1,18 +1,18 @@
-//! Property **LogRecovery**: a node that restarts recovers everything that was durable, or its log reports that it has
-//! lost entries to damage.
+//! Property **LogRecovery**: a node that restarts recovers everything that was durable, or its log reports
+//! that it has lost entries to damage.
 //!
-//! * The promise is the durable one or a later one: the last write may have reached the disk before its completion was
-//!   reported. The same holds for what Zab calls currentEpoch.
-//! * A dense log ends at the last durable entry or after it, in the order of (round, index), or reports that it once
-//!   did.
-//! * A sparse log (Paxos) still has every durable slot, under the same ballot or a later one, unless the slot was
-//!   purged or the log reports that it once held as much.
+//! * The promise is the durable one or a later one: the last write may have reached the disk before its
+//!   completion was reported. The same holds for what Zab calls currentEpoch.
+//! * A dense log ends at the last durable entry or after it, in the order of (round, index), or reports that
+//!   it once did.
+//! * A sparse log (Paxos) still has every durable slot, under the same ballot or a later one, unless the slot
+//!   was purged or the log reports that it once held as much.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_protocol::{Ballot, Index, LogId, NodeId, Recovered, Seq, WriteOp};
 
-/// What the log of a node must contain after a restart.
+/// The data that the log of a node must contain after a restart.
 #[derive(Clone, Debug, Default)]
 pub struct DurableLog {
     promised: Ballot,
@@ -40,7 +40,7 @@ pub struct PendingWrites {
 }
 
 impl PendingWrites {
-    /// A write was appended to the log.
+    /// Records that a write was appended to the log.
     pub fn written(&mut self, seq: Seq, ops: &[WriteOp]) {
         let mut change = Change::default();
         for op in ops {
@@ -57,13 +57,13 @@ impl PendingWrites {
         self.changes.push_back((seq, change));
     }
 
-    /// The end of a dense log after the step that caused the last writes.
+    /// Records the end of a dense log after the step that caused the last writes.
     pub fn log_ends_at(&mut self, held: LogId) {
         let new = self.changes.iter_mut().rev().take_while(|(_, change)| change.held.is_none());
         new.for_each(|(_, change)| change.held = Some(held));
     }
 
-    /// All writes up to this one are durable.
+    /// Records that all writes up to this one are durable.
     pub fn durable(&mut self, upto: Seq, durable: &mut DurableLog) {
         while let Some((_, change)) = self.changes.pop_front_if(|(seq, _)| *seq <= upto) {
             (durable.promised, durable.joined) = change.meta.unwrap_or((durable.promised, durable.joined));
@@ -76,14 +76,14 @@ impl PendingWrites {
         }
     }
 
-    /// The process ends. A pending write may or may not have replaced entries of a dense log.
+    /// Records that the process ends. A pending write may or may not have replaced entries of a dense log.
     pub fn crashed(&self, durable: &mut DurableLog) {
         let pending = self.changes.iter().filter_map(|(_, change)| change.held);
         durable.held = pending.fold(durable.held, |a, b| if log_order(a) < log_order(b) { a } else { b });
     }
 }
 
-/// The order of the ends of dense logs.
+/// Returns the key by which the ends of dense logs are ordered.
 pub fn log_order(id: LogId) -> (u64, Index) {
     (id.ballot.round, id.index)
 }
@@ -93,7 +93,7 @@ pub fn last_entry(found: &Recovered) -> LogId {
 }
 
 impl DurableLog {
-    /// The last entry.
+    /// Returns the id of the last entry.
     pub fn ends_at(&self) -> LogId {
         self.held
     }
@@ -192,7 +192,7 @@ mod tests {
         let mut shorter = whole;
         shorter.entries.pop();
         assert!(durable.missing_from(&shorter, false).is_some_and(|error| error.contains("had entry 2:4@1")));
-        // Unless a pending write truncates the log.
+        // The exception is a pending write that truncates the log.
         pending.written(Seq(2), &[WriteOp::Truncate(Index(1))]);
         pending.log_ends_at(id(1, 4));
         pending.crashed(&mut durable);

@@ -7,7 +7,7 @@ use super::doubts::Doubts;
 use crate::faults::Fault;
 use crate::settings::options::Options;
 
-/// What happened in one or in many runs.
+/// The statistics of one or of many runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stats {
     pub runs: u64,
@@ -28,11 +28,11 @@ pub struct Stats {
     pub transactions_aborted: u64,
     /// Replicas that were removed after a move.
     pub moves: u64,
-    /// Followers that were told to rest.
+    /// Followers that were told to become quiescent.
     pub rests: u64,
     /// Commands that waited for a lock.
     pub blocked: u64,
-    /// Writes without the permission.
+    /// Writes that were denied for lack of permission.
     pub denied: u64,
     /// Writes that a quota has refused.
     pub over_quota: u64,
@@ -96,7 +96,7 @@ impl AddAssign<&Stats> for Stats {
     }
 }
 
-/// Formats a duration for people.
+/// Formats a duration for display.
 pub fn format_duration(us: u64) -> String {
     let seconds = us / 1_000_000;
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
@@ -107,7 +107,7 @@ pub fn format_duration(us: u64) -> String {
     }
 }
 
-/// A table. Faults that did not occur are left out.
+/// Prints a table. Faults that did not occur are left out.
 impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:<24} {:>14}", "virtual time", format_duration(self.virtual_us))?;
@@ -160,19 +160,19 @@ pub struct Failure {
     pub seed: u64,
     pub property: String,
     pub detail: String,
-    /// When it was detected, in microseconds of virtual time.
+    /// When the violation was detected, in microseconds of virtual time.
     pub at_us: u64,
     pub options: Options,
 }
 
 impl Failure {
-    /// The command that repeats the run.
+    /// Returns the command that repeats the run.
     pub fn command(&self) -> String {
         self.options.command()
     }
 }
 
-/// Begins with the command that repeats the run.
+/// The output begins with the command that repeats the run.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = self.at_us;

@@ -1,6 +1,8 @@
-//! Property **Rights**: a user's request is carried out if and only if the user has the permissions for it at that point of the log.
+//! Property **Rights**: a user's request is carried out if and only if the user has the permissions for it at
+//! that point of the log.
 //!
-//! The model is as naive as can be: one restricted user, and the set of keys that its role may read and write.
+//! The model is as naive as can be: one restricted user, and the set of keys that its role may read and
+//! write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +11,7 @@ use quorate_checker::Violation;
 use quorate_keyspace::Executed;
 use quorate_kv::{AuthChange, Command, Error, KeyRange, Op};
 
-/// Users, each with a role of the same name.
+/// The users, each with a role of the same name.
 pub const ROOT: &str = "root";
 pub const GUEST: &str = "guest";
 
@@ -23,7 +25,7 @@ struct Model {
 /// The observer of one keyspace.
 #[derive(Default)]
 pub struct Rights {
-    /// By the index from which each holds.
+    /// The permission models, by the log index from which each holds.
     models: BTreeMap<u64, Model>,
     /// Origin and number of the guest's proposals.
     of_guest: BTreeSet<(u64, u64)>,
@@ -59,7 +61,8 @@ impl Rights {
         self.check(user, index, &keys, applied.outcome.as_ref().err())
     }
 
-    /// A replica that has applied the log up to `index` serves a read. The beginning of a range is no key that is ever granted.
+    /// Checks a read that a replica serves after applying the log up to `index`. The start of a range is
+    /// never a key that is granted.
     pub fn read(
         &self,
         user: &str,

@@ -1,14 +1,14 @@
-//! The observers of keyspaces: what clients saw is compared with the changes that the first replica to apply each entry made.
-//! StateHash and CommittedStable ensure that all others made the same.
+//! The observers of keyspaces: what clients saw is compared with the changes that the first replica to apply
+//! each entry made. StateHash and CommittedStable ensure that all others made the same.
 //!
-//! Beside the properties of `quorate-checker`:
+//! These are checked besides the properties of `quorate-checker`:
 //!
 //! | property | |
 //! |---|---|
 //! | LeaseNotEarly | no lease is revoked before it expires on the fastest clock |
 //! | Quota | a replica proposes no put while its state has an alarm `NOSPACE`, or no room for it |
 //! | Atomicity | a transaction across keyspaces writes in all of them or in none; in all, if its client was told so |
-//! | CommitVisible | whoever asks for one of its keys after that finds it carried out |
+//! | CommitVisible | a later request for one of the transaction's keys sees its effect |
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,12 @@ use super::checks::Checks;
 use super::rights::Rights;
 use crate::settings::swarm::FASTEST_PERMILLE;
 
-/// Of one keyspace.
+/// The history of one keyspace.
 #[derive(Default)]
 pub struct History {
-    /// On keys that only clients change.
+    /// The operations on keys that only clients change.
     pub operations: Vec<Operation>,
-    /// On keys that are deleted with a lease.
+    /// The operations on keys that are deleted with a lease.
     pub leased: Vec<Operation>,
     pub streams: Vec<Stream>,
     pub rights: Rights,
@@ -44,11 +44,11 @@ pub struct Transaction {
     pub groups: Vec<GroupId>,
     pub key: Bytes,
     pub value: Bytes,
-    /// When its client was told that it has written.
+    /// The time at which the client was told that the transaction has written.
     pub told: Option<u64>,
 }
 
-/// A change as the checker sees it.
+/// Converts a change for the checker.
 pub fn recorded_event(event: &quorate_kv::Event) -> Event {
     let change = match &event.record {
         Record::Put(kv) => Change::Put {
@@ -62,7 +62,7 @@ pub fn recorded_event(event: &quorate_kv::Event) -> Event {
 }
 
 impl History {
-    /// The newest revision.
+    /// Returns the newest revision.
     pub fn revision(&self) -> u64 {
         self.events.last().map_or(1, |event| event.revision)
     }
@@ -99,7 +99,7 @@ impl History {
 }
 
 impl Transaction {
-    /// The groups in which it has written, with the revisions.
+    /// Returns the groups in which the transaction has written, with the revisions.
     fn written(&self, stores: &BTreeMap<GroupId, History>) -> Vec<(&GroupId, u64)> {
         let has_value =
             |event: &&Event| matches!(&event.change, Change::Put { value, .. } if *value == self.value);
@@ -143,7 +143,7 @@ impl Checks {
         self.stores.entry(group).or_default()
     }
 
-    /// A client sends a request. Returns the indexes of its operations in the history.
+    /// Records that a client sends a request. Returns the indexes of its operations in the history.
     pub fn invoke(&mut self, group: GroupId, client: u64, calls: Vec<Call>) -> Vec<usize> {
         let invoked = self.next_timestamp();
         let operations = &mut self.store(group).operations;
@@ -158,7 +158,7 @@ impl Checks {
         (first..operations.len()).collect()
     }
 
-    /// A replica with this state and this quota proposes a client's command.
+    /// Checks the property Quota when a replica with this state and this quota proposes a client's command.
     pub fn admitted(&mut self, state: &State<MemoryStorage>, quota: Option<u64>, command: &Command) {
         let Command::Put(put) = command else { return };
         let bytes = state.storage().size().in_use + (put.key.len() + put.value.len()) as u64;
@@ -173,7 +173,7 @@ impl Checks {
         }
     }
 
-    /// An output of the first replica that applies an entry.
+    /// Records an output of the first replica that applies an entry.
     pub fn first_output(&mut self, group: GroupId, index: u64, output: &Output, now: u64) {
         let (clock_us, history) = (self.clock_us, self.store(group));
         match output {
@@ -191,7 +191,8 @@ impl Checks {
 
     /// Checks the histories at the end of a run.
     pub fn check_history(&mut self) {
-        // First: a part that is missing also spoils the history of its keyspace, which would hide the cause.
+        // Check atomicity first: a missing part also spoils the history of its keyspace, which would hide the
+        // cause.
         let verdict = (self.transactions.iter().try_for_each(|txn| txn.check_atomic(&self.stores)))
             .and_then(|()| self.stores.values_mut().try_for_each(History::check))
             .and_then(|()| self.transactions.iter().try_for_each(|txn| txn.check_visible(&self.stores)));

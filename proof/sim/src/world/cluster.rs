@@ -20,15 +20,15 @@ use crate::story::trace::Trace;
 /// See the [module](self).
 pub struct Cluster<C: Consensus> {
     pub base: Base<Node<C>>,
-    /// By group.
+    /// The operator of each group.
     pub operators: Vec<Operator>,
     pub recovery: Recovery,
     /// The index of the first group at which the operator has last read the directory.
     pub directory_index: u64,
 }
 
-/// How many voters may be damaged at a time after some `removals`: the others must be able to elect a leader and to accept its
-/// proposals, and for every accepted value at least one of them must still hold it.
+/// Returns how many voters may be damaged at a time after some `removals`: the others must be able to elect a
+/// leader and to accept its proposals, and for every accepted value at least one of them must still hold it.
 pub fn max_damaged(membership: &Membership, removals: usize) -> usize {
     let voters = membership.voters().nodes().len().saturating_sub(removals);
     let accept = match membership.write_quorum() as usize {
@@ -132,19 +132,20 @@ impl<C: Consensus> Cluster<C> {
         self.base.schedule_next_fault();
     }
 
-    /// The nodes of a group that are up.
+    /// Returns the nodes of a group that are up.
     pub fn hosts(&self, group: usize) -> impl Iterator<Item = &Host<C>> {
         let env = &self.base.env;
         let members = self.base.nodes.iter().filter(move |node| env.group_of(node.place) == group);
         members.filter_map(Node::host)
     }
 
-    /// The running replicas of a keyspace, or with [`FIRST_GROUP`](quorate_group::FIRST_GROUP) those of a site.
+    /// Returns the running replicas of a keyspace, or with [`FIRST_GROUP`](quorate_group::FIRST_GROUP) those
+    /// of a site.
     pub fn replicas(&self, site: usize, group: GroupId) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
         self.hosts(site).filter_map(move |host| Some((host.process.id(), host.replicas.get(&group)?)))
     }
 
-    /// Site and group of every log.
+    /// Returns the site and group of every log.
     pub fn logs(&self) -> Vec<(usize, GroupId)> {
         let of = |site| self.base.env.keyspaces().into_iter().map(move |group| (site, group));
         (0..self.operators.len()).flat_map(of).collect()

@@ -1,8 +1,9 @@
 //! The world of atomic commit: sites that coordinate transactions and take part in them.
 //!
-//! A site is a group of replicas with one log, or a single process, which is a group with one member. So the host of a
-//! replica carries the site as well, and its log, its recovery, its images and the operator serve both. The records of
-//! a site go through the log like any command, and its state is part of checkpoints and images.
+//! A site is a group of replicas with one log, or a single process, which is a group with one member. So the
+//! host of a replica carries the site as well, and its log, its recovery, its snapshots and the operator
+//! serve both. The records of a site go through the log like any command, and its state is part of
+//! checkpoints and snapshots.
 
 use quorate_protocol::Consensus;
 
@@ -51,7 +52,8 @@ impl<C: Consensus> World for CommitWorld<C> {
         self.cluster.recovery.is_complete
     }
 
-    /// Compares the final state of the sites with what clients read. By now all replicas of a site have the same state.
+    /// Compares the final state of the sites with what clients read. By now all replicas of a site have the
+    /// same state.
     fn check_history(&mut self) {
         let (mut state, mut accounts) = (KeyHistories::new(), Vec::new());
         let groups = self.cluster.operators.len();

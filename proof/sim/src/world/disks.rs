@@ -1,4 +1,5 @@
-//! Faults of disks. What may be done to a disk is limited by what a log can detect, see [`crate::node::disk_faults`].
+//! Faults of disks. What may be done to a disk is limited by what a log can detect, see
+//! [`crate::node::disk_faults`].
 
 use quorate_protocol::{Consensus, Random};
 use quorate_wal::Injection;
@@ -105,8 +106,8 @@ impl<C: Consensus> Cluster<C> {
 
 /// Damage to what a disk holds.
 impl<C: Consensus> Cluster<C> {
-    /// Returns true if the disk of this node may be damaged now: never more voters are damaged at a time than the
-    /// others can make up for. Where majorities decide this is a minority.
+    /// Returns true if the disk of this node may be damaged now: never more voters are damaged at a time than
+    /// the others can compensate for. Where majorities decide this is a minority.
     fn may_damage(&self, node: usize) -> bool {
         let group = self.base.env.group_of(node);
         // While the membership is about to change, the remaining voters are not known yet.
@@ -164,8 +165,8 @@ impl<C: Consensus> Cluster<C> {
         flipped
     }
 
-    /// Prepares the worst moment for damage: a bare majority commits entries that the other nodes miss. Then one of the
-    /// majority loses these entries and is left with the nodes that never had them.
+    /// Sets up the worst case for damage: a bare majority commits entries that the other nodes miss. Then one
+    /// of the majority loses these entries and is left with the nodes that never had them.
     fn prepare_damage(&mut self, victim: usize, random: &mut Random) {
         let group = self.base.env.group_of(victim);
         let leader = self.any_leader_of(group, random).filter(|leader| *leader != victim);
@@ -184,7 +185,7 @@ impl<C: Consensus> Cluster<C> {
         self.base.env.schedule(wait, Event::Nemesis(FaultAction::DamageLog { victim, holders, random }));
     }
 
-    /// The second step of [`Self::prepare_damage`].
+    /// Performs the second step of [`Self::prepare_damage`].
     pub(super) fn damage_log(&mut self, victim: usize, holders: &[usize], mut random: Random) {
         if self.flip_bit(victim, true, &mut random) {
             self.base.env.stats.count(Fault::Partition);

@@ -1,7 +1,9 @@
-//! The operator of keyspaces: creates, deletes and moves them, drains nodes, sets quotas, and changes the rights of users.
+//! The operator of keyspaces: creates, deletes and moves them, drains nodes, sets quotas, and changes the
+//! permissions of users.
 //!
-//! It does so at any moment, also in the middle of a move. But it takes care of redundancy, as the manual asks: while a disk is damaged
-//! or the cluster is below level 5 it moves nothing, and a member is removed only if its keyspaces can do without it.
+//! It does so at any moment, also in the middle of a move. But it preserves redundancy, as the manual asks:
+//! while a disk is damaged or the cluster is below level 5 it moves nothing, and a member is removed only if
+//! its keyspaces can do without it.
 
 use std::sync::Arc;
 
@@ -48,7 +50,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// The commands that give the cluster its keyspaces; and after the faults, those that lift all quotas.
+    /// Returns the commands that give the cluster its keyspaces and, after the faults, those that lift all
+    /// quotas.
     fn missing(&self, members: &Members, write_quorum: u32) -> Vec<Command> {
         let (directory, settings) = (&self.base.env.directory, KeyspaceSettings::default());
         let publish = |member| {
@@ -136,7 +139,8 @@ impl<C: Consensus> Cluster<C> {
         changes.into_iter().for_each(|change| self.propose(0, group, &Command::Auth(Box::new(change))));
     }
 
-    /// Returns true if every keyspace has complete replicas where they ought to be, a leader that they know, and no other replica.
+    /// Returns true if every keyspace has complete replicas where they ought to be, a leader that they know,
+    /// and no other replica.
     pub(super) fn are_keyspaces_settled(&self) -> bool {
         let (env, members) = (&self.base.env, self.members_table(0));
         let is_complete = |listed: &Keyspace| {
@@ -179,7 +183,7 @@ impl<C: Consensus> Cluster<C> {
                 && self.are_keyspaces_settled()
     }
 
-    /// Returns true if a member can be removed now. Otherwise it is drained.
+    /// Returns true if a member can be removed now. Otherwise drains the member.
     pub(super) fn prepare_removal(&mut self, member: u64, members: &Members) -> bool {
         let directory = Arc::clone(&self.base.env.directory);
         let is_empty = directory.iter().all(|(_, listed)| !listed.is_held_by(member));

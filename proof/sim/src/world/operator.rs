@@ -1,9 +1,9 @@
 //! The operator of a group: changes the membership, transfers the leadership, replaces lost members.
 //!
-//! It reads the members table of the most advanced node, as an operator would by asking the cluster. It proposes every
-//! change it wants as a command, again and again until the table shows it. A new node joins with an empty disk as a
-//! learner and is promoted once it has caught up. A lost node is replaced by a new one with a new id. Removed nodes
-//! keep running for a while, as they do in practice.
+//! It reads the members table of the most advanced node, as an operator would by asking the cluster. It
+//! proposes every change it wants as a command, again and again until the table shows it. A new node joins
+//! with an empty disk as a learner and is promoted once it has caught up. A lost node is replaced by a new
+//! one with a new id. Removed nodes keep running for a while, as they do in practice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,13 +21,13 @@ use crate::node::ids::{node_id, place_of};
 use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 
-/// Members of a group at a time, at most.
+/// The maximum number of members of a group at a time.
 const MAX_MEMBERS: usize = 7;
 
-/// Nodes that there ever are in a group, at most.
+/// The maximum number of nodes that a group has over a whole run.
 const MAX_NODES_PER_GROUP: usize = 20;
 
-/// Nodes that there ever are in a run, at most.
+/// The maximum number of nodes over a whole run.
 const MAX_NODES: usize = 60;
 
 /// A learner has caught up when it lacks at most this many entries.
@@ -48,12 +48,13 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// The operator of a group whose first members are at these places.
+    /// Creates the operator of a group whose first members are at these places.
     pub fn new(founders: Range<usize>) -> Self {
         Operator { founders, ..Operator::default() }
     }
 
-    /// The state with which all first members start. Only members that have published client URLs get replicas of keyspaces.
+    /// Returns the state with which all first members start. Only members that have published client URLs get
+    /// replicas of keyspaces.
     pub fn initial_state(&self, write_quorum: u32, is_published: bool) -> MemoryStorage {
         let voters: Vec<NodeId> = self.founders.clone().map(node_id).collect();
         let members = voters.iter().map(|id| Member {
@@ -89,7 +90,7 @@ fn is_made(change: &MemberChange, members: &Members) -> bool {
     }
 }
 
-/// What the operator reads.
+/// The operator's queries.
 impl<C: Consensus> Cluster<C> {
     pub(super) fn most_advanced(&self, group: usize) -> Option<&Host<C>> {
         self.hosts(group).max_by_key(|host| host.first().meta().applied_index)
@@ -100,12 +101,12 @@ impl<C: Consensus> Cluster<C> {
             .map_or_else(Members::default, |host| Members::clone(&host.first().meta().members))
     }
 
-    /// The places of the members.
+    /// Returns the places of the members.
     pub(super) fn members(&self, group: usize) -> Vec<usize> {
         self.members_table(group).iter().map(|member| place_of(NodeId(member.id))).collect()
     }
 
-    /// The membership in force, unless it is changing or differs from the members table.
+    /// Returns the membership in force, unless it is changing or differs from the members table.
     pub(super) fn settled_membership(&self, group: usize) -> Option<Membership> {
         let leader = self.hosts(group).find(|host| self.base.is_leader(host.process.place))?;
         let status = leader.first().status();
@@ -113,7 +114,7 @@ impl<C: Consensus> Cluster<C> {
         (status.membership == target && status.commit == status.last.index).then_some(target)
     }
 
-    /// The voters that are to be removed and are still in the members table.
+    /// Counts the voters that are to be removed and are still in the members table.
     pub(super) fn pending_removals(&self, group: usize) -> usize {
         let removal = |change: &&MemberChange| matches!(change, MemberChange::Remove { .. });
         self.operators[group].wanted.iter().filter(removal).count()
@@ -123,7 +124,7 @@ impl<C: Consensus> Cluster<C> {
         self.operators[0].wanted.contains(&MemberChange::Remove { id, strict: false })
     }
 
-    /// One of the nodes of a group that believe that they are the leader.
+    /// Picks one of the nodes of a group that believe that they are the leader.
     pub(super) fn any_leader_of(&self, group: usize, random: &mut Random) -> Option<usize> {
         let places = self.hosts(group).map(|host| host.process.place);
         let leaders: Vec<usize> = places.filter(|&place| self.base.is_leader(place)).collect();
@@ -143,7 +144,7 @@ impl<C: Consensus> Cluster<C> {
     }
 }
 
-/// What the operator does all the time.
+/// The operator's periodic work.
 impl<C: Consensus> Cluster<C> {
     pub(super) fn schedule_operators(&mut self) {
         let delay = self.base.env.swarm.election_us() / 2;
@@ -170,14 +171,14 @@ impl<C: Consensus> Cluster<C> {
                 self.propose(group, FIRST_GROUP, &Command::Member(change));
             }
         }
-        // If a node accepts one proposal at a time, only the first has a chance, and it may have to wait for another
-        // one.
+        // If a node accepts one proposal at a time, only the first has a chance, and it may have to wait for
+        // another one.
         let count = self.operators[group].wanted.len();
         self.operators[group].wanted.rotate_left(count.min(1));
         self.update_endpoints(group, &members);
     }
 
-    /// Asks a leader of this site's group, if there is one.
+    /// Proposes a command at a leader of this site's group, if there is one.
     pub(super) fn propose(&mut self, site: usize, group: GroupId, command: &Command) {
         let Some((to, _)) = self.replicas(site, group).find(|(_, replica)| replica.role == Role::Leader)
         else {
@@ -230,8 +231,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Exchanges voters once all new nodes have caught up. At that moment the nodes that know the new membership may be
-    /// separated from those that do not.
+    /// Exchanges voters once all new nodes have caught up. At that moment the nodes that know the new
+    /// membership may be separated from those that do not.
     fn complete_exchange(&mut self, group: usize, members: &Members) {
         let Some((new, old)) = &self.operators[group].exchange else { return };
         let ready = |id: &NodeId| members.get(id.0).is_some() && self.applied_index(*id) > 0;
@@ -280,7 +281,7 @@ impl<C: Consensus> Cluster<C> {
     }
 }
 
-/// What the nemesis makes the operator do.
+/// The operator's actions that the nemesis triggers.
 impl<C: Consensus> Cluster<C> {
     pub(super) fn change_membership(&mut self, node: usize, random: &mut Random) {
         let group = self.base.env.group_of(node);
@@ -359,8 +360,8 @@ impl<C: Consensus> Cluster<C> {
         self.base.nodes[leader]
             .operate(&mut self.base.env, |host, env| host.step(FIRST_GROUP, transfer, env));
         match random.below(4) {
-            // The old leader does not learn the result. If the others are a majority without it, another node stays on
-            // its side and asks it for read indexes.
+            // The old leader does not learn the result. If the others are a majority without it, another node
+            // stays on its side and asks it for read indexes.
             0 | 1 => {
                 let companion = place_of(NodeId(voters[random.below(voters.len() as u64) as usize]));
                 let target = place_of(to);

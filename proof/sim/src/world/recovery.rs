@@ -1,12 +1,13 @@
 //! The recovery phase, and the **Liveness** that it must show.
 //!
-//! When the faults end, links are repaired, nodes start, pauses end, disks and links are quick. From then on the
-//! cluster has a bounded time to reach: a leader that all members follow; the membership that the operator wants; a
-//! successful request through every member; the same entry and the same state on all members; watchers that have
-//! received everything; no leases. A protocol that is safe because it never does anything fails here.
+//! When the faults end, links are repaired, nodes start, pauses end, disks and links are quick. From then on
+//! the cluster has a bounded time to reach: a leader that all members follow; the membership that the
+//! operator wants; a successful request through every member; the same entry and the same state on all
+//! members; watchers that have received everything; no leases. A protocol that is safe because it never does
+//! anything fails here.
 //!
-//! Keyspaces must reach the same, with their replicas where they ought to be. Then they must come to rest, and replace a leader that
-//! dies although nobody asks for anything.
+//! Keyspaces must reach the same, with their replicas where they ought to be. Then they must become
+//! quiescent, and replace a leader that dies even though there are no requests.
 
 use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_protocol::{Consensus, NodeId, Role};
@@ -25,7 +26,7 @@ use crate::story::trace::record;
 /// Ticks between two checks.
 const CHECK_TICKS: u64 = 2;
 
-/// What the cluster has not reached yet. The numbers are part of the trace hash.
+/// The next goal of the recovery. The numbers are part of the trace hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
@@ -40,9 +41,9 @@ enum Stage {
     Leases,
     /// The same state on all members again.
     Convergence,
-    /// Keyspaces at rest.
+    /// Quiescent keyspaces.
     Rest,
-    /// New leaders for them after one has died.
+    /// New leaders for the keyspaces after a leader has died.
     Failover,
 }
 
@@ -51,13 +52,13 @@ pub struct Recovery {
     pub has_begun: bool,
     pub is_complete: bool,
     deadline: u64,
-    /// When resting replicas must have noticed the death of their leader.
+    /// The time by which quiescent replicas must have noticed the death of their leader.
     wake_by: u64,
     stage: Stage,
 }
 
 impl Recovery {
-    /// Operators do nothing then.
+    /// Returns true during the failover stage, in which operators do nothing.
     pub fn is_in_failover(&self) -> bool {
         self.stage == Stage::Failover
     }
@@ -77,7 +78,8 @@ impl<C: Consensus> Cluster<C> {
             *node.stall() = Stall::default();
             node.disk_faults.end();
             node.start_now(env);
-            // The bound of the whole recovery leaves time for a slow write, the one of atomic commit does not.
+            // The bound of the whole recovery leaves time for a slow write, the one of atomic commit does
+            // not.
             if env.swarm.is_atomic() {
                 node.hasten_fsync(env);
             }
@@ -85,7 +87,8 @@ impl<C: Consensus> Cluster<C> {
         load.stop();
         env.commit_checks.faults_ended(env.now);
         let leases_us = if env.swarm.load.leases { 8_000_000 } else { 0 };
-        // Replacing a node takes an image, two changes of the membership and the time of the operator. So does a move.
+        // Replacing a node takes a snapshot, two changes of the membership and the time of the operator. So
+        // does a move.
         let bound_us =
             3_000_000 + (30 + 10 * env.swarm.keyspaces as u64) * env.swarm.election_us() + leases_us;
         self.recovery = Recovery { has_begun: true, deadline: env.now + bound_us, ..Recovery::default() };
@@ -101,7 +104,8 @@ impl<C: Consensus> Cluster<C> {
         }
         let verdict = self.base.env.commit_checks.check_termination(self.base.env.now);
         self.base.env.checks.check(verdict);
-        // A removed node can still lead a keyspace, whose move the operator waits for. Real members refuse its connections.
+        // A removed node can still lead a keyspace, whose move the operator waits for. Real members refuse
+        // its connections.
         if stage == Stage::Membership
             && self.base.env.swarm.keyspaces > 0
             && self.settled_membership(0).is_some()
@@ -177,13 +181,15 @@ impl<C: Consensus> Cluster<C> {
             .sum()
     }
 
-    /// The time that it takes to revoke all leases. If a node accepts one proposal at a time, leases that expire
-    /// together are revoked one by one: all other proposals are refused, and the leader tries again after two seconds.
+    /// Returns the time that it takes to revoke all leases. If a node accepts one proposal at a time, leases
+    /// that expire together are revoked one by one: all other proposals are refused, and the leader tries
+    /// again after two seconds.
     fn revocation_us(&self) -> u64 {
         if self.base.env.swarm.limits.are_tight() { 2_100_000 * self.lease_count() as u64 } else { 0 }
     }
 
-    /// Returns true if the members of each group have the same state and the watchers have received all of it.
+    /// Returns true if the members of each group have the same state and the watchers have received all of
+    /// it.
     fn has_converged(&mut self, load: &mut dyn Load) -> bool {
         self.logs().into_iter().all(|(site, group)| self.has_one_state(site, group))
             && load.lagging_watchers(&mut self.base.env) == 0
@@ -194,7 +200,8 @@ impl<C: Consensus> Cluster<C> {
         let applied = |at: &usize| {
             let replica = self.base.nodes[*at].host()?.replicas.get(&group)?;
             let (status, index) = (replica.status(), replica.meta().applied_index);
-            // After the last chosen slot an acceptor may keep a value forever that nobody else has accepted.
+            // After the last chosen slot an acceptor may keep a value forever that no other acceptor has
+            // accepted.
             let is_done = index == status.commit.0 && (index == status.last.index.0 || C::CAPS.sparse_log);
             (is_done && !replica.service.is_active()).then_some(index)
         };
@@ -213,7 +220,7 @@ impl<C: Consensus> Cluster<C> {
         self.base.env.directory.iter().flat_map(|(_, listed)| self.replicas(0, listed.id))
     }
 
-    /// Stops the leader of a keyspace for good, if all can do without it.
+    /// Stops the leader of a keyspace permanently, if all keyspaces can do without that node.
     fn stop_a_leader(&mut self) {
         let can_spare =
             self.keyspace_replicas().all(|(_, replica)| max_damaged(&replica.status().membership, 0) > 0);
@@ -221,7 +228,7 @@ impl<C: Consensus> Cluster<C> {
         if let Some(leader) = leader.filter(|_| can_spare) {
             self.base.nodes[place_of(leader)].retire(&mut self.base.env);
         }
-        // Before the balancer would notice, and wake the keyspaces for a move.
+        // The deadline is before the balancer would notice and wake the keyspaces for a move.
         self.recovery.wake_by = self.base.env.now + self.base.env.swarm.election_us();
     }
 
@@ -233,7 +240,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
             self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
         }
-        // Under Multi-Paxos, the new leader can complete a deletion that only it had accepted, however long ago.
+        // Under Multi-Paxos, the new leader can complete a deletion that only it had accepted, however long
+        // ago.
         let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
         let is_deleted = |group| {
             present

@@ -1,12 +1,12 @@
-//! The world of Chord: runs without violations, runs that repeat, and planted bugs that are found within a thousand
-//! seeds.
+//! The world of Chord: runs without violations, runs that repeat, and planted bugs that are found within a
+//! thousand seeds.
 
 use quorate_sim::{Effort, Failure, Fault, Options, Plant, Protocol, TraceEntry, explore, run, shrink};
 
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
 
-/// `quorate-lab sim` runs more.
+/// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
 const CORRECT: u64 = 60;
 
 fn chord() -> Options {
@@ -51,7 +51,7 @@ fn the_same_seed_is_the_same_run() {
     assert_ne!(run(&Options { seed: 1, ..chord() }, None), run(&Options { seed: 2, ..chord() }, None));
 }
 
-/// The lowest of these seeds whose run violates this property.
+/// Returns the failure of the lowest of these seeds whose run violates this property.
 fn first(options: &Options, property: &str, from: u64, seeds: u64) -> Option<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     explore(from..from + seeds, 2, options.clone(), |report| {

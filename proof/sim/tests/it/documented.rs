@@ -2,7 +2,7 @@
 
 use quorate_sim::FaultClass;
 
-/// The row that documents a class.
+/// Returns the row that documents a class.
 fn row(class: FaultClass) -> String {
     let counters: Vec<&str> = class.counters().iter().map(|counter| counter.name().trim()).collect();
     let (name, group, text) = (class.name(), class.group().name(), class.description());

@@ -1,4 +1,5 @@
-//! The world of files: runs without violations, runs that repeat, and planted bugs that are found within a thousand seeds.
+//! The world of files: runs without violations, runs that repeat, and planted bugs that are found within a
+//! thousand seeds.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use quorate_sim::files::{Fault, Options, Plant, explore, run};
 
 const SEEDS: u64 = 1_000;
 
-/// `quorate-lab sim` runs more.
+/// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
 const CORRECT: u64 = 200;
 
 #[test]
@@ -49,7 +50,7 @@ fn the_same_seed_is_the_same_run() {
     }
 }
 
-/// The property that a bug must be seen to violate. It may violate others first.
+/// Returns the property that a bug must be seen to violate. It may violate others first.
 fn property(plant: Plant) -> &'static str {
     match plant {
         Plant::AckBeforeSync | Plant::OneAckSuffices | Plant::SweptTooEarly | Plant::CommitWithoutFence => {
@@ -93,13 +94,13 @@ fn assert_clean(seeds: &[u64], faults: Option<&[Fault]>) {
     }
 }
 
-/// It reported the volume as complete from the time before it had left.
+/// Regression test: the member reported the volume as complete, based on the time before it had left.
 #[test]
 fn a_member_that_joins_a_volume_again_fetches_what_it_has_missed() {
     assert_clean(&[1002, 1051, 2129], None);
 }
 
-/// A block was sent only twice.
+/// Regression test: a block was sent only twice.
 #[test]
 fn an_upload_outlasts_two_moves_of_its_volume() {
     assert_clean(&[489], Some(&[Fault::Duplicates, Fault::Grow, Fault::Drain, Fault::Move, Fault::BitFlip]));

@@ -1,4 +1,5 @@
-//! Worlds with keyspaces: several groups on each node, which come, move, rest and go.
+//! Worlds with keyspaces: several groups on each node, which are created, move, become quiescent and are
+//! deleted.
 
 use quorate_sim::{Options, Plan, Protocol, explore, run};
 
@@ -28,27 +29,30 @@ fn the_same_seed_is_the_same_run() {
     assert_eq!(run(&options, None), run(&options, None));
 }
 
-/// Each of these runs has failed once, because of a bug that is fixed. A change of the world leads a seed elsewhere, so tests without
-/// seeds guard the fixes, too.
+/// Each of these runs has failed once, because of a bug that is fixed. Any change to the simulator changes
+/// the run that a seed produces, so tests without seeds guard the fixes, too.
 #[test]
 fn seeds_that_found_bugs_pass() {
     let found = [
-        // A node of higher priority and the balancer took the leadership of a keyspace from each other for ever.
+        // A node of higher priority and the balancer took the leadership of a keyspace from each other for
+        // ever.
         (Protocol::Raft, 0),
         // A node whose directory was behind removed a replica that had become a voter again.
         (Protocol::Raft, 5),
-        // The preferred leader restarted and campaigned at once, while another leader's read lease rested on its promise.
+        // The preferred leader restarted and campaigned at once, while another leader's read lease relied on
+        // its promise.
         (Protocol::Paxos, 3455),
         (Protocol::Paxos, 5422),
         // A late report settled a later move to the same members: `store/group/tests/moves.rs`.
         (Protocol::Paxos, 4184),
         (Protocol::Paxos, 5580),
         (Protocol::Raft, 7460),
-        // NEWLEADER was not repeated while proposals were acknowledged: `protocols/zab/tests/scripts/lost_ack_leader.txt`.
+        // NEWLEADER was not repeated while proposals were acknowledged:
+        // `protocols/zab/tests/scripts/lost_ack_leader.txt`.
         (Protocol::Zab, 4984),
         // The world waited for a leader of a keyspace that was deleted during the last failover.
         (Protocol::Paxos, 9456),
-        // The operator let a removed node run on.
+        // The operator let a removed node keep running.
         (Protocol::Paxos, 262),
         (Protocol::Paxos, 594),
     ];

@@ -30,7 +30,7 @@ fn the_steps_do_not_matter() {
     }
 }
 
-/// Nothing but what a visitor does.
+/// Returns options under which only the visitor's acts happen.
 fn quiet(protocol: Protocol) -> Options {
     let mut plan = Plan::default();
     plan.allow("none").expect("known");

@@ -1,8 +1,8 @@
 //! Every planted bug of a consensus protocol is found within a bounded number of seeds.
 //!
-//! Searching a rare bug from seed 0 on takes minutes. So each test first tries the seeds around the one that found the
-//! bug last, and all seeds only if these no longer find it. `quorate-lab sim --plant NAME --seeds 1000` prints the
-//! first seed that does.
+//! Searching for a rare bug from seed 0 on takes minutes. So each test first tries the seeds around the one
+//! that found the bug last, and all seeds only if these no longer find it.
+//! `quorate-lab sim --plant NAME --seeds 1000` prints the first seed that does.
 
 use quorate_sim::{Failure, Options, Plan, Plant, Protocol, explore, run};
 
@@ -12,10 +12,10 @@ const SEEDS: u64 = 1_000;
 /// How many seeds are tried first.
 const NEAR: u64 = 8;
 
-/// Violated by stale reads, and by writes that are lost or executed twice.
+/// The properties violated by stale reads, and by writes that are lost or executed twice.
 const CLIENTS: &[&str] = &["RevisionOrder", "Linearizability", "Acknowledged", "Replay"];
 
-/// Violated by two leaders or diverging logs.
+/// The properties violated by two leaders or diverging logs.
 const LOGS: &[&str] = &[
     "PromiseKept",
     "ElectionSafety",
@@ -33,11 +33,12 @@ const LOGS: &[&str] = &[
     "Acknowledged",
 ];
 
-/// Violated by a leader without committed entries. Followers that know them to be committed refuse such a leader for ever.
+/// The properties violated by a leader without committed entries. Followers that know them to be committed
+/// refuse such a leader for ever.
 const HISTORIES: &[&str] =
     &["LeaderCompleteness", "CoreInvariant", "CommittedStable", "ChosenStays", "Acknowledged", "Liveness"];
 
-/// Violated by members with different states.
+/// The properties violated by members with different states.
 const STATES: &[&str] =
     &["StateHash", "StateRecovery", "Acknowledged", "Replay", "EventHistory", "AppliedInOrder"];
 
@@ -65,8 +66,8 @@ const QUESTIONS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,
                          timing.tail_us=50000,load.think_us=3000,load.read_percent=85,load.clients=8,\
                          faults.crash-after-read-index=80,faults.crash=20,faults.every_us=300000,timing.fifo=0";
 
-/// Three nodes whose promises are under way most of the time: disks are slow, power fails often, and whoever is elected is attacked or
-/// cut off.
+/// Three nodes whose promises are in flight most of the time: disks are slow, power fails often, and every
+/// new leader is attacked or cut off.
 const PROMISES: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=1000,\
                         timing.tail_us=50000,load.clients=2,load.read_percent=10,load.think_us=3000,\
                         load.watchers=0,faults.power=100,faults.partition=100,faults.isolate=0,\
@@ -80,7 +81,7 @@ const TRANSFERS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,
                          timing.disk_max_us=1000,timing.apply_us=200,skew=1,catch_up=1,election_ticks=10,\
                          lease_drift=36,faults.transfer=50,faults.every_us=150000";
 
-/// The same, with leaders that are deposed.
+/// The same settings as for transfers, with leaders that are deposed.
 const DEPOSED: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=5000,\
                         timing.tail_us=50000,load.think_us=3000,load.read_percent=85,load.clients=8,\
                         timing.disk_max_us=1000,timing.apply_us=200,skew=1,catch_up=1,election_ticks=10,\
@@ -88,12 +89,12 @@ const DEPOSED: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,ti
 
 const KEYSPACES: &str = "keyspaces=3";
 
-/// Keyspaces that nobody uses, on a network that loses messages and keeps its connections.
+/// Keyspaces without clients, on a network that loses messages and keeps its connections.
 const IDLE: &str = "keyspaces=3,faults.loss=150,faults.every_us=0,faults.strike=0,load.clients=0,\
                     load.move_percent=0,lease_drift=0";
 
-/// The lowest seed from `from` on whose run violates one of these properties. Other violations, such as a cluster
-/// without progress, do not count.
+/// Returns the failure of the lowest seed from `from` on whose run violates one of these properties. Other
+/// violations, such as a cluster without progress, do not count.
 fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     explore(from..from + seeds, 2, options.clone(), |report| {
@@ -123,8 +124,8 @@ fn find(protocol: Protocol, plant: Plant, properties: &[&str], near: u64, set: &
     assert_eq!(sound.failure, None, "the bug is what fails");
 }
 
-/// One test for each bug: protocol and bug, the properties that it violates, the seed that found it last. If a bug
-/// needs a rare combination of faults, settings make it more likely.
+/// Defines one test for each bug: protocol and bug, the properties that it violates, the seed that found it
+/// last. If a bug needs a rare combination of faults, settings make it more likely.
 macro_rules! finds {
     ($($test:ident: $protocol:ident $plant:ident, $properties:expr, $near:expr $(, $set:expr)?;)*) => {
         $(#[test] fn $test() {

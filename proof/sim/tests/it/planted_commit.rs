@@ -1,6 +1,7 @@
 //! Every planted bug of atomic commit is found within a bounded number of seeds.
 //!
-//! As in `planted.rs`, each test first tries the seeds around the one that found the bug last, in small worlds.
+//! As in `planted.rs`, each test first tries the seeds around the one that found the bug last, in small
+//! worlds.
 
 use quorate_sim::{Failure, Options, Plan, Plant, Protocol, Sites, explore, run};
 
@@ -10,21 +11,21 @@ const SEEDS: u64 = 1_000;
 /// How many seeds are tried first.
 const NEAR: u64 = 8;
 
-/// Violated by wrong decisions.
+/// The properties violated by wrong decisions.
 const DECISIONS: &[&str] = &["AC1", "AC2", "AC3", "ToldIsDurable"];
 
-/// Violated by transactions that are not isolated or only partly executed.
+/// The properties violated by transactions that are not isolated or only partly executed.
 const ISOLATION: &[&str] = &["StrictSerializable", "NoFracturedRead", "Bank"];
 
 /// Short runs with few sites.
 const STORM: &str = "chaos_us=8000000,tick_us=10000,load.think_us=5000,load.patience_us=300000,\
                      timing.network_max_us=5000,timing.tail_us=50000";
 
-/// The same, with many transactions on few keys.
+/// Short runs with few sites, and many transactions on few keys.
 const CROWD: &str = "chaos_us=8000000,tick_us=10000,load.think_us=1000,load.clients=12,load.keys=2,load.read_percent=50,\
      load.patience_us=300000,timing.network_max_us=5000,timing.tail_us=50000";
 
-/// The lowest seed from `from` on whose run violates one of these properties.
+/// Returns the failure of the lowest seed from `from` on whose run violates one of these properties.
 fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     explore(from..from + seeds, 2, options.clone(), |report| {
@@ -58,8 +59,8 @@ fn find(protocol: Protocol, plant: Plant, sites: Sites, properties: &[&str], nea
 const PROCESSES: Sites = Sites::Processes;
 const GROUPS: Sites = Sites::Groups(Protocol::Raft);
 
-/// One test for each bug: protocol and bug, the kind of sites, the properties that it violates, the seed that found it
-/// last.
+/// Defines one test for each bug: protocol and bug, the kind of sites, the properties that it violates, the
+/// seed that found it last.
 macro_rules! finds {
     ($($test:ident: $protocol:ident $plant:ident, $sites:expr, $properties:expr, $near:expr, $set:expr;)*) => {
         $(#[test] fn $test() {

@@ -2,7 +2,7 @@
 
 use quorate_sim::{Fault, Options, Protocol, TraceEntry, explore, run};
 
-/// Enough for every fault to occur. `quorate-lab sim` runs more.
+/// Enough seeds for every fault to occur. `quorate-lab sim` runs more.
 const SEEDS: u64 = 100;
 
 #[test]
@@ -53,24 +53,27 @@ fn the_number_of_nodes_can_be_given() {
 #[test]
 fn seeds_that_found_bugs_pass() {
     let found = [
-        // A misdirected seal overwrote the last frame, and then the power failed: no log could have detected this.
+        // A misdirected seal overwrote the last frame, and then the power failed: no log could have detected
+        // this.
         (Protocol::Raft, 500_358),
-        // The newest superblock and the newest segment were both lost: no log could have detected this either.
+        // The newest superblock and the newest segment were both lost: no log could have detected this
+        // either.
         (Protocol::Raft, 92),
-        // After a lost checkpoint a late message contained a slot before the beginning of the log, which the log
-        // refused.
+        // After a lost checkpoint a late message contained a slot before the beginning of the log, which the
+        // log refused.
         (Protocol::Paxos, 500_066),
-        // All nodes that knew the new membership restarted with an old state, and the others had compacted the entries
-        // that they needed.
+        // All nodes that knew the new membership restarted with an old state, and the others had compacted
+        // the entries that they needed.
         (Protocol::Paxos, 600_561),
         // A new leader with an old state proposed to restore a voter that had been removed since.
         (Protocol::Paxos, 601_814),
         // A log that was recovering lost entries was truncated, and then no longer reported the loss.
         (Protocol::Zab, 612_639),
-        // The operator always proposed first the change that had to wait for another one, where nodes accept one
-        // proposal at a time.
+        // The operator always proposed first the change that had to wait for another one, where nodes accept
+        // one proposal at a time.
         (Protocol::Raft, 710_817),
-        // Chunks of two images were combined, because the first images of two lives of a node had the same number.
+        // Chunks of two snapshots were combined, because the first snapshots of two incarnations of a node
+        // had the same number.
         (Protocol::TwoPhase, 10_375),
         // An fsync that had begun on a slow disk was still slow after the faults had ended.
         (Protocol::ThreePhase, 11_922),

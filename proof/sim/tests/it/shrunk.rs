@@ -4,7 +4,7 @@ use quorate_sim::{
     ActionId, Effort, Failure, Options, Plan, Plant, TraceEntry, TraceEvent, explore, run, shrink,
 };
 
-/// The first run in which a bug violates this property.
+/// Returns the first run in which a bug violates this property.
 fn failed(plant: Plant, property: &str) -> Failure {
     let mut failures: Vec<Failure> = Vec::new();
     explore(0..1_000, 2, Options { plant: Some(plant), ..Options::default() }, |report| {
@@ -81,7 +81,7 @@ fn the_result_does_not_depend_on_the_number_of_jobs() {
     assert_eq!(shrunk(1), shrunk(3));
 }
 
-/// The periodic actions of the nemesis: time, id, class.
+/// Returns the periodic actions of the nemesis: time, id, class.
 fn actions(options: &Options) -> Vec<(u64, ActionId, &'static str)> {
     let mut actions = Vec::new();
     let mut collect = |entry: &TraceEntry| {

@@ -39,7 +39,7 @@ fn three_phases_among_processes() {
     run_all(Protocol::ThreePhase, Sites::Processes, 5, 10, "");
 }
 
-/// Groups change their members, transfer the leadership and send images while transactions are prepared.
+/// Groups change their members, transfer the leadership and send snapshots while transactions are prepared.
 #[test]
 fn both_among_groups() {
     let mut all = Stats::default();

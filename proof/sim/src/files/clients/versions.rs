@@ -1,6 +1,7 @@
-//! Requests that change what lifecycle rules decide by: versioning, the rules, tags, and the ranks of versions.
+//! Requests that change the inputs of lifecycle decisions: versioning, the rules, tags, and the ranks of
+//! versions.
 //!
-//! Where one of these changes what is current, the history has that from the bucket itself.
+//! If such a request changes the current objects, the history takes that change from the bucket itself.
 
 use quorate_files::{Bucket, Command, Condition, Delete, Error, List, Rule, Summary, Versioning};
 use quorate_protocol::Random;
@@ -60,8 +61,8 @@ impl Request {
         bucket.execute(Command::SetVersioning(versioning)).await.map(drop)
     }
 
-    /// Changes the rules, the tags of a version, or the rank of others by removing one. That is usually the latest, which restores
-    /// the one before.
+    /// Changes the rules or the tags of a version, or removes a version, which changes the ranks of the
+    /// others. The version is usually the latest, so removing it restores the previous one.
     pub(super) async fn tend_lifecycle(&self) -> Result<(), Error> {
         let mut bucket = self.open().await?;
         if self.below(8) == 0 {
@@ -82,7 +83,7 @@ impl Request {
         }
     }
 
-    /// Of a new object.
+    /// Draws the tags of a new object.
     pub(super) fn draw_tags(&self) -> Vec<(String, String)> {
         tags(self.sim.settings.has_lifecycle && self.below(2) == 0)
     }

@@ -1,9 +1,10 @@
-//! The data of a site: lists, registers and accounts with all their versions, and a revision that counts transactions.
+//! The data of a site: lists, registers and accounts with all their versions, and a revision that counts
+//! transactions.
 //!
-//! It is as small as a store can be that still shows every anomaly. A transaction reads lists, registers or whole
-//! ranges of them, appends, overwrites, and transfers money if there is enough. A read returns all versions of a key,
-//! so a checker need not guess the order of writes. No version is ever deleted: a read can be as of any timestamp, and
-//! at the end of a run the whole history can be compared.
+//! It is the smallest store that can still show every anomaly. A transaction reads lists, registers or whole
+//! ranges of them, appends, overwrites, and transfers money if there is enough. A read returns all versions
+//! of a key, so a checker need not guess the order of writes. No version is ever deleted: a read can be as of
+//! any timestamp, and at the end of a run the whole history can be compared.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use quorate_protocol::layout;
 /// The initial balance of an account.
 pub const BALANCE: i64 = 100;
 
-/// The key of the account at a site.
+/// Returns the key of the account at a site.
 pub fn account(site: usize) -> Bytes {
     Bytes::from(format!("a{site}"))
 }
@@ -49,7 +50,7 @@ pub struct Data {
 }
 
 impl Op {
-    /// The key, or the prefix of a scan.
+    /// Returns the key, or the prefix of a scan.
     pub fn key(&self) -> &Bytes {
         match self {
             Op::Read(key) | Op::Scan(key) | Op::Put(key, _) | Op::Add(key, _) => key,
@@ -57,7 +58,7 @@ impl Op {
     }
 }
 
-/// The range of all keys with a prefix.
+/// Returns the range of all keys with a prefix.
 fn prefix_range(prefix: &Bytes) -> (Bytes, Option<Bytes>) {
     let mut end = prefix.to_vec();
     if let Some(last) = end.last_mut() {
@@ -103,13 +104,13 @@ fn decode_ops(payload: &Bytes) -> Vec<Op> {
 }
 
 impl Data {
-    /// The initial data of a site.
+    /// Creates the initial data of a site.
     pub fn with_accounts(accounts: impl Iterator<Item = Bytes>, balance: i64) -> Self {
         let keys = accounts.map(|key| (key, vec![(Timestamp(0), balance)])).collect();
         Data { revision: 0, keys }
     }
 
-    /// All keys with a prefix.
+    /// Returns all keys with a prefix.
     pub fn all(&self, prefix: &Bytes) -> KeyHistories {
         self.read_op(&Op::Scan(prefix.clone()), Timestamp(u64::MAX))
     }
@@ -118,7 +119,7 @@ impl Data {
         self.keys.get(key).and_then(|versions| versions.last()).map_or(0, |(_, value)| *value)
     }
 
-    /// What an operation reads as of a timestamp. Operations that write also read their key.
+    /// Returns what an operation reads as of a timestamp. Operations that write also read their key.
     fn read_op(&self, op: &Op, at: Timestamp) -> KeyHistories {
         let values = |versions: &Versions| -> Values {
             versions.iter().filter(|(ts, _)| *ts <= at).map(|(_, value)| *value).collect()

@@ -1,4 +1,5 @@
-//! The ledger as a kind of group. Unlike a keyspace it can be read as of a timestamp, so it has every rule of `quorate-commit` checked.
+//! The ledger as a kind of group. Unlike a keyspace it can be read as of a timestamp, so it lets the
+//! simulator check every rule of `quorate-commit`.
 
 use bytes::Bytes;
 use quorate_commit::{Effect, Event, Record, Resource};
@@ -12,7 +13,7 @@ use super::data::{BALANCE, Data, account};
 use crate::plant::CommitRules;
 
 pub struct LedgerState {
-    /// For the members table and the level.
+    /// The store that holds the members table and the level.
     store: State<MemoryStorage>,
     pub site: quorate_commit::State<Data>,
 }

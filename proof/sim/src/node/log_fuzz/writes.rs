@@ -9,7 +9,7 @@ use quorate_wal::{GroupId, Injection, MemoryDisk, Operation, Wal, WalError};
 use super::{EXTRA_GROUPS, LogCopy, Problem, SECTOR, segment};
 
 impl LogCopy<'_> {
-    /// Many groups and large frames; then often a frame is damaged.
+    /// Writes many groups and large frames, then often damages a frame.
     pub(super) fn write_many_groups(
         &self,
         copy: &MemoryDisk,
@@ -57,8 +57,8 @@ impl LogCopy<'_> {
         }
     }
 
-    /// A dense and a sparse log with every kind of write, and with writes that must be refused; then often a frame is
-    /// damaged.
+    /// Makes every kind of write to a dense and a sparse log, including writes that must be refused, then
+    /// often damages a frame.
     pub(super) fn write_both_kinds(
         &self,
         copy: &MemoryDisk,
@@ -119,7 +119,7 @@ impl LogCopy<'_> {
         }
     }
 
-    /// The disk becomes full at any moment.
+    /// Makes the disk become full at a random moment.
     pub(super) fn fill_disk(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         use Operation::{Allocate, Create, Rename, Sync, SyncDir, Write};
         let Ok((mut wal, _)) = self.open(copy) else { return Ok("nothing") };
@@ -158,18 +158,18 @@ fn ballot(round: u64) -> Ballot {
     Ballot { round, node: NodeId(1) }
 }
 
-/// A promise of a group.
+/// Returns the write of a promise for a group.
 pub(super) fn meta(group: GroupId, round: u64) -> (GroupId, WriteOp) {
     (group, WriteOp::Meta { promised: ballot(round), joined: Ballot::default() })
 }
 
-/// Entries of one ballot at these indexes.
+/// Returns entries of one ballot at these indexes.
 fn entries(round: u64, indexes: &[u64]) -> Vec<Entry> {
     let id = |at: &u64| LogId { ballot: ballot(round), index: Index(*at) };
     indexes.iter().map(|at| Entry { id: id(at), kind: EntryKind::Noop, data: Bytes::new() }).collect()
 }
 
-/// An entry with this many bytes.
+/// Returns the write of an entry with this many bytes.
 fn large(round: u64, bytes: usize) -> WriteOp {
     let id = LogId { ballot: ballot(round), index: Index(1) };
     WriteOp::Append(vec![Entry { id, kind: EntryKind::Command, data: Bytes::from(vec![7; bytes]) }])
