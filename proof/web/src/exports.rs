@@ -1,5 +1,5 @@
-//! What the module exports. There is no binding generator: the page writes a request where [`input`] says, calls [`answer`] and
-//! reads the result where [`output`] says.
+//! The exports of the WebAssembly module. There is no binding generator: the page writes a request at the
+//! address from [`input`], calls [`answer`] and reads the result at the address from [`output`].
 
 use std::cell::RefCell;
 
@@ -11,7 +11,7 @@ thread_local! {
     static OUTPUT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Where to write a request of this length.
+/// Returns the address at which to write a request of this length.
 #[unsafe(no_mangle)]
 pub extern "C" fn input(len: usize) -> *mut u8 {
     INPUT.with_borrow_mut(|bytes| {
@@ -31,13 +31,13 @@ pub extern "C" fn answer() -> usize {
     OUTPUT.with_borrow(Vec::len)
 }
 
-/// Where the answer is, or, after a panic, its message.
+/// Returns the address of the answer or, after a panic, of the panic message.
 #[unsafe(no_mangle)]
 pub extern "C" fn output() -> *const u8 {
     OUTPUT.with_borrow(|bytes| bytes.as_ptr())
 }
 
-/// The length of what [`output`] points to.
+/// Returns the length of the bytes that [`output`] points to.
 #[unsafe(no_mangle)]
 pub extern "C" fn output_len() -> usize {
     OUTPUT.with_borrow(Vec::len)

@@ -1,9 +1,9 @@
-//! The program speaks the language of the page on its standard input and output.
+//! The program answers the page's requests on its standard input and output.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// The answers to these lines.
+/// Returns the answers to these lines.
 fn answers(lines: &str) -> Vec<String> {
     let mut program = Command::new(env!("CARGO_BIN_EXE_quorate-web"))
         .stdin(Stdio::piped())
