@@ -1,9 +1,9 @@
 //! Users, roles and permissions (`docs/etcd.md`, Users and roles).
 //!
-//! [`Auth`] is part of the replicated state. Commands change it ([`AuthChange`]), and every command is checked against it
-//! when it is applied, on behalf of its [`Principal`]. So a right that was taken away earlier in the log is gone, on all
-//! members alike. The state has the hashes of passwords and never compares them: that, and keeping tokens, is up to the
-//! host.
+//! [`Auth`] is part of the replicated state. Commands change it ([`AuthChange`]), and every command is
+//! checked against it when it is applied, on behalf of its [`Principal`]. So a permission that was revoked
+//! earlier in the log no longer applies, on all members alike. The state stores password hashes but never
+//! compares them: the host compares passwords and keeps the tokens.
 //!
 //! | file | subject |
 //! |---|---|
@@ -41,7 +41,7 @@ pub const ROOT: &str = "root";
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(pub Bytes);
 
-/// Stored bytes are copied: a slice would keep the whole buffer of its command alive.
+/// Copies bytes for storing, because a slice would keep the whole buffer of its command alive.
 fn copy(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
@@ -85,7 +85,7 @@ pub struct Permission {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
-    /// The hash of its password. `None` for a user without one, who is known by a certificate.
+    /// The hash of the password. `None` for a user without a password, who is identified by a certificate.
     pub password: Option<Secret>,
     /// The auth revision that set the password.
     pub password_revision: u64,
@@ -95,12 +95,12 @@ pub struct User {
 }
 
 impl User {
-    /// A user whose key sets are yet to be filled.
+    /// Creates a user whose key sets are yet to be filled.
     pub fn new(password: Option<Secret>, password_revision: u64, roles: BTreeSet<Arc<str>>) -> Self {
         User { password, password_revision, roles, ..User::default() }
     }
 
-    /// Returns true if it may do everything.
+    /// Returns true if the user has the role `root`, which allows everything.
     pub fn is_root(&self) -> bool {
         self.roles.contains(ROOT)
     }
@@ -123,7 +123,7 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Users and roles as they were stored; `None` if that violates an invariant.
+    /// Builds the users and roles from their stored form. Returns `None` if they violate an invariant.
     pub fn from_parts(
         enabled: bool,
         revision: u64,
@@ -150,12 +150,12 @@ impl Auth {
         self.enabled
     }
 
-    /// Grows with every change of users, roles and permissions, from 1.
+    /// Returns the auth revision. It starts at 1 and grows with every change of users, roles and permissions.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// All users, by name.
+    /// Returns all users, by name.
     pub fn users(&self) -> impl ExactSizeIterator<Item = (&str, &User)> {
         self.users.iter().map(|(name, user)| (&**name, &**user))
     }
@@ -164,17 +164,17 @@ impl Auth {
         self.users.get(name).map(|user| &**user)
     }
 
-    /// All roles, by name, with their permissions.
+    /// Returns all roles, by name, with their permissions.
     pub fn roles(&self) -> impl ExactSizeIterator<Item = (&str, &[Permission])> {
         self.roles.iter().map(|(name, role)| (&**name, &role[..]))
     }
 
-    /// A role's permissions.
+    /// Returns a role's permissions.
     pub fn role(&self, name: &str) -> Option<&[Permission]> {
         self.roles.get(name).map(|role| &role[..])
     }
 
-    /// Determine again what these users may read and write.
+    /// Recomputes the keys that the affected users may read and write.
     fn refresh_key_sets(&mut self, is_affected: impl Fn(&str, &User) -> bool) {
         for (_, user) in self.users.iter_mut().filter(|(name, user)| is_affected(name, user)) {
             let granted =

@@ -1,4 +1,4 @@
-//! Checksums of records, as etcd's `HashKV` makes them.
+//! Checksums of records, as etcd's `HashKV` computes them.
 
 use crate::crc::Crc32c;
 use crate::record::{KeyValue, Record, Revision};
@@ -23,8 +23,8 @@ impl Checksum {
     }
 }
 
-/// Hash a record as etcd stores it: the key is the revision, with a `t` appended for a tombstone, the value a
-/// `mvccpb.KeyValue`.
+/// Hashes a record as etcd stores it: the key is the revision, with a `t` appended for a tombstone, the value
+/// a `mvccpb.KeyValue`.
 pub fn hash_record(crc: &mut Crc32c, revision: Revision, record: &Record) {
     crc.update(&revision.main.to_be_bytes());
     crc.update(b"_");
@@ -38,7 +38,7 @@ pub fn hash_record(crc: &mut Crc32c, revision: Revision, record: &Record) {
     }
 }
 
-/// Hash a record in its protobuf encoding: fields in order, zero and empty ones omitted.
+/// Hashes a record in its protobuf encoding: fields in order, zero and empty ones omitted.
 fn hash_key_value(crc: &mut Crc32c, kv: &KeyValue) {
     hash_bytes(crc, 1, &kv.key);
     hash_number(crc, 2, kv.create_revision);

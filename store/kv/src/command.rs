@@ -1,7 +1,8 @@
 //! The requests of the state machine.
 //!
-//! These are the requests of etcd's v3 API without the wire format: the same fields, meaning and defaults (zero and
-//! empty). The replicated log contains [`Command`]s; a [`Range`] on its own is a read and never enters it.
+//! These are the requests of etcd's v3 API without the wire format: the same fields, meaning and defaults
+//! (zero and empty). The replicated log contains [`Command`]s; a [`Range`] on its own is a read and never
+//! enters it.
 //!
 //! Source: etcd's `rpc.proto`, release 3.7; the rules are in `docs/etcd.md`.
 
@@ -16,8 +17,8 @@ use crate::load::Load;
 use crate::maintenance::AlarmChange;
 use crate::record::LeaseId;
 
-/// A range of keys, in etcd's convention: with an empty `end` the single key, with `end == [0]` every key from `key`
-/// on, otherwise the half-open interval `key..end` in unsigned byte order.
+/// A range of keys, in etcd's convention: with an empty `end` the single key, with `end == [0]` every key
+/// from `key` on, otherwise the half-open interval `key..end` in unsigned byte order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KeyRange {
     pub key: Bytes,
@@ -41,7 +42,7 @@ pub enum SortTarget {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
-    /// Ascending by key or, with another target, ascending by it.
+    /// No explicit order: the result ascends by the sort target, which is the key by default.
     #[default]
     None,
     Ascend,
@@ -52,15 +53,15 @@ pub enum SortOrder {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Range {
     pub range: KeyRange,
-    /// Zero or negative is no limit.
+    /// The maximum number of records; zero or negative means no limit.
     pub limit: i64,
-    /// Zero or negative is the current revision.
+    /// The revision to read at; zero or negative means the current one.
     pub revision: i64,
     pub sort_order: SortOrder,
     pub sort_target: SortTarget,
     pub keys_only: bool,
     pub count_only: bool,
-    /// Drop keys changed before this revision; zero is no bound. Likewise below.
+    /// Drop keys changed before this revision. Zero means no bound, here and in the next three fields.
     pub min_mod_revision: i64,
     /// Drop keys changed after this revision.
     pub max_mod_revision: i64,
@@ -68,7 +69,7 @@ pub struct Range {
     pub min_create_revision: i64,
     /// Drop keys created after this revision.
     pub max_create_revision: i64,
-    /// The *host* may serve it without a quorum round. The state machine ignores this flag.
+    /// The *host* may serve the read without a quorum round. The state machine ignores this flag.
     pub serializable: bool,
 }
 
@@ -78,7 +79,7 @@ pub struct Put {
     /// The key, never empty.
     pub key: Bytes,
     pub value: Bytes,
-    /// The lease to attach it to; zero detaches.
+    /// The lease to attach the key to; zero detaches it.
     pub lease: LeaseId,
     /// Return the record as it was before.
     pub prev_kv: bool,
@@ -98,29 +99,29 @@ pub struct DeleteRange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompareResult {
     Equal,
-    /// Field is greater than the operand.
+    /// The field is greater than the operand.
     Greater,
-    /// Field is less than the operand.
+    /// The field is less than the operand.
     Less,
-    /// Field differs from the operand.
+    /// The field differs from the operand.
     NotEqual,
-    /// An unknown number: holds for every record, as in etcd.
+    /// An unknown operator number. The condition holds for every record, as in etcd.
     Unknown,
 }
 
 /// The compared field, with its operand.
 ///
-/// In etcd's message the operand is separate from the target; if the two do not match, the operand is zero or empty.
-/// The decoder applies that rule, so they are one value here.
+/// In etcd's message the operand is separate from the target; if the two do not match, the operand is zero or
+/// empty. The decoder applies that rule, so they are one value here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// Puts since creation; 0 for a missing key.
     Version(i64),
-    /// Creating revision; 0 for a missing key.
+    /// The revision that created the key; 0 for a missing key.
     Create(i64),
-    /// Last changing revision; 0 for a missing key.
+    /// The revision that last changed the key; 0 for a missing key.
     Mod(i64),
-    /// The value; never holds for a missing key.
+    /// The value. A condition on the value of a missing key never holds.
     Value(Bytes),
     /// The attached lease; 0 for none or a missing key.
     Lease(LeaseId),
@@ -131,7 +132,7 @@ pub enum CompareTarget {
 /// One condition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
-    /// All records in the range must satisfy it.
+    /// The keys to compare. All records in the range must satisfy the condition.
     pub range: KeyRange,
     pub result: CompareResult,
     pub target: CompareTarget,
@@ -152,11 +153,11 @@ pub enum Op {
 /// Runs `success` if all of `compare` hold, otherwise `failure`, atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
-    /// The conditions; none is true.
+    /// The conditions; an empty list counts as true.
     pub compare: Vec<Compare>,
-    /// Run when they hold.
+    /// The operations that run if all conditions hold.
     pub success: Vec<Op>,
-    /// Run when they do not.
+    /// The operations that run otherwise.
     pub failure: Vec<Op>,
 }
 
@@ -172,7 +173,7 @@ pub struct Publish {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     Add {
-        /// Chosen by the proposer.
+        /// The new member's id, chosen by the proposer.
         id: u64,
         peer_urls: Vec<String>,
         is_learner: bool,
@@ -194,14 +195,14 @@ pub enum MemberChange {
     /// Makes a learner a voter. The leader checks before the proposal that it has caught up.
     Promote {
         id: u64,
-        /// Refuse if no quorum of the voters, including it, has started.
+        /// Refuse if no quorum of the voters, including this member, has started.
         strict: bool,
     },
-    /// Replaces a member that lost its disk: the old id is removed, and the new one is a learner with the same name and
-    /// peer URLs. Does not count towards the maximum number of learners.
+    /// Replaces a member that lost its disk: the old id is removed, and the new one is a learner with the
+    /// same name and peer URLs. Does not count towards the maximum number of learners.
     Replace {
         old: u64,
-        /// Chosen by the proposer.
+        /// The new id, chosen by the proposer.
         new: u64,
     },
 }
@@ -211,33 +212,34 @@ pub enum MemberChange {
 pub enum Command {
     Put(Put),
     DeleteRange(DeleteRange),
-    /// Boxed because it is large and less frequent.
+    /// A transaction, boxed because it is large and less frequent.
     Txn(Box<Txn>),
-    /// Remove history below a revision.
+    /// Removes history below a revision.
     Compact {
         revision: i64,
     },
-    /// Create a lease. The id (never 0) and the time to live have been determined before the proposal.
+    /// Creates a lease. The id (never 0) and the time to live have been determined before the proposal.
     LeaseGrant {
         id: LeaseId,
         /// The granted time to live in seconds.
         ttl: i64,
     },
-    /// End a lease and delete its keys. The leader also uses it to expire a lease.
+    /// Revokes a lease and deletes its keys. The leader also uses it to expire a lease.
     LeaseRevoke {
         id: LeaseId,
     },
     Publish(Publish),
     Member(MemberChange),
-    /// Boxed because it is large and rare.
+    /// A change of users and roles, boxed because it is large and rare.
     Auth(Box<AuthChange>),
     Alarm(AlarmChange),
-    /// Begin a downgrade to this version, or end the one in progress.
+    /// Begins a downgrade to this version, or ends the one in progress.
     Downgrade(Option<String>),
-    /// Only in the first group.
+    /// A change of the directory. It occurs only in the first group.
     Keyspace(KeyspaceChange),
-    /// From here on, members write what releases below this level cannot read. Only in the first group.
+    /// Raises the cluster's level: from here on, members write data that releases below this level cannot
+    /// read. It occurs only in the first group.
     Level(u32),
-    /// Boxed because it is large and rare.
+    /// A step of loading a snapshot, boxed because it is large and rare.
     Load(Box<Load>),
 }

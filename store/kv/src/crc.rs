@@ -5,7 +5,7 @@
 /// The reflected Castagnoli polynomial.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// `TABLES[n][byte]`: what `byte` contributes with `n` bytes still behind it.
+/// `TABLES[n][byte]` is the contribution of `byte` when `n` more bytes follow it.
 static TABLES: [[u32; 256]; 8] = tables();
 
 const fn tables() -> [[u32; 256]; 8] {
@@ -34,7 +34,7 @@ const fn tables() -> [[u32; 256]; 8] {
     tables
 }
 
-/// A checksum under way.
+/// A running checksum.
 #[derive(Clone, Copy, Debug)]
 pub struct Crc32c(u32);
 
@@ -60,7 +60,7 @@ impl Crc32c {
         self.0 = crc;
     }
 
-    /// The checksum of all bytes so far.
+    /// Returns the checksum of all bytes so far.
     pub fn finish(self) -> u32 {
         !self.0
     }

@@ -1,17 +1,20 @@
-//! The keyspaces of a cluster. Each is an etcd of its own: with its own revisions, leases, users and quota.
+//! The keyspaces of a cluster. Each is an independent etcd, with its own revisions, leases, users and quota.
 //!
-//! The directory is a part of the first group's state, so that every node knows the same keyspaces, and where their replicas
-//! ought to be. It lists entries of [other kinds](GroupKind) in the same way. It changes nothing in this state machine: hosts start and end a group for each keyspace.
+//! The directory is a part of the first group's state, so that every member knows the same keyspaces, and
+//! where their replicas ought to be. It lists entries of [other kinds](GroupKind) in the same way. It changes
+//! nothing in this state machine: hosts start and stop a group for each keyspace.
 //!
 //! # How a replica moves
 //!
-//! [`KeyspaceChange::Place`] says where the replicas ought to be. Members that come in are `joining`, those that go are `leaving`.
-//! The group's leader changes its membership accordingly, and then says so with [`KeyspaceChange::Settle`]. Until then a member
-//! that leaves keeps its replica, which may still be needed. It could not know by itself when that is over, for a member that is
-//! removed from a consensus group need not hear of it. As all of this is replicated, the next leader continues a move.
+//! [`KeyspaceChange::Place`] says where the replicas ought to be. Members that gain a replica are `joining`,
+//! and members that lose one are `leaving`. The group's leader changes its membership accordingly, and then
+//! reports that with [`KeyspaceChange::Settle`]. Until then a member that leaves keeps its replica, which may
+//! still be needed. It cannot tell by itself when the move is over, because a member that is removed from a
+//! consensus group may never learn of its removal. As all of this is replicated, the next leader continues a
+//! move.
 //!
-//! A report can arrive late, when the replicas have moved on and are coming back to the same members. So from level 5 on it names the
-//! move by its generation: [`KeyspaceChange::SettleMoves`].
+//! A report can arrive late, when the replicas have moved again and are returning to the same members. So
+//! from level 5 on, a report names the move by its generation: [`KeyspaceChange::SettleMoves`].
 
 mod kind;
 
@@ -28,7 +31,7 @@ pub use kind::GroupKind;
 /// The name of the keyspace that is always there: the first group's store.
 pub const DEFAULT_KEYSPACE: &str = "default";
 
-/// Keyspaces beside the default one, at most.
+/// The maximum number of keyspaces besides the default one.
 pub const MAX_KEYSPACES: usize = 10_000;
 
 /// A label of a host name has at most this many bytes.
@@ -37,19 +40,19 @@ const MAX_NAME_BYTES: usize = 63;
 /// The id of the first group.
 const FIRST_GROUP: u32 = 1;
 
-/// Replicas of a keyspace whose settings do not say how many.
+/// The number of replicas of a keyspace whose settings do not specify it.
 const DEFAULT_REPLICAS: u32 = 3;
 
-/// What an operator sets.
+/// The settings of a keyspace, which an operator chooses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyspaceSettings {
-    /// How many members should have a replica. 0 for three.
+    /// How many members should have a replica. 0 means three.
     pub replicas: u32,
-    /// The port on which every node serves this keyspace and no other. 0 for none.
+    /// The port on which every member serves this keyspace and no other. 0 for none.
     pub port: u16,
-    /// Bytes of data above which writes are refused. 0 for what each node is configured with.
+    /// Bytes of data above which writes are refused. 0 means each member's configured quota.
     pub quota_bytes: u64,
-    /// Writes that each member takes per second. 0 for no limit.
+    /// The number of writes that each member accepts per second. 0 means no limit.
     pub writes_per_second: u32,
 }
 
@@ -64,37 +67,37 @@ impl KeyspaceSettings {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keyspace {
-    /// The id of its group. No other keyspace ever has it, also after this one is deleted: old leases and log entries must not
-    /// come back to life in a new keyspace of the same name.
+    /// The id of the keyspace's group. It is never reused, even after this keyspace is deleted: old leases
+    /// and log entries must not reappear in a new keyspace of the same name.
     pub id: u32,
-    /// Its first members. Only they may begin with an empty store, and only before they have promised anything in the group. All
-    /// others are sent theirs.
+    /// The group's initial members. Only they may start with an empty store, and only before they have
+    /// promised anything in the group. All other members are sent their store.
     pub founders: Vec<u64>,
-    /// Founders that must accept a write; 0 for a majority.
+    /// The number of founders that must accept a write; 0 for a majority.
     pub write_quorum: u32,
     pub settings: KeyspaceSettings,
     /// The members that ought to have a replica, ascending.
     pub replicas: Vec<u64>,
-    /// Those of them that may not have all data yet.
+    /// The members of `replicas` that may not have all data yet.
     pub joining: Vec<u64>,
-    /// Others that may still have a replica.
+    /// The members outside `replicas` that may still have a replica.
     pub leaving: Vec<u64>,
-    /// Rises with every move. 0 below level 5.
+    /// A counter that rises with every move. It is 0 below level 5.
     pub generation: u64,
 }
 
 impl Keyspace {
-    /// The group's membership is what `replicas` says.
+    /// Returns true if no move is in progress, so the group's membership equals `replicas`.
     pub fn is_settled(&self) -> bool {
         self.joining.is_empty() && self.leaving.is_empty()
     }
 
-    /// Returns true if a member has to keep a replica, or to begin with one.
+    /// Returns true if a member has to keep or create a replica.
     pub fn is_held_by(&self, member: u64) -> bool {
         self.replicas.contains(&member) || self.leaving.contains(&member)
     }
 
-    /// The members that clients are to be served by.
+    /// Returns the members that should serve clients.
     pub fn serving(&self) -> impl Iterator<Item = u64> {
         let has_all = self.replicas.iter().any(|member| !self.joining.contains(member));
         let (all, old) = (self.replicas.iter(), self.leaving.iter());
@@ -116,26 +119,26 @@ impl Keyspace {
     }
 }
 
-/// Where the replicas of a keyspace's group ought to be, or are.
+/// The intended or actual placement of the replicas of a keyspace's group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
     pub id: u32,
     pub replicas: Vec<u64>,
 }
 
-/// The move that has given a keyspace this generation.
+/// A move of a keyspace's replicas, identified by the generation that it gave the keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
     pub id: u32,
     pub generation: u64,
 }
 
-/// What placement knows of a member.
+/// A member's settings for the placement of replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeSettings {
-    /// Members of one zone may fail together. Empty for none.
+    /// The member's zone; empty for none. Members of one zone may fail together.
     pub zone: String,
-    /// It is to have no replicas of keyspaces.
+    /// True if the member should hold no replicas of keyspaces.
     pub is_drained: bool,
 }
 
@@ -144,9 +147,10 @@ pub enum KeyspaceChange {
     Create {
         name: String,
         settings: KeyspaceSettings,
-        /// That of the cluster.
+        /// The cluster's write quorum.
         write_quorum: u32,
-        /// Where its replicas are to be. Those that do not vote in the cluster do not count; without any, all voters get one.
+        /// The members that get a replica. Members that do not vote in the cluster are ignored; if none
+        /// remains, all voters get a replica.
         replicas: Vec<u64>,
     },
     Set {
@@ -156,27 +160,31 @@ pub enum KeyspaceChange {
     Delete {
         name: String,
     },
-    /// Move replicas. Keyspaces that are gone are passed over.
+    /// Moves replicas. Keyspaces that no longer exist are skipped.
     Place(Vec<Placed>),
-    /// The groups have these members, and no others. Passed over where that is no longer asked for, and from level 5 on.
+    /// Reports that the groups have exactly these members. A report is ignored if that placement is no longer
+    /// wanted, and always from level 5 on.
     Settle(Vec<Placed>),
-    /// These moves are complete. Passed over where another has begun since. Level 5.
+    /// Reports that these moves are complete. A report is ignored if another move has begun since. Requires
+    /// level 5.
     SettleMoves(Vec<Move>),
     Node {
         member: u64,
         settings: NodeSettings,
     },
-    /// [`Create`](Self::Create) with default settings, for all of these names, each with its replicas, or for none. Level 5.
+    /// Like [`Create`](Self::Create) with default settings, but creates all of these entries, each with its
+    /// replicas, or none of them. Requires level 5.
     CreateAll {
         kind: GroupKind,
         write_quorum: u32,
         groups: Vec<(String, Vec<u64>)>,
     },
-    /// Delete an entry of any kind, unless it is gone. By id, since its name may have been used again. Level 5.
+    /// Deletes an entry of any kind, if it still exists. The entry is named by id, because its name may have
+    /// been reused. Requires level 5.
     Remove {
         id: u32,
     },
-    /// Give the object store this random id, unless it has one. Level 6.
+    /// Gives the object store this random id, unless it has one. Requires level 6.
     IdentifyStore {
         id: u64,
     },
@@ -186,12 +194,13 @@ pub enum KeyspaceChange {
 pub struct Directory {
     last_id: u32,
     keyspaces: BTreeMap<String, Keyspace>,
-    /// Of members that have any.
+    /// The settings of the members that have any.
     nodes: BTreeMap<u64, NodeSettings>,
     store_id: Option<u64>,
 }
 
-/// Without an id it reads as it did below level 6, whose recorded encodings have this text.
+/// Omits the store id if there is none, so that the output is the same as below level 6, whose recorded
+/// encodings contain this text.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Directory");
@@ -210,7 +219,8 @@ impl Default for Directory {
 }
 
 impl Directory {
-    /// Returns `None` unless every id is new, and at most `last_id`.
+    /// Builds a directory from its stored form. Returns `None` unless every id is unique, above that of the
+    /// first group, and at most `last_id`.
     pub fn from_parts(
         last_id: u32,
         keyspaces: BTreeMap<String, Keyspace>,
@@ -224,34 +234,35 @@ impl Directory {
         is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None })
     }
 
-    /// The greatest id that any keyspace has had.
+    /// Returns the greatest id that any keyspace has had.
     pub fn last_id(&self) -> u32 {
         self.last_id
     }
 
-    /// Tells this object store from that of every other cluster, also of one that was founded or restored with the same flags.
+    /// Returns the id that distinguishes this object store from that of every other cluster, even one that
+    /// was founded or restored with the same flags.
     pub fn store_id(&self) -> Option<u64> {
         self.store_id
     }
 
-    /// The first id stays.
+    /// Sets the object store's id, unless it has one already.
     pub fn identify_store(&mut self, id: u64) {
         self.store_id.get_or_insert(id);
     }
 
-    /// The entries of one kind, by their own names.
+    /// Returns the entries of one kind, by their names without the kind's prefix.
     pub fn of_kind(&self, kind: GroupKind) -> impl Iterator<Item = (&str, &Keyspace)> {
         let from = self.keyspaces.range::<str, _>((Bound::Included(kind.prefix()), Bound::Unbounded));
         from.map_while(move |(name, group)| Some((name, name.strip_prefix(kind.prefix())?, group)))
             .filter_map(move |(name, own, group)| (GroupKind::of(name) == kind).then_some((own, group)))
     }
 
-    /// Only a keyspace, whatever the name.
+    /// Returns the keyspace with this name, but never an entry of another kind.
     pub fn keyspace(&self, name: &str) -> Option<&Keyspace> {
         self.get(name).filter(|_| GroupKind::of(name) == GroupKind::Keyspace)
     }
 
-    /// The entries of all kinds, by name.
+    /// Returns the entries of all kinds, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Keyspace)> {
         self.keyspaces.iter().map(|(name, keyspace)| (name.as_str(), keyspace))
     }
@@ -260,7 +271,7 @@ impl Directory {
         self.keyspaces.get(name)
     }
 
-    /// The settings of members that have any.
+    /// Returns the settings of members that have any.
     pub fn nodes(&self) -> &BTreeMap<u64, NodeSettings> {
         &self.nodes
     }
@@ -273,12 +284,13 @@ impl Directory {
         self.keyspaces.is_empty()
     }
 
-    /// The generations of all keyspaces, by name.
+    /// Returns the generations of all keyspaces, by name.
     pub fn generations_mut(&mut self) -> impl Iterator<Item = &mut u64> {
         self.keyspaces.values_mut().map(|keyspace| &mut keyspace.generation)
     }
 
-    /// `voters`: of the cluster now. After an error, a part of the change may have been made.
+    /// Applies a change. `voters` are the cluster's current voters. After an error, a part of the change may
+    /// have been made.
     pub(crate) fn change(&mut self, change: &KeyspaceChange, voters: &[u64]) -> Result<(), Error> {
         match change {
             KeyspaceChange::Create { name, settings, write_quorum, replicas } => {
@@ -395,7 +407,8 @@ impl Directory {
         self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
     }
 
-    /// A member goes on alone, with the keyspaces whose groups it has. Returns the names of the others, which are lost.
+    /// Reduces the directory to one member, which continues alone with the keyspaces whose groups it has.
+    /// Returns the names of the other keyspaces, which are lost.
     pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
         self.nodes.clear();
         let is_lost =
@@ -407,7 +420,7 @@ impl Directory {
         lost
     }
 
-    /// A member has left the cluster.
+    /// Removes a member that has left the cluster from all placements.
     pub(crate) fn remove_member(&mut self, member: u64) {
         self.nodes.remove(&member);
         for keyspace in self.keyspaces.values_mut() {
@@ -417,7 +430,7 @@ impl Directory {
         }
     }
 
-    /// A member has lost its data and comes back under a new id.
+    /// Replaces the id of a member that has lost its data and returns under a new id.
     pub(crate) fn replace_member(&mut self, old: u64, new: u64) {
         if let Some(settings) = self.nodes.remove(&old) {
             self.nodes.insert(new, settings);
@@ -442,13 +455,14 @@ impl Directory {
     }
 }
 
-/// Those of the wanted members that vote; without any, all voters.
+/// Returns the wanted members that are voters, or all voters if there are none.
 fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
     let chosen: Vec<u64> = voters.iter().copied().filter(|id| wanted.contains(id)).collect();
     if chosen.is_empty() { voters.to_vec() } else { chosen }
 }
 
-/// A keyspace's name can be a part of a host name: lower-case letters, digits, and hyphens inside.
+/// Checks that a keyspace's name is a valid label of a host name: lower-case letters, digits, and inner
+/// hyphens.
 fn validate_name(name: &str) -> Result<(), Error> {
     let is_label = (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-/// The texts that clients compare are in `quorate-api`.
+/// An error of the state machine. The texts that clients compare are in `quorate-api`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     EmptyKey,
@@ -29,7 +29,7 @@ pub enum Error {
     /// No such member, or it was removed.
     MemberNotFound,
     MemberExists,
-    /// The peer URLs are empty, or one of them is.
+    /// The list of peer URLs is empty, or one of the URLs is empty.
     BadMemberUrls,
     /// Another member has the peer URL.
     PeerUrlExists,
@@ -44,7 +44,7 @@ pub enum Error {
     /// Authentication needs the user `root` to have the role `root`.
     RootRoleMissing,
     UserExists,
-    /// The name is missing, or the caller has not said who it is.
+    /// The name is missing, or the caller is not authenticated.
     UserNameEmpty,
     UserNotFound,
     RoleExists,
@@ -60,7 +60,7 @@ pub enum Error {
     AuthFailed,
     /// Users or roles have changed since the caller was identified.
     AuthRevisionOld,
-    /// It is no label of a host name.
+    /// The name is not a valid label of a host name.
     BadKeyspaceName,
     KeyspaceExists,
     KeyspaceNotFound,
@@ -69,7 +69,7 @@ pub enum Error {
     TooManyKeyspaces,
     /// A keyspace has its only complete replica on this member.
     LastReplica,
-    /// A snapshot is loaded into a store that has never been written only.
+    /// A snapshot can only be loaded into a store that has never been written.
     NotEmpty,
     /// These are not the next records of the load: another one has begun, or the snapshot is malformed.
     LoadInterrupted,

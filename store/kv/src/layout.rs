@@ -1,7 +1,8 @@
-//! The bytes of commands, and of the tables that a state stores and members exchange.
+//! The encoding of commands, and of the tables that a state stores and members exchange.
 //!
-//! Logs and checkpoints contain these bytes, so a layout never changes: a new variant gets a new tag. The tests of
-//! `quorate-keyspace` and `quorate-storage` compare them with recorded ones. Passwords occur as hashes only.
+//! Logs and checkpoints contain these bytes, so a layout never changes: a new variant gets a new tag. The
+//! tests of `quorate-keyspace` and `quorate-storage` compare them with recorded ones. Passwords occur as
+//! hashes only.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -13,8 +14,8 @@ use quorate_protocol::layout;
 
 use crate::*;
 
-/// The maximum nesting of transactions; the outermost has depth 1. A protobuf decoder with the usual limit of 100
-/// messages stops at half of that, so no request over gRPC comes close.
+/// The maximum nesting of transactions; the outermost has depth 1. A protobuf decoder with the usual limit of
+/// 100 messages stops at half of that, so no request over gRPC comes close.
 pub const MAX_TXN_DEPTH: usize = 64;
 
 layout!(enum Command "command: unknown kind" {
@@ -117,7 +118,7 @@ impl Decode for AlarmChange {
     }
 }
 
-/// A list of at most one.
+/// Encodes an optional version as a list of at most one element.
 mod optional_version {
     use super::*;
 
@@ -172,7 +173,7 @@ layout!(enum KeyspaceChange "keyspace: unknown change" {
 });
 layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
 
-/// No bytes: a field of a later level, which is stored apart from its struct.
+/// Encodes nothing, for a field of a later level that is stored apart from its struct.
 mod apart {
     use super::*;
 
@@ -183,7 +184,7 @@ mod apart {
     }
 }
 
-/// Four bytes.
+/// Encodes a port in four bytes.
 mod wide_port {
     use super::*;
 
@@ -196,13 +197,15 @@ mod wide_port {
     }
 }
 
-// The content of a snapshot. A checkpoint lays out records and users differently, so these are not the types' own layouts.
+// The content of a snapshot. A checkpoint lays out records and users differently, so these are not the types'
+// own layouts.
 
 layout!(struct Revision { main, sub });
 layout!(enum Load "load: unknown kind" { 1 => Records { after, records in loaded_records }, 2 => Finish(loaded) });
 layout!(struct Loaded { checksum, revision, compact_revision, finished_compaction, leases, auth in loaded_auth });
 
-/// A put has no `mod_revision` here: it is that of the revision before it.
+/// Encodes loaded records. A put's `mod_revision` is omitted: it equals the main revision that is encoded
+/// before the record.
 mod loaded_records {
     use super::*;
 

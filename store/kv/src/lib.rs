@@ -1,10 +1,11 @@
 //! etcd's multi-version store as a pure value.
 //!
-//! [`State`] is the state machine: it applies the [`Command`]s of a replicated log and serves reads, over a [`Storage`]
-//! for the records. It has no clock, threads or randomness, so members that apply the same log have identical states.
+//! [`State`] is the state machine: it applies the [`Command`]s of a replicated log and serves reads, over a
+//! [`Storage`] for the records. It has no clock, threads or randomness, so members that apply the same log
+//! have identical states.
 //!
-//! [`Hub`] distributes changes to watchers. It is a separate value, so that this does not delay the application of
-//! commands.
+//! [`Hub`] distributes changes to watchers. It is a separate value, so that this does not delay the
+//! application of commands.
 //!
 //! Requests and responses are etcd's without the wire format; `quorate-api` translates them.
 //!

@@ -1,8 +1,8 @@
 //! A snapshot's content as commands, for a store that has never been written.
 //!
-//! A load is a sequence of [`Load::Records`], from the oldest record on, and a [`Load::Finish`]. Until then nothing of it can be
-//! seen: the store is empty for everybody. Records with a checksum over all of them make sure that two loads at the same time
-//! cannot become a mixture.
+//! A load is a sequence of [`Load::Records`], from the oldest record on, and a [`Load::Finish`]. Until it is
+//! finished, none of it is visible: the store appears empty. A checksum over all records ensures that two
+//! concurrent loads cannot be mixed.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,9 +13,10 @@ use crate::record::{LeaseId, Record, Revision};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Load {
     Records {
-        /// The last record before these. The default begins anew, and discards what an unfinished load has brought.
+        /// The revision of the last record before these. The default value starts a new load, and discards
+        /// the records of an unfinished one.
         after: Revision,
-        /// Ascending.
+        /// The records, in ascending order of revision.
         records: Vec<(Revision, Record)>,
     },
     Finish(Loaded),
@@ -27,11 +28,11 @@ pub struct Loaded {
     /// The [`Checksum`](crate::Checksum) of all records.
     pub checksum: u32,
     pub revision: i64,
-    /// -1 for none; likewise below.
+    /// The revision of the last compaction; -1 for none, here and in the next field.
     pub compact_revision: i64,
     /// The last compaction whose superseded records are not among the loaded ones.
     pub finished_compaction: i64,
-    /// With the granted seconds; ascending by id.
+    /// The leases with their granted time to live in seconds, ascending by id.
     pub leases: Vec<(LeaseId, i64)>,
     pub auth: Arc<Auth>,
 }

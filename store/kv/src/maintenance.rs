@@ -1,7 +1,7 @@
 //! Declarations of operators and members about the whole cluster: alarms, and a downgrade in progress.
 //!
-//! It is replicated, so that every member reports the same. It changes nothing in this state machine: what an alarm
-//! forbids, hosts refuse before they propose it.
+//! This state is replicated, so that every member reports the same. It changes nothing in this state machine:
+//! hosts refuse the requests that an alarm forbids before they propose them.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -15,7 +15,7 @@ pub enum AlarmKind {
 }
 
 impl AlarmKind {
-    /// etcd's name.
+    /// Returns etcd's name for this kind of alarm.
     pub fn name(self) -> &'static str {
         match self {
             AlarmKind::NoSpace => "NOSPACE",
@@ -27,7 +27,7 @@ impl AlarmKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Alarm {
     pub kind: AlarmKind,
-    /// The member it concerns. Not checked: etcd takes any number.
+    /// The member that the alarm concerns. The id is not checked, because etcd accepts any number.
     pub member: u64,
 }
 
@@ -35,9 +35,10 @@ pub struct Alarm {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AlarmChange {
     pub alarm: Alarm,
-    /// Raise it; otherwise clear it.
+    /// True to raise the alarm, false to clear it.
     pub raise: bool,
-    /// The member itself does it, and not an operator: it clears only what it has raised itself.
+    /// True if the member itself makes the change, not an operator. A member clears only alarms that it has
+    /// raised itself.
     pub automatic: bool,
 }
 
@@ -54,12 +55,12 @@ impl Maintenance {
         self.alarms.is_empty() && self.downgrade.is_none()
     }
 
-    /// Returns true if the alarm was there before.
+    /// Raises or clears an alarm. Returns true if the alarm was active before.
     pub fn change_alarm(&mut self, change: &AlarmChange) -> bool {
         let AlarmChange { alarm, raise, automatic } = *change;
         let before = self.alarms.get(&alarm).copied();
         match (raise, before) {
-            // What an operator has raised stays until an operator clears it.
+            // An alarm that an operator has raised stays until an operator clears it.
             (true, _) => drop(self.alarms.insert(alarm, automatic && before != Some(false))),
             (false, Some(false)) if automatic => {}
             (false, _) => drop(self.alarms.remove(&alarm)),

@@ -1,19 +1,20 @@
 //! The members table in the replicated state.
 //!
-//! etcd stores the members beside the keys and changes them through the log; so does this store. The table gives the
-//! *intended* voters and learners. The configuration in force is the log's own: the leader's host compares the two and
-//! requests changes until they agree.
+//! etcd stores the members beside the keys and changes them through the log; so does this store. The table
+//! gives the *intended* voters and learners. The configuration in force is the log's own: the leader's host
+//! compares the two and requests changes until they agree.
 //!
 //! Source: etcd's `membership.RaftCluster`, its `ValidateConfigurationChange` and `IsReadyTo…` functions, and
-//! `docs/etcd.md`, Members. The order of checks is etcd's: it decides which of several errors a
-//! client sees. What etcd checks before it proposes (`--strict-reconfig-check`, `--max-learners`) is carried in the
-//! command and checked here, so that two changes proposed at once cannot both pass on what they saw before.
-//! [`MemberChange::Replace`] is ours: it gives a member that lost its disk a new id, and with it a clean slate.
+//! `docs/etcd.md`, Members. The order of checks is etcd's: it decides which of several errors a client sees.
+//! What etcd checks before it proposes (`--strict-reconfig-check`, `--max-learners`) is carried in the
+//! command and checked here, so that two changes proposed at once cannot both pass checks against an outdated
+//! table. [`MemberChange::Replace`] is an addition to etcd: it gives a member that lost its disk a new id, so
+//! that it starts afresh.
 //!
 //! Invariants:
 //! 1. Members ascend by id; no id is 0, and none occurs twice or is also among the removed.
 //! 2. A removed id never returns.
-//! 3. Once there is a voter, there is one.
+//! 3. Once the table has a voter, it always has at least one.
 //! 4. A refused change leaves the table as it was.
 
 use alloc::collections::BTreeSet;
@@ -23,24 +24,26 @@ use alloc::vec::Vec;
 use crate::Error;
 use crate::command::{MemberChange, Publish};
 
-/// A member as the replicated state knows it.
+/// A member as recorded in the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its id; never 0.
+    /// The member's id; never 0.
     pub id: u64,
-    /// Its name; empty until it has started and published it.
+    /// The member's name; empty until the member has started and published it.
     pub name: String,
-    /// Where its peers reach it.
+    /// The URLs at which peers reach the member.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it; none until it has published them.
+    /// The URLs at which clients reach the member; empty until it has published them.
     pub client_urls: Vec<String>,
     pub is_learner: bool,
-    /// It replaces a voter that lost its disk: it is promoted automatically once it has caught up.
+    /// True if the member replaces a voter that lost its disk. It is promoted automatically once it has
+    /// caught up.
     pub is_returning: bool,
 }
 
 impl Member {
-    /// Returns true if it has published its client URLs, which is etcd's sign that a member has started.
+    /// Returns true if the member has published its client URLs, which is etcd's sign that a member has
+    /// started.
     pub fn is_started(&self) -> bool {
         !self.client_urls.is_empty()
     }
@@ -53,7 +56,7 @@ pub struct Members {
 }
 
 impl Members {
-    /// The initial members of a cluster, in any order. Duplicates and id 0 are ignored.
+    /// Creates the table of a cluster's initial members, given in any order. Duplicates and id 0 are ignored.
     pub fn founding(members: impl IntoIterator<Item = Member>) -> Self {
         let mut list: Vec<Member> = members.into_iter().filter(|member| member.id != 0).collect();
         list.sort_by_key(|member| member.id);
@@ -61,15 +64,15 @@ impl Members {
         Members { list, removed: BTreeSet::new() }
     }
 
-    /// A table of these members, in ascending order, and these removed ids; `None` if that violates the first
-    /// invariant.
+    /// Builds a table from these members, in ascending order, and these removed ids. Returns `None` if that
+    /// violates the first invariant.
     pub fn from_parts(list: Vec<Member>, removed: BTreeSet<u64>) -> Option<Self> {
         let ascending = list.windows(2).all(|pair| pair[0].id < pair[1].id);
         let sound = list.iter().all(|member| member.id != 0 && !removed.contains(&member.id));
         (ascending && sound).then_some(Members { list, removed })
     }
 
-    /// The members, by id.
+    /// Returns the members, by id.
     pub fn iter(&self) -> core::slice::Iter<'_, Member> {
         self.list.iter()
     }
@@ -78,7 +81,7 @@ impl Members {
         self.list.len()
     }
 
-    /// Returns true if there is none: the state has not been initialised.
+    /// Returns true if there are no members: the state has not been initialised.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
@@ -92,17 +95,17 @@ impl Members {
         self.removed.contains(&id)
     }
 
-    /// The ids of former members.
+    /// Returns the ids of former members.
     pub fn removed(&self) -> &BTreeSet<u64> {
         &self.removed
     }
 
-    /// The ids of the intended voters, ascending.
+    /// Returns the ids of the intended voters, ascending.
     pub fn voters(&self) -> impl Iterator<Item = u64> + '_ {
         self.list.iter().filter(|member| !member.is_learner).map(|member| member.id)
     }
 
-    /// The ids of the intended learners, ascending.
+    /// Returns the ids of the intended learners, ascending.
     pub fn learners(&self) -> impl Iterator<Item = u64> + '_ {
         self.list.iter().filter(|member| member.is_learner).map(|member| member.id)
     }
@@ -111,12 +114,13 @@ impl Members {
         self.list.binary_search_by_key(&id, |member| member.id)
     }
 
-    /// The position of a member.
+    /// Returns the position of a member.
     fn present(&self, id: u64) -> Result<usize, Error> {
         // etcd distinguishes removed members from unknown ones, but not towards clients.
         self.place(id).map_err(|_| Error::MemberNotFound)
     }
 
+    /// Applies a change of the members.
     ///
     /// # Errors
     /// The reason for a refusal; the table is unchanged.
@@ -161,7 +165,8 @@ impl Members {
         Ok(())
     }
 
-    /// Apply a member's name and client URLs. Fails if the member is unknown: it was removed, or never existed.
+    /// Applies a member's name and client URLs. Fails if the member is unknown: it was removed, or never
+    /// existed.
     pub(crate) fn publish(&mut self, publish: &Publish) -> Result<(), Error> {
         let at = self.present(publish.member)?;
         self.list[at].name.clone_from(&publish.name);
@@ -169,7 +174,7 @@ impl Members {
         Ok(())
     }
 
-    /// The position for a new member.
+    /// Returns the position for a new member.
     fn vacancy(&self, id: u64) -> Result<usize, Error> {
         if self.removed.contains(&id) {
             return Err(Error::MemberNotFound);
@@ -180,7 +185,7 @@ impl Members {
         }
     }
 
-    /// Check that no member other than `id` has one of these URLs.
+    /// Checks that no member other than `id` has one of these URLs.
     fn check_urls(&self, peer_urls: &[String], id: u64) -> Result<(), Error> {
         let mut others = self.list.iter().filter(|member| member.id != id);
         match others.any(|member| member.peer_urls.iter().any(|url| peer_urls.contains(url))) {
@@ -211,14 +216,14 @@ impl Members {
         Ok(())
     }
 
-    /// The numbers of voters and of started voters, without `but`.
+    /// Returns the numbers of voters and of started voters, excluding the member `but`.
     fn count(&self, but: Option<u64>) -> (usize, usize) {
         let voters = || self.list.iter().filter(|member| !member.is_learner && Some(member.id) != but);
         (voters().count(), voters().filter(|member| member.is_started()).count())
     }
 
-    /// Returns true if a quorum would have started after adding a voter that has not. Always true for growth from one
-    /// to two voters.
+    /// Returns true if a quorum would have started after adding a voter that has not started. Always true for
+    /// growth from one to two voters.
     fn may_add_voter(&self) -> bool {
         let (voters, started) = self.count(None);
         (voters, started) == (1, 1) || started > voters.div_ceil(2)
@@ -230,7 +235,7 @@ impl Members {
         voters > 0 && started > voters / 2
     }
 
-    /// Returns true if a quorum would have started after promoting a learner that has.
+    /// Returns true if a quorum would have started after promoting a learner that has started.
     fn may_promote(&self) -> bool {
         let (voters, started) = self.count(None);
         started + 1 > voters.div_ceil(2)

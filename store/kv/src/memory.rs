@@ -22,7 +22,7 @@ impl MemoryStorage {
     }
 }
 
-/// The size of a record: its content and 17 bytes, the length of etcd's storage key.
+/// Returns the size of a record: its content and 17 bytes, the length of etcd's storage key.
 fn weight(record: &Record) -> u64 {
     let value = match record {
         Record::Put(kv) => kv.value.len(),

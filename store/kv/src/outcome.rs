@@ -10,7 +10,7 @@ use crate::record::{Event, KeyValue, LeaseId};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeOutcome {
     pub kvs: Vec<KeyValue>,
-    /// The limit removed some records.
+    /// True if the limit cut off some records.
     pub more: bool,
     /// The number of live keys in the range, before filters and limit.
     pub count: i64,
@@ -19,8 +19,8 @@ pub struct RangeOutcome {
 /// The result of an operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpOutcome {
-    /// The revision seen by this operation: that before the transaction until the first change, the transaction's own
-    /// from then on. Unused for nested transactions.
+    /// The revision seen by this operation: the one before the transaction until its first change, and the
+    /// transaction's own from then on. Unused for nested transactions.
     pub revision: i64,
     pub outcome: OpResult,
 }
@@ -33,7 +33,7 @@ pub enum OpResult {
     Put(Option<KeyValue>),
     DeleteRange {
         deleted: i64,
-        /// If requested.
+        /// The deleted records, if requested.
         prev_kvs: Vec<KeyValue>,
     },
     Txn(TxnOutcome),
@@ -54,7 +54,7 @@ pub enum Outcome {
     Put(Option<KeyValue>),
     DeleteRange {
         deleted: i64,
-        /// If requested.
+        /// The deleted records, if requested.
         prev_kvs: Vec<KeyValue>,
     },
     Txn(TxnOutcome),
@@ -73,7 +73,7 @@ pub enum Outcome {
         token: Secret,
     },
     Alarm {
-        /// It was there before.
+        /// True if the alarm was active before.
         was_active: bool,
     },
     Downgrade,
@@ -87,7 +87,7 @@ pub enum Outcome {
 pub struct Applied {
     /// The store's revision afterwards, for the response header.
     pub revision: i64,
-    /// An error leaves no trace in the state.
+    /// The result. An error leaves the state unchanged.
     pub outcome: Result<Outcome, crate::Error>,
     /// The changes, in order; all share one main revision.
     pub events: Vec<Event>,

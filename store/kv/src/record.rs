@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-/// Any value but zero.
+/// The id of a lease: any value but zero.
 pub type LeaseId = i64;
 
 /// A revision: `main` counts write transactions of the whole store, `sub` the changes within one.
@@ -11,7 +11,7 @@ pub type LeaseId = i64;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
     pub main: i64,
-    /// From 0.
+    /// The position of the change within its transaction, from 0.
     pub sub: i64,
 }
 
@@ -23,7 +23,7 @@ pub struct KeyValue {
     pub create_revision: i64,
     /// The main revision of this change.
     pub mod_revision: i64,
-    /// Puts in this generation, from 1.
+    /// The number of puts in this generation, from 1.
     pub version: i64,
     pub value: Bytes,
     /// The attached lease, 0 for none.

@@ -37,7 +37,7 @@ impl Span<'_> {
         }
     }
 
-    /// Returns true if no key can be in it.
+    /// Returns true if no key can be in the range.
     pub fn is_empty(&self) -> bool {
         matches!(self.end, End::Before(end) if end <= self.start)
     }
@@ -52,7 +52,7 @@ impl KeyRange {
         Span::from(self).contains(key)
     }
 
-    /// Returns true if no key can be in it.
+    /// Returns true if no key can be in the range.
     pub fn is_empty(&self) -> bool {
         Span::from(self).is_empty()
     }

@@ -1,24 +1,26 @@
 //! The state machine: etcd's multi-version store as a value over a [`Storage`].
 //!
-//! [`State::apply`] executes one command of the replicated log and is the only way to change the contents. Its result
-//! depends on the state and the command alone, so members that apply the same log agree. Reads take `&self`. Source:
-//! `docs/etcd.md`.
+//! [`State::apply`] executes one command of the replicated log and is the only way to change the contents.
+//! Its result depends on the state and the command alone, so members that apply the same log agree. Reads
+//! take `&self`. Source: `docs/etcd.md`.
 //!
-//! Terms: a *main revision* is one write transaction of the whole store, *sub* one change within it. A key's *version*
-//! is a field of its record (the number of puts since its creation); its *versions* are its records over time.
+//! Terms: a *main revision* is one write transaction of the whole store, *sub* one change within it. A key's
+//! *version* is a field of its record (the number of puts since its creation); its *versions* are its records
+//! over time.
 //!
 //! Invariants, see [`State::check`]:
-//! 1. The index contains exactly the key and revision of every record in the storage; the fields it stores of the
-//!    newest version (creation, version, lease) are those of its record.
+//! 1. The index contains exactly the key and revision of every record in the storage; the fields it stores of
+//!    the newest version (creation, version, lease) are those of its record.
 //! 2. A live key with a lease is in the key set of that lease only; the lease exists.
 //! 3. `meta.revision` is the main revision of the newest change ever (1 if none); no record is newer.
-//! 4. A refused command changes only the applied index and ballot: all checks come before the first change, permissions
-//!    first.
+//! 4. A refused command changes only the applied index and ballot: all checks come before the first change,
+//!    permissions first.
 //! 5. The progress of a compaction's physical removal is invisible to reads, digests and hashes.
-//! 6. Records of an unfinished load are in the storage only while the store is otherwise empty. No read finds them.
+//! 6. Records of an unfinished load are in the storage only while the store is otherwise empty. No read finds
+//!    them.
 //!
-//! Caveats. Commands should have passed [`crate::validate`]; others are executed as well, without a panic. A storage
-//! that loses a record is fatal, see [`Storage`].
+//! Caveats. Commands should have passed [`crate::validate`]; others are executed as well, without a panic. A
+//! storage that loses a record is fatal, see [`Storage`].
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -71,7 +73,7 @@ pub struct State<S> {
 }
 
 impl<S: Storage> State<S> {
-    /// Restore the state from a storage; a new state, at revision 1, if it is empty.
+    /// Restores the state from a storage. An empty storage yields a new state at revision 1.
     ///
     /// Reads every record once. [`State::compact_step`] continues an unfinished compaction.
     pub fn restore(storage: S) -> Self {
@@ -95,8 +97,9 @@ impl<S: Storage> State<S> {
         State { storage, index, leases, meta, compaction, loading }
     }
 
-    /// Create the initial state of a cluster in an empty storage: [`Meta::founding`]. All initial members that are
-    /// given the same values have identical states. If the storage was not made durable, create it again.
+    /// Creates the initial state of a cluster in an empty storage: [`Meta::founding`]. All initial members
+    /// that are given the same values have identical states. If the storage was not made durable, create it
+    /// again.
     ///
     /// # Panics
     /// The storage contains a state already.
@@ -106,7 +109,7 @@ impl<S: Storage> State<S> {
         State::restore(storage)
     }
 
-    /// [`State::apply_by`] for a client that does not say who it is.
+    /// Calls [`State::apply_by`] for an unauthenticated client.
     ///
     /// # Panics
     /// As [`State::apply_by`].
@@ -114,11 +117,11 @@ impl<S: Storage> State<S> {
         self.apply_by(&Principal::Anonymous, index, ballot, command)
     }
 
-    /// Execute the command of log entry `index`, accepted under `ballot`, if the principal may.
+    /// Executes the command of log entry `index`, accepted under `ballot`, if the principal is permitted to.
     ///
     /// # Panics
-    /// The entry is not newer than the last one applied. Applying a command twice would make this member differ from
-    /// the others.
+    /// The entry is not newer than the last one applied. Applying a command twice would make this member
+    /// differ from the others.
     pub fn apply_by(
         &mut self,
         principal: &Principal,
@@ -131,7 +134,8 @@ impl<S: Storage> State<S> {
         applied
     }
 
-    /// Execute a command as a part of log entry `index`, which has others, too. [`State::apply_noop`] ends the entry.
+    /// Executes a command as a part of log entry `index`, which has other commands too. [`State::apply_noop`]
+    /// ends the entry.
     pub fn execute_by(&mut self, principal: &Principal, index: u64, command: &Command) -> Applied {
         let mut change = Change::after(self.meta.revision);
         let permitted = self.check_command(principal, command);
@@ -142,7 +146,7 @@ impl<S: Storage> State<S> {
         Applied { revision: self.meta.revision, outcome, events: change.events }
     }
 
-    /// Store [`Meta::transactions`]. Call it before each checkpoint.
+    /// Stores [`Meta::transactions`]. Call it before each checkpoint.
     pub fn set_transactions(&mut self, encoded: Bytes) {
         if encoded != self.meta.transactions {
             self.meta.transactions = encoded;
@@ -150,7 +154,7 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Skip log entry `index`, which has no command.
+    /// Skips log entry `index`, which has no command.
     ///
     /// # Panics
     /// As [`State::apply`].
@@ -158,7 +162,7 @@ impl<S: Storage> State<S> {
         self.finish(index, ballot);
     }
 
-    /// Store the configuration of the consensus protocol from log entry `index`.
+    /// Stores the configuration of the consensus protocol from log entry `index`.
     ///
     /// # Panics
     /// As [`State::apply`].
@@ -249,7 +253,7 @@ impl<S: Storage> State<S> {
         Ok(Outcome::Keyspace)
     }
 
-    /// From level 5 on, every keyspace counts its moves.
+    /// Starts the generations of keyspaces at 1: from level 5 on, every keyspace counts its moves.
     fn begin_generations(&mut self) {
         if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
             Arc::make_mut(directory)
@@ -266,7 +270,7 @@ impl<S: Storage> State<S> {
         result
     }
 
-    /// The record at a revision from the index.
+    /// Returns the record at a revision that was taken from the index.
     fn record(&self, revision: Revision) -> KeyValue {
         match self.storage.get(revision) {
             Some(Record::Put(kv)) => kv,
@@ -274,17 +278,17 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// The main revision of the latest change; 1 if there was none.
+    /// Returns the main revision of the latest change; 1 if there was none.
     pub fn revision(&self) -> i64 {
         self.meta.revision
     }
 
-    /// The revision of the last compaction; -1 before the first.
+    /// Returns the revision of the last compaction; -1 before the first.
     pub fn compact_revision(&self) -> i64 {
         self.meta.compact_revision
     }
 
-    /// The metadata as of the last applied command.
+    /// Returns the metadata as of the last applied command.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
@@ -293,12 +297,12 @@ impl<S: Storage> State<S> {
         &self.meta.members
     }
 
-    /// Users and roles.
+    /// Returns the users and roles.
     pub fn auth(&self) -> &Arc<Auth> {
         &self.meta.auth
     }
 
-    /// The last applied configuration, see [`State::apply_config`]; empty if there was none.
+    /// Returns the last applied configuration, see [`State::apply_config`]; empty if there was none.
     pub fn membership(&self) -> &Bytes {
         &self.meta.membership
     }
@@ -307,7 +311,7 @@ impl<S: Storage> State<S> {
         &self.storage
     }
 
-    /// The storage, for the host's flushes and checkpoints. The host must not change its contents.
+    /// Returns the storage, for the host's flushes and checkpoints. The host must not change its contents.
     pub fn storage_mut(&mut self) -> &mut S {
         &mut self.storage
     }
@@ -320,7 +324,7 @@ impl<S: Storage> State<S> {
         u64::from(self.index.weight().live)
     }
 
-    /// The number of keys in the index, including deleted ones that a compaction has yet to remove.
+    /// Returns the number of keys in the index, including deleted ones that a compaction has yet to remove.
     pub fn index_len(&self) -> usize {
         self.index.len()
     }

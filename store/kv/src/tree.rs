@@ -1,9 +1,10 @@
 //! An order-statistic B+tree: the map from keys to their index entries.
 //!
-//! etcd returns the exact number of live keys in a range, also when only a page of it is returned (`docs/etcd.md`,
-//! Range), so counting must not visit each key. Each inner node stores, per child, the number of *live* keys below it;
-//! the count of a range is then the difference of two ranks, each one descent. A second weight counts the *stale* keys,
-//! those with versions that a compaction may remove, so that a compaction finds them without visiting every key.
+//! etcd returns the exact number of live keys in a range, also when only a page of it is returned
+//! (`docs/etcd.md`, Range), so counting must not visit each key. Each inner node stores, per child, the
+//! number of *live* keys below it; the count of a range is then the difference of two ranks, each one
+//! descent. A second weight counts the *stale* keys, those with versions that a compaction may remove, so
+//! that a compaction finds them without visiting every key.
 //!
 //! Keys are owned (`Box<[u8]>`): incoming keys are slices of network buffers far larger than themselves.
 //!
@@ -13,9 +14,9 @@
 //!    an empty leaf;
 //! 3. a weight kept beside a child equals the sum of the weights below it.
 //!
-//! Nodes are filled to [`FANOUT`]. A split caused by an insertion at the end of a node leaves the old node full, so
-//! ascending keys pack densely. In exchange nodes may be small. A removal merges a node with its neighbour if both fit
-//! into one, or balances the two if the node has become very small.
+//! Nodes are filled to [`FANOUT`]. A split caused by an insertion at the end of a node leaves the old node
+//! full, so ascending keys pack densely. In exchange nodes may be small. A removal merges a node with its
+//! neighbour if both fit into one, or balances the two if the node has become very small.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -34,7 +35,7 @@ pub struct Weight {
 }
 
 impl Weight {
-    /// Replace one summand.
+    /// Replaces one summand.
     fn shift(&mut self, before: Weight, after: Weight) {
         self.live = self.live + after.live - before.live;
         self.stale = self.stale + after.stale - before.stale;
@@ -103,7 +104,7 @@ struct Split<V> {
     right: Node<V>,
 }
 
-/// The change of weights by an edit, and its result.
+/// The change of weights that an edit causes, and the edit's result.
 struct Edited<V, R> {
     before: Weight,
     after: Weight,
@@ -111,7 +112,7 @@ struct Edited<V, R> {
     answer: R,
 }
 
-/// Called for each entry visited; false stops.
+/// A callback for each entry visited; returning false stops the traversal.
 pub type Visit<'v, 'a, V> = dyn FnMut(&'a [u8], &'a V) -> bool + 'v;
 
 impl<V: Weigh> CountedTree<V> {
@@ -119,12 +120,12 @@ impl<V: Weigh> CountedTree<V> {
         CountedTree { root: Node::Leaf(Leaf { keys: Vec::new(), values: Vec::new() }), len: 0 }
     }
 
-    /// The number of entries, live or not.
+    /// Returns the number of entries, live or not.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// The total weight.
+    /// Returns the total weight.
     pub fn weight(&self) -> Weight {
         self.root.weight()
     }
@@ -139,7 +140,7 @@ impl<V: Weigh> CountedTree<V> {
         }
     }
 
-    /// Edit the value of `key`, which is the default value if there was none.
+    /// Edits the value of `key`, which is the default value if there was none.
     pub fn upsert<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut V) -> R) -> R
     where
         V: Default,
@@ -155,7 +156,7 @@ impl<V: Weigh> CountedTree<V> {
         edited.answer
     }
 
-    /// Edit the value of `key`, if there is one.
+    /// Edits the value of `key`, if there is one.
     pub fn change<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut V) -> R) -> Option<R> {
         self.root.change(key, edit).map(|edited| edited.answer)
     }
@@ -172,7 +173,7 @@ impl<V: Weigh> CountedTree<V> {
         Some(removed)
     }
 
-    /// The number of live keys less than `key`.
+    /// Returns the number of live keys less than `key`.
     pub fn rank(&self, key: &[u8]) -> usize {
         let mut node = &self.root;
         let mut rank = 0;
@@ -191,12 +192,12 @@ impl<V: Weigh> CountedTree<V> {
         }
     }
 
-    /// Visit entries with keys from `from` on, ascending.
+    /// Visits entries with keys from `from` on, ascending.
     pub fn ascend<'a>(&'a self, from: &[u8], only: Only, visit: &mut Visit<'_, 'a, V>) {
         self.root.ascend(Some(from), only, visit);
     }
 
-    /// Visit entries with keys less than `before` (`None` is no bound), descending.
+    /// Visits entries with keys less than `before` (`None` means no bound), descending.
     pub fn descend<'a>(&'a self, before: Option<&[u8]>, only: Only, visit: &mut Visit<'_, 'a, V>) {
         self.root.descend(before, only, visit);
     }
@@ -210,7 +211,7 @@ impl<V: Weigh> Node<V> {
         }
     }
 
-    /// The number of entries of a leaf, or children of an inner node.
+    /// Returns the number of entries of a leaf, or children of an inner node.
     fn size(&self) -> usize {
         match self {
             Node::Leaf(leaf) => leaf.keys.len(),
@@ -302,7 +303,7 @@ impl<V: Weigh> Node<V> {
         }
     }
 
-    /// Split off the entries or children from `at` on.
+    /// Splits off the entries or children from `at` on.
     fn cut(&mut self, at: usize) -> Split<V> {
         match self {
             Node::Leaf(leaf) => leaf.split_off(at).into_split(),
@@ -310,7 +311,7 @@ impl<V: Weigh> Node<V> {
         }
     }
 
-    /// Append all of `right`, which follows `bound`.
+    /// Appends all of `right`, which follows `bound`.
     fn append(&mut self, bound: Box<[u8]>, right: Node<V>) {
         match (self, right) {
             (Node::Leaf(left), Node::Leaf(mut right)) => {
@@ -379,7 +380,8 @@ impl<V: Weigh> Leaf<V> {
         self.values.insert(at, value);
     }
 
-    /// Split off the entries from `at` on. Their memory is freed: where keys ascend under a prefix, the left half gets no more.
+    /// Splits off the entries from `at` on. Their memory is freed: where keys ascend under a prefix, the left
+    /// half gets no more entries.
     fn split_off(&mut self, at: usize) -> Leaf<V> {
         let right = Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) };
         self.keys.shrink_to_fit();
@@ -387,19 +389,19 @@ impl<V: Weigh> Leaf<V> {
         right
     }
 
-    /// This leaf as the right half of a split.
+    /// Converts this leaf into the right half of a split.
     fn into_split(self) -> Split<V> {
         Split { bound: self.keys[0].clone(), right: Node::Leaf(self) }
     }
 }
 
 impl<V: Weigh> Inner<V> {
-    /// The child that contains `key`, or would.
+    /// Returns the child that contains `key`, or would.
     fn child_of(&self, key: &[u8]) -> usize {
         self.bounds.partition_point(|bound| **bound <= *key)
     }
 
-    /// Insert the right half of the child at `at`; its weight is still included in the left half's.
+    /// Inserts the right half of the child at `at`; its weight is still included in the left half's.
     fn adopt(&mut self, at: usize, split: Split<V>) -> Option<Split<V>> {
         let weight = split.right.weight();
         self.weights[at].shift(weight, Weight::default());
@@ -410,11 +412,11 @@ impl<V: Weigh> Inner<V> {
         if size <= FANOUT {
             return None;
         }
-        // At the end two children go to the right: one alone would have no bound.
+        // For a split at the end, two children go to the right, because a single child would have no bound.
         Some(self.cut(if at + 2 == size { size - 2 } else { size / 2 }))
     }
 
-    /// Split off the children from `at` on.
+    /// Splits off the children from `at` on.
     fn cut(&mut self, at: usize) -> Split<V> {
         let children = self.children.split_off(at);
         let weights = self.weights.split_off(at);
@@ -423,8 +425,8 @@ impl<V: Weigh> Inner<V> {
         Split { bound, right: Node::Inner(Inner { bounds, children, weights }) }
     }
 
-    /// Rebalance the child at `at`, which lost an entry: merge it with a neighbour if both fit into one node, or
-    /// balance the two if it has become very small.
+    /// Rebalances the child at `at`, which lost an entry: merges it with a neighbour if both fit into one
+    /// node, or balances the two if it has become very small.
     fn tend(&mut self, at: usize) {
         let size = self.children[at].size();
         if size > FANOUT / 2 || self.children.len() < 2 {

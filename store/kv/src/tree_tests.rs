@@ -1,11 +1,11 @@
-//! The counted tree against a `BTreeMap` that counts by walking.
+//! Tests the counted tree against a `BTreeMap` that counts by iterating.
 
 use super::*;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use proptest::prelude::*;
 
-/// A value that says of itself whether it counts.
+/// A value that carries its own weight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Cell {
     number: u32,
@@ -20,7 +20,7 @@ impl Weigh for Cell {
 }
 
 impl<V: Weigh> CountedTree<V> {
-    /// Every invariant of the module's text, or which one is broken.
+    /// Checks every invariant in the module's documentation. The error says which one is broken.
     pub fn check(&self) -> Result<(), String> {
         let mut leaves = Vec::new();
         self.root.check(None, None, 0, true, &mut leaves)?;
@@ -202,7 +202,7 @@ fn ascending_keys_pack_densely() {
     assert_eq!(tree.rank(&7_000u32.to_be_bytes()), 7_000);
 }
 
-/// For how many entries the leaves have memory.
+/// Returns the number of entries for which the leaves have allocated memory.
 fn capacity(node: &Node<Cell>) -> usize {
     match node {
         Node::Leaf(leaf) => leaf.keys.capacity().max(leaf.values.capacity()),

@@ -11,11 +11,11 @@ use crate::command::{Command, DeleteRange, KeyRange, MemberChange, Op, Put, Rang
 use crate::span::{End, Span};
 use crate::state::MAX_TTL;
 
-/// The maximum nesting of transactions, whatever the number of operations, since functions that process them are
-/// recursive.
+/// The maximum nesting of transactions, whatever the number of operations, since functions that process them
+/// are recursive.
 const MAX_DEPTH: usize = 128;
 
-/// Check a command; `max_txn_ops` operations are allowed in a transaction (etcd's default is 128).
+/// Checks a command; `max_txn_ops` operations are allowed in a transaction (etcd's default is 128).
 ///
 /// # Errors
 /// The first check that fails.
@@ -39,7 +39,7 @@ pub fn validate(command: &Command, max_txn_ops: usize) -> Result<(), Error> {
     }
 }
 
-/// Check a change of the members.
+/// Checks a change of the members.
 ///
 /// # Errors
 /// [`Error::BadMemberUrls`].
@@ -54,7 +54,7 @@ pub fn validate_member_change(change: &MemberChange) -> Result<(), Error> {
     }
 }
 
-/// Check a read.
+/// Checks a read.
 ///
 /// # Errors
 /// [`Error::EmptyKey`].
@@ -62,7 +62,7 @@ pub fn validate_range(range: &Range) -> Result<(), Error> {
     present(&range.range)
 }
 
-/// Check a put.
+/// Checks a put.
 ///
 /// # Errors
 /// [`Error::EmptyKey`], [`Error::ValueProvided`], [`Error::LeaseProvided`].
@@ -79,7 +79,7 @@ pub fn validate_put(put: &Put) -> Result<(), Error> {
     Ok(())
 }
 
-/// Check a removal.
+/// Checks a removal.
 ///
 /// # Errors
 /// [`Error::EmptyKey`].
@@ -87,7 +87,7 @@ pub fn validate_delete_range(delete: &DeleteRange) -> Result<(), Error> {
     present(&delete.range)
 }
 
-/// Check a transaction, nested ones included, in both branches.
+/// Checks a transaction, nested ones included, in both branches.
 ///
 /// # Errors
 /// [`Error::TooManyOps`]; what is wrong with an operation; [`Error::DuplicateKey`].
@@ -102,7 +102,8 @@ fn present(range: &KeyRange) -> Result<(), Error> {
     if range.key.is_empty() { Err(Error::EmptyKey) } else { Ok(()) }
 }
 
-/// A nested transaction may use the operations that the one around it left.
+/// Checks the size and the operations of a transaction. A nested transaction may use the part of the limit
+/// that the enclosing one leaves.
 fn check_txn(txn: &Txn, most: usize, depth: usize) -> Result<(), Error> {
     let ops = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
     if ops > most || depth > MAX_DEPTH {
@@ -158,12 +159,13 @@ impl<'a> Deletes<'a> {
                 self.keys.insert(span.start);
             }
             End::Before(end) => self.add_interval(span.start, end),
-            // This rule takes "every key from here" for an interval that ends at the key `\0`: empty.
+            // This rule treats "every key from here" as an interval that ends at the key `\0`, which is
+            // empty.
             End::Open => {}
         }
     }
 
-    /// Add `start..end`, merging what it touches.
+    /// Adds `start..end`, merging the intervals that it touches.
     fn add_interval(&mut self, mut start: &'a [u8], mut end: &'a [u8]) {
         if end <= start {
             return;
@@ -187,12 +189,12 @@ impl<'a> Deletes<'a> {
     }
 }
 
-/// The keys that a list of operations may change, unless they violate the duplicate rule (`docs/etcd.md`, Limits and
-/// duplicate keys).
+/// Returns the keys that a list of operations may change, unless they violate the duplicate rule
+/// (`docs/etcd.md`, Limits and duplicate keys).
 ///
-/// Puts in nested transactions are compared with the deletions of this level and of earlier nested transactions, not
-/// with those of later ones. The two branches of one nested transaction may put the same key, and one may delete what
-/// the other puts.
+/// Puts in nested transactions are compared with the deletions of this level and of earlier nested
+/// transactions, not with those of later ones. The two branches of one nested transaction may put the same
+/// key, and one may delete what the other puts.
 fn footprint(ops: &[Op]) -> Result<Footprint<'_>, Error> {
     let mut seen = Footprint::default();
     for op in ops {

@@ -1,8 +1,8 @@
 //! The index entry of a key: the revisions of its versions, and the fields of the newest one.
 //!
-//! Nearly every key of a compacted store has exactly one version. So that one is inline, and the others are behind a
-//! pointer: 48 bytes for a key with one version. The newest version has all fields but the value, so a put does not
-//! read the previous record, and a listing of keys reads none.
+//! Nearly every key of a compacted store has exactly one version. So that one is inline, and the others are
+//! behind a pointer: 48 bytes for a key with one version. The newest version has all fields but the value, so
+//! a put does not read the previous record, and a listing of keys reads none.
 //!
 //! Source: `docs/etcd.md`, Revisions. A *generation* of a key runs from the put that created it
 //! to its tombstone; `create` and `version` belong to the newest generation and mean nothing behind a
@@ -23,9 +23,9 @@ pub const LATEST: i64 = i64::MAX;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Version {
     main: i64,
-    /// More than 2^32 changes in a transaction would not fit into memory.
+    /// The sub revision. 32 bits suffice: more than 2^32 changes in a transaction would not fit into memory.
     sub: u32,
-    /// It is a deletion.
+    /// True if this version is a deletion.
     pub tombstone: bool,
 }
 
@@ -43,7 +43,7 @@ impl Version {
 /// All versions of a key. The default is a key that never existed.
 #[derive(Clone, Debug, Default)]
 pub struct Versions {
-    /// `main` is 0 if there is none: the first write has revision 2.
+    /// The newest version. Its `main` is 0 if there is none: the first write has revision 2.
     last: Version,
     create: i64,
     version: i64,
@@ -63,7 +63,7 @@ pub struct Head {
 }
 
 impl Versions {
-    /// The newest record, if the key is live.
+    /// Returns the newest record, if the key is live.
     pub fn head(&self) -> Option<Head> {
         let Versions { create, version, lease, .. } = *self;
         self.is_live().then(|| Head { revision: self.last.revision(), create, version, lease })
@@ -79,7 +79,7 @@ impl Versions {
         self.at(main).is_some_and(|version| !version.tombstone)
     }
 
-    /// The newest version at or before main revision `main`.
+    /// Returns the newest version at or before main revision `main`.
     pub fn at(&self, main: i64) -> Option<Version> {
         if self.last.main <= main {
             return (self.last.main > 0).then_some(self.last);
@@ -89,20 +89,20 @@ impl Versions {
         after.checked_sub(1).map(|at| older[at])
     }
 
-    /// The versions from main revision `from` on, ascending.
+    /// Returns the versions from main revision `from` on, ascending.
     pub fn since(&self, from: i64) -> impl Iterator<Item = Version> {
         let older = self.older();
         let first = older.partition_point(|version| version.main < from);
         older[first..].iter().copied().chain((self.last.main >= from.max(1)).then_some(self.last))
     }
 
-    /// Add a put; the record becomes the newest.
+    /// Adds a put; the record becomes the newest.
     pub fn put(&mut self, revision: Revision, create: i64, version: i64, lease: LeaseId) {
         self.push(Version::new(revision, false));
         (self.create, self.version, self.lease) = (create, version, lease);
     }
 
-    /// Add a record as it was stored.
+    /// Adds a record as it was stored.
     pub fn add(&mut self, revision: Revision, record: &Record) {
         match record {
             Record::Put(kv) => self.put(revision, kv.create_revision, kv.version, kv.lease),
@@ -114,7 +114,7 @@ impl Versions {
         self.push(Version::new(revision, true));
     }
 
-    /// The oldest versions that a compaction at `compact` removes, at most `most`, ascending.
+    /// Returns the oldest versions that a compaction at `compact` removes, at most `most`, ascending.
     ///
     /// That is everything older than the newest version at or before `compact`, and that one as well if it
     /// is a tombstone, unless it stands exactly at `compact` (`docs/etcd.md`, Compaction).
@@ -127,7 +127,7 @@ impl Versions {
         self.since(0).map(Version::revision).take_while(|revision| *revision <= end).take(most).collect()
     }
 
-    /// Remove the `count` oldest versions. Returns true if none is left.
+    /// Removes the `count` oldest versions. Returns true if none is left.
     pub fn forget(&mut self, count: usize) -> bool {
         let older = self.older().len();
         if count > older {

@@ -1,13 +1,14 @@
 //! Watches: distributes changes to watchers.
 //!
-//! One thread of the host owns the [`Hub`]. It passes in the changes of applied commands in order ([`Hub::publish`])
-//! and the requests of clients, and calls [`Hub::catch_up`] to read history for lagging watchers. Responses collect in
-//! an outbox that the host drains and writes to the streams. Source: `docs/etcd.md`, Watch.
+//! One thread of the host owns the [`Hub`]. It passes in the changes of applied commands in order
+//! ([`Hub::publish`]) and the requests of clients, and calls [`Hub::catch_up`] to read history for lagging
+//! watchers. Responses collect in an outbox that the host drains and writes to the streams. Source:
+//! `docs/etcd.md`, Watch.
 //!
-//! Terms. A *stream* carries many *watchers*. A watcher is *synced* when every relevant change up to the hub's
-//! published revision is in the outbox, and *lagging* otherwise: it started in the past, or its stream was full at a
-//! change. A lagging watcher's `next` is the first revision it has not received; it is read from history, batch by
-//! batch, until the watcher is synced again.
+//! Terms. A *stream* carries many *watchers*. A watcher is *synced* when every relevant change up to the
+//! hub's published revision is in the outbox, and *lagging* otherwise: it started in the past, or its stream
+//! was full at a change. A lagging watcher's `next` is the first revision it has not received; it is read
+//! from history, batch by batch, until the watcher is synced again.
 //!
 //! Guarantees for each watcher:
 //! 1. *ordered*: changes arrive by ascending revision;
@@ -17,14 +18,14 @@
 //! 5. *resumable*: a watcher created at a revision receives everything from it on;
 //! 6. *bookmarkable*: a progress message of revision R follows every change up to R.
 //!
-//! Bounds. A stream has a capacity in messages and in bytes. When either is reached, its watchers start to lag at their
-//! next change, without any cost to other streams. The host reports what the client has received ([`Hub::delivered`]).
-//! Responses to requests are always queued, so a host stops reading requests from a stream that [is
-//! full](Hub::is_full).
+//! Bounds. A stream has a capacity in messages and in bytes. When either is reached, its watchers start to
+//! lag at their next change, without any cost to other streams. The host reports what the client has received
+//! ([`Hub::delivered`]). Responses to requests are always queued, so a host stops reading requests from a
+//! stream that [is full](Hub::is_full).
 //!
-//! The host has two obligations. It publishes changes before it responds to the commands that made them; otherwise a
-//! client could create a watch after its own write and still see the write. And it announces a state that was replaced
-//! by a snapshot with [`Hub::jump`].
+//! The host has two obligations. It publishes changes before it responds to the commands that made them;
+//! otherwise a client could create a watch after its own write and still see the write. And it announces a
+//! state that was replaced by a snapshot with [`Hub::jump`].
 //!
 //! The state passed to the hub may be ahead of the published revision; nothing beyond that revision is sent.
 //! Compactions need no announcement: a watcher that needs a compacted revision is cancelled when it is read.
@@ -51,12 +52,12 @@ pub use message::{
 use interest::Interests;
 use stream::{Status, Stream, Watcher};
 
-///
-/// Invariants, see [`Hub::check`]:
+/// Distributes changes to watchers. Invariants, see [`Hub::check`]:
 /// 1. Exactly the watchers that are not dead are in `interests`, under their ranges.
-/// 2. `queue` has exactly the tickets of queued watchers, and each stream's `blocked` exactly its blocked ones.
-/// 3. A synced watcher has been sent every relevant change up to `published`; a lagging one those below its `next`,
-///    and `next <= published`.
+/// 2. `queue` has exactly the tickets of queued watchers, and each stream's `blocked` exactly its blocked
+///    ones.
+/// 3. A synced watcher has been sent every relevant change up to `published`; a lagging one those below its
+///    `next`, and `next <= published`.
 #[derive(Clone, Debug)]
 pub struct Hub {
     published: i64,
@@ -70,7 +71,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// A hub without streams, for a state at `revision`.
+    /// Creates a hub without streams, for a state at `revision`.
     pub fn new(revision: i64, options: HubOptions) -> Self {
         Hub {
             published: revision,
@@ -83,17 +84,17 @@ impl Hub {
         }
     }
 
-    /// The last published revision.
+    /// Returns the last published revision.
     pub fn revision(&self) -> i64 {
         self.published
     }
 
-    /// The number of watchers on all streams, including those cancelled by compactions.
+    /// Returns the number of watchers on all streams, including those cancelled by compactions.
     pub fn watchers(&self) -> usize {
         self.streams.values().map(|stream| stream.watchers.len()).sum()
     }
 
-    /// The number of lagging watchers on all streams.
+    /// Returns the number of lagging watchers on all streams.
     pub fn lagging(&self) -> usize {
         self.queue.len() + self.streams.values().map(|stream| stream.blocked.len()).sum::<usize>()
     }
@@ -103,13 +104,13 @@ impl Hub {
         !self.queue.is_empty()
     }
 
-    /// Open a stream. Its watchers start to lag when `capacity` messages are outstanding.
+    /// Opens a stream. Its watchers start to lag when `capacity` messages are outstanding.
     pub fn open(&mut self, stream: StreamId, capacity: usize) {
         self.close(stream);
         self.streams.insert(stream, Stream::new(capacity, self.options.stream_bytes));
     }
 
-    /// Close a stream and drop its messages.
+    /// Closes a stream and drops its messages.
     pub fn close(&mut self, stream: StreamId) {
         if let Some(closed) = self.streams.remove(&stream) {
             for (id, watcher) in closed.watchers {
@@ -119,12 +120,12 @@ impl Hub {
         }
     }
 
-    /// Take all messages, in order. A message is outstanding until it is [`Hub::delivered`].
+    /// Takes all messages, in order. A message is outstanding until it is [`Hub::delivered`].
     pub fn drain(&mut self) -> impl Iterator<Item = (StreamId, WatchMessage)> {
         self.outbox.drain(..)
     }
 
-    /// The client has received the oldest `count` outstanding messages of a stream.
+    /// Records that the client has received the oldest `count` outstanding messages of a stream.
     pub fn delivered(&mut self, stream: StreamId, count: usize) {
         let Some(taken) = self.streams.get_mut(&stream) else { return };
         taken.taken(count);
@@ -140,14 +141,14 @@ impl Hub {
         self.streams.get(&stream).is_some_and(Stream::is_full)
     }
 
-    /// The number of outstanding messages of a stream.
+    /// Returns the number of outstanding messages of a stream.
     pub fn outstanding(&self, stream: StreamId) -> usize {
         self.streams.get(&stream).map_or(0, Stream::outstanding)
     }
 
-    /// Create a watcher. Returns its id, unless the request is refused.
+    /// Creates a watcher. Returns its id, unless the request is refused.
     ///
-    /// `compact_revision` is the state's; an old value only delays the cancellation.
+    /// `compact_revision` is the state's compact revision; an outdated value only delays the cancellation.
     pub fn create(&mut self, stream: StreamId, request: WatchCreate, compact_revision: i64) -> Option<i64> {
         let on = self.streams.get_mut(&stream)?;
         let reason = if Span::from(&request.range).is_empty() {
@@ -179,7 +180,7 @@ impl Hub {
         Some(id)
     }
 
-    /// Refuse a create request; also for reasons of the host.
+    /// Refuses a create request. The host may call this for reasons of its own.
     pub fn refuse(&mut self, stream: StreamId, reason: CancelReason) {
         let message = WatchMessage {
             watch_id: NO_WATCHER,
@@ -192,12 +193,12 @@ impl Hub {
         self.send(stream, message);
     }
 
-    /// Cancel a watcher at its client's request. As in etcd, an unknown id gets no response.
+    /// Cancels a watcher at its client's request. As in etcd, an unknown id gets no response.
     pub fn cancel(&mut self, stream: StreamId, watch_id: i64) {
         self.end(stream, watch_id, None);
     }
 
-    /// Cancel a watcher for a reason of the host.
+    /// Cancels a watcher for a reason that the host gives.
     pub fn cancel_because(&mut self, stream: StreamId, watch_id: i64, reason: CancelReason) {
         self.end(stream, watch_id, Some(reason));
     }
@@ -214,9 +215,9 @@ impl Hub {
         );
     }
 
-    /// Handle a progress request. It is answered only if all watchers of the stream are synced and none starts so far
-    /// in the future that a client which resumes from the response would receive too much. Otherwise the client repeats
-    /// the request.
+    /// Handles a progress request. It is answered only if all watchers of the stream are synced and none
+    /// starts so far in the future that a client which resumes from the response would receive too much.
+    /// Otherwise the client repeats the request.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(on) = self.streams.get(&stream) else { return };
         let reached = |watcher: &Watcher| watcher.is_dead() || watcher.has_reached(self.published);
@@ -226,8 +227,8 @@ impl Hub {
         }
     }
 
-    /// Send progress to the watchers that requested it, unless they are lagging or were sent something since the last
-    /// call.
+    /// Sends progress to the watchers that requested it, unless they are lagging or were sent something since
+    /// the last call.
     pub fn tick_progress(&mut self) {
         let mut due = Vec::new();
         for (stream, on) in &mut self.streams {
@@ -246,11 +247,11 @@ impl Hub {
         }
     }
 
-    /// Publish all changes of main revision `revision`, in order. Revisions are published in order. `state` has applied
-    /// them, and possibly more.
+    /// Publishes all changes of main revision `revision`, in order. Revisions are published in order. `state`
+    /// has applied them, and possibly more.
     ///
-    /// Does nothing if there are no changes or the revision was published before. If revisions were skipped, their
-    /// changes are read from history.
+    /// Does nothing if there are no changes or the revision was published before. If revisions were skipped,
+    /// their changes are read from history.
     pub fn publish<S: Storage>(&mut self, revision: i64, events: &[Event], state: &State<S>) {
         if events.is_empty() || revision <= self.published {
             return;
@@ -268,7 +269,7 @@ impl Hub {
         }
     }
 
-    /// The events for each synced watcher from the changes of one revision.
+    /// Returns the events for each synced watcher from the changes of one revision.
     fn interested<S: Storage>(
         &self,
         revision: i64,
@@ -296,8 +297,8 @@ impl Hub {
         responses
     }
 
-    /// The state was replaced by one at `revision` whose changes were not published: all watchers read them from
-    /// history, if available.
+    /// Announces that the state was replaced by one at `revision` whose changes were not published. All
+    /// watchers read these changes from history, if available.
     pub fn jump(&mut self, revision: i64) {
         if revision <= self.published {
             return;
@@ -326,7 +327,7 @@ impl Hub {
         self.streams.get_mut(&who.stream)?.watchers.get_mut(&who.id)
     }
 
-    /// Remove a watcher from queue and index after it was taken from its stream.
+    /// Removes a watcher from queue and index after it was taken from its stream.
     fn forget(&mut self, who: WatcherKey, watcher: &Watcher) {
         if let Status::Queued(ticket) = watcher.status {
             self.queue.remove(&ticket);
@@ -336,7 +337,7 @@ impl Hub {
         }
     }
 
-    /// A synced watcher missed `revision` because its stream is full.
+    /// Makes a synced watcher lag, after it missed `revision` because its stream is full.
     fn fall_behind(&mut self, who: WatcherKey, revision: i64) {
         if let Some(watcher) = self.watcher_mut(who) {
             watcher.next = watcher.next.max(revision);
@@ -344,7 +345,7 @@ impl Hub {
         }
     }
 
-    /// Make a watcher lag: it waits for its turn, or for its stream.
+    /// Makes a watcher lag: it waits for its turn, or for space in its stream.
     fn lag(&mut self, who: WatcherKey) {
         let ticket = self.tickets + 1;
         let Some(stream) = self.streams.get_mut(&who.stream) else { return };
@@ -363,7 +364,8 @@ impl Hub {
         }
     }
 
-    /// Cancel a watcher whose next revision is compacted. As in etcd, its id stays in use until the client cancels it.
+    /// Cancels a watcher whose next revision is compacted. As in etcd, its id stays in use until the client
+    /// cancels it.
     fn cancel_compacted(&mut self, who: WatcherKey, compact_revision: i64) {
         let Some(watcher) = self.watcher_mut(who) else { return };
         let former = core::mem::replace(watcher, Watcher::dead());
@@ -373,7 +375,7 @@ impl Hub {
         self.send(who.stream, message);
     }
 
-    /// Queue a response for a watcher, possibly as a series of fragments.
+    /// Queues a response for a watcher, possibly as a series of fragments.
     fn send_events(&mut self, who: WatcherKey, revision: i64, events: Vec<WatchEvent>) {
         let Some(watcher) = self.watcher_mut(who) else { return };
         watcher.quiet = false;
@@ -398,7 +400,7 @@ impl Hub {
     }
 }
 
-/// The record before a change; `None` for a creation, or if it is compacted.
+/// Returns the record before a change; `None` for a creation, or if it is compacted.
 fn before<S: Storage>(state: &State<S>, event: &Event) -> Option<KeyValue> {
     let main = event.revision.main;
     match &event.record {

@@ -1,7 +1,8 @@
 //! The rights of a principal.
 //!
-//! The rules and the order of refusals are etcd's (`server/auth/store.go`, `server/etcdserver/apply/apply_auth.go`), with
-//! one difference: a put within a transaction needs the same rights as one on its own.
+//! The rules and the order of refusals are etcd's (`server/auth/store.go`,
+//! `server/etcdserver/apply/apply_auth.go`), with one difference: a put within a transaction needs the same
+//! rights as one on its own.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -13,18 +14,18 @@ use crate::Error;
 use crate::command::{Command, DeleteRange, KeyRange, Op, Put, Txn};
 use crate::span::{End, Span};
 
-/// On whose behalf a command is executed, or the state is read.
+/// The identity on whose behalf a command is executed, or the state is read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Principal {
-    /// A client that does not say who it is.
+    /// An unauthenticated client.
     #[default]
     Anonymous,
-    /// A node of the cluster. It may do everything.
+    /// A member of the cluster. It may do everything.
     Node,
     User {
-        /// UTF-8. There may be no such user (any more).
+        /// The user's name in UTF-8. The user may not exist, or may have been deleted.
         name: Bytes,
-        /// The auth revision at which it was identified.
+        /// The auth revision at which the user was identified.
         revision: u64,
     },
 }
@@ -32,7 +33,7 @@ pub enum Principal {
 /// The rights of a principal.
 #[derive(Clone, Copy, Debug)]
 pub struct Access<'a> {
-    /// `None` may do everything.
+    /// The user whose permissions apply; `None` allows everything.
     user: Option<&'a User>,
 }
 
@@ -57,12 +58,12 @@ impl Access<'_> {
         allow(self.user.is_none_or(|user| user.write.covers(Span { start: key, end: End::Single })))
     }
 
-    /// Read all these keys.
+    /// Checks that all these keys may be read.
     pub(crate) fn read_all(&self, keys: &BTreeSet<Box<[u8]>>) -> Result<(), Error> {
         allow(self.user.is_none_or(|user| user.read.contains_all(keys)))
     }
 
-    /// Write all these keys.
+    /// Checks that all these keys may be written.
     pub(crate) fn write_all(&self, keys: &BTreeSet<Box<[u8]>>) -> Result<(), Error> {
         allow(self.user.is_none_or(|user| user.write.contains_all(keys)))
     }
@@ -77,7 +78,7 @@ impl Access<'_> {
         if delete.prev_kv { self.read(&delete.range) } else { Ok(()) }
     }
 
-    /// Both branches of a transaction, whichever would run.
+    /// Checks the permissions for both branches of a transaction, regardless of which would run.
     pub fn txn(&self, txn: &Txn) -> Result<(), Error> {
         txn.compare.iter().try_for_each(|compare| self.read(&compare.range))?;
         txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
@@ -95,11 +96,11 @@ fn allow(is_allowed: bool) -> Result<(), Error> {
 }
 
 impl Auth {
-    /// The rights of a principal to keys.
+    /// Returns a principal's rights to keys.
     ///
     /// # Errors
-    /// [`Error::UserNameEmpty`] for a client that does not say who it is; [`Error::AuthRevisionOld`] if users or roles have
-    /// changed since the user was identified; [`Error::PermissionDenied`] if the user does not exist.
+    /// [`Error::UserNameEmpty`] for an unauthenticated client; [`Error::AuthRevisionOld`] if users or roles
+    /// have changed since the user was identified; [`Error::PermissionDenied`] if the user does not exist.
     pub fn access(&self, principal: &Principal) -> Result<Access<'_>, Error> {
         match principal {
             _ if !self.enabled => Ok(Access::ALL),
@@ -113,7 +114,7 @@ impl Auth {
         }
     }
 
-    /// Check that a principal is known at all.
+    /// Checks that a principal is not anonymous while authentication is on.
     ///
     /// # Errors
     /// [`Error::UserNameEmpty`].
@@ -124,12 +125,12 @@ impl Auth {
         }
     }
 
-    /// Check that a principal may administer the cluster. Unlike the rights to keys, this one survives other changes of
-    /// users and roles.
+    /// Checks that a principal may administer the cluster. Unlike the rights to keys, this one survives other
+    /// changes of users and roles.
     ///
     /// # Errors
-    /// [`Error::UserNameEmpty`], [`Error::UserNotFound`], [`Error::PermissionDenied`]; [`Error::AuthRevisionOld`] if the
-    /// user's password has changed since.
+    /// [`Error::UserNameEmpty`], [`Error::UserNotFound`], [`Error::PermissionDenied`];
+    /// [`Error::AuthRevisionOld`] if the user's password has changed since.
     pub fn check_root(&self, principal: &Principal) -> Result<(), Error> {
         match principal {
             _ if !self.enabled => Ok(()),
@@ -145,7 +146,8 @@ impl Auth {
         }
     }
 
-    /// Check what a command needs, apart from rights to the keys of leases: those depend on the rest of the state.
+    /// Checks the permissions that a command needs, except for the keys attached to leases, which depend on
+    /// the rest of the state.
     ///
     /// # Errors
     /// Those of [`Auth::access`] and [`Auth::check_root`].
@@ -166,7 +168,7 @@ impl Auth {
             | Command::Load(_) => self.check_root(principal),
             Command::Auth(change) if change.is_for_all() => Ok(()),
             Command::Auth(_) => self.check_root(principal),
-            // No client can send these.
+            // No client can send these commands.
             Command::Publish(_) | Command::Level(_) => Ok(()),
         }
     }

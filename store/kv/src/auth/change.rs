@@ -1,7 +1,8 @@
 //! The commands that change users and roles.
 //!
-//! The checks and their order are etcd's (`server/auth/store.go` of release 3.7). Each change that is carried out takes a
-//! revision, apart from turning authentication on, and from granting a role that the user has already.
+//! The checks and their order are etcd's (`server/auth/store.go` of release 3.7). Each change that is carried
+//! out takes a revision, apart from turning authentication on, and from granting a role that the user has
+//! already.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -17,12 +18,12 @@ use crate::span::Span;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthChange {
-    /// Check permissions from now on.
+    /// Turns authentication on, so that permissions are checked.
     Enable,
     Disable,
     UserAdd {
         name: String,
-        /// The hash; `None` for a user who cannot authenticate by a password.
+        /// The password's hash; `None` for a user who cannot authenticate by a password.
         password: Option<Secret>,
     },
     UserDelete {
@@ -30,7 +31,7 @@ pub enum AuthChange {
     },
     UserChangePassword {
         name: String,
-        /// The hash.
+        /// The hash of the new password.
         password: Secret,
     },
     UserGrantRole {
@@ -56,10 +57,10 @@ pub enum AuthChange {
         role: String,
         range: KeyRange,
     },
-    /// Give out a token, after the password was found correct. All members get to know it by this command.
+    /// Issues a token after the password has been verified. All members learn the token from this command.
     Authenticate {
         name: String,
-        /// Random; the index of the log entry is appended.
+        /// The random part of the token; the index of the log entry is appended to it.
         token: Secret,
         /// The auth revision at which the password was compared.
         revision: u64,
@@ -103,11 +104,11 @@ impl Auth {
         Ok(())
     }
 
-    /// The token that the command in log entry `index` gives out.
+    /// Returns the token that the command in log entry `index` issues.
     ///
     /// # Errors
-    /// [`Error::AuthRevisionOld`] if the password has changed since it was compared; others if there is nobody (any more)
-    /// to authenticate.
+    /// [`Error::AuthRevisionOld`] if the password has changed since it was compared; other errors if the user
+    /// cannot be authenticated (any more).
     pub(crate) fn authenticate(
         &self,
         name: &str,
@@ -165,7 +166,7 @@ impl Auth {
         self.users.remove(name).map(drop).ok_or(Error::UserNotFound)
     }
 
-    /// A user without a password stays one.
+    /// Changes a user's password. A user who was created without a password remains without one.
     fn change_password(&mut self, name: &str, password: &Secret) -> Result<(), Error> {
         let revision = self.revision + 1;
         let user = self.user_mut(name)?;
@@ -215,7 +216,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Takes it from every user who has it, the role `root` included.
+    /// Deletes a role and revokes it from every user who has it, even if it is the role `root`.
     fn delete_role(&mut self, name: &str) -> Result<(), Error> {
         if self.enabled && name == ROOT {
             return Err(Error::InvalidAuthManagement);

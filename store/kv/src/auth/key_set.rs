@@ -20,7 +20,7 @@ pub struct KeySet(Vec<Interval>);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Interval {
     start: Bytes,
-    /// Exclusive; `None` for no end.
+    /// The exclusive end; `None` if the interval is unbounded.
     end: Option<Bytes>,
 }
 
@@ -124,7 +124,7 @@ mod tests {
         assert!(!covers(&[], "a", "") && !covers(&[("b", "c")], "a", ""));
     }
 
-    /// The shortcut over gaps agrees with asking for each key.
+    /// The shortcut over gaps agrees with checking each key.
     #[test]
     fn a_set_of_keys_is_compared_gap_by_gap() {
         let sets =

@@ -1,7 +1,8 @@
 //! The kinds of the directory's entries.
 //!
-//! Each kind has names of its own, so that a bucket can be called like a keyspace. In the directory they begin with the kind's
-//! prefix, which no keyspace's name can; that is all that records the kind.
+//! Each kind has its own namespace, so that a bucket can have the same name as a keyspace. In the directory,
+//! a name begins with its kind's prefix, with which no keyspace's name can begin. The prefix is the only
+//! record of the kind.
 
 use alloc::string::String;
 
@@ -10,7 +11,8 @@ pub enum GroupKind {
     Keyspace,
     /// The records of an object store's bucket.
     Bucket,
-    /// Says which members keep a share of the buckets' data. It is placed and moved like a group, but nothing runs for it.
+    /// An entry that says which members keep a share of the buckets' data. It is placed and moved like a
+    /// group, but no group runs for it.
     Volume,
 }
 
@@ -25,13 +27,13 @@ impl GroupKind {
         }
     }
 
-    /// The kind of a name in the directory.
+    /// Returns the kind of a name in the directory.
     pub fn of(name: &str) -> GroupKind {
         let has_prefix = |kind: &GroupKind| name.starts_with(kind.prefix());
         GroupKind::ALL.into_iter().rfind(has_prefix).unwrap_or(GroupKind::Keyspace)
     }
 
-    /// The name in the directory of an entry of this kind.
+    /// Returns the directory's name for an entry of this kind.
     pub fn name(self, own: &str) -> String {
         [self.prefix(), own].concat()
     }

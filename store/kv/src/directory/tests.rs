@@ -46,7 +46,7 @@ fn names_are_labels_of_host_names() {
         assert_eq!(validate_name(name), Err(Error::BadKeyspaceName), "{name}");
     }
 }
-/// Replicas, those that join, those that leave, and those that serve clients.
+/// Returns the members with replicas, the joining ones, the leaving ones, and the ones that serve clients.
 fn whereabouts(directory: &Directory) -> [Vec<u64>; 4] {
     let keyspace = directory.get("a").expect("it is there");
     let Keyspace { replicas, joining, leaving, .. } = keyspace.clone();
@@ -120,7 +120,7 @@ fn each_kind_has_names_of_its_own() {
         |directory: &Directory, kind| Vec::from_iter(directory.of_kind(kind).map(|(_, group)| group.id));
     assert_eq!(GroupKind::ALL.map(|kind| ids(&directory, kind)), [vec![2], vec![4, 3], vec![5]]);
 
-    // Clients of keyspaces can send these with any name.
+    // Clients of keyspaces can send these changes with any name.
     let (name, settings) = (GroupKind::Bucket.name("logs"), KeyspaceSettings::default());
     for change in [KeyspaceChange::Set { name: name.clone(), settings }, KeyspaceChange::Delete { name }] {
         assert_eq!(directory.change(&change, &[]), Err(Error::KeyspaceNotFound));

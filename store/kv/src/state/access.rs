@@ -1,7 +1,7 @@
 //! Permissions of commands and reads (`docs/etcd.md`, Users and roles).
 //!
-//! A command is checked when it is applied. A read is checked together with the state that it reads, so no change of
-//! permissions comes between the two. While authentication is off, either costs one comparison.
+//! A command is checked when it is applied. A read is checked together with the state that it reads, so no
+//! change of permissions comes between the two. While authentication is off, either costs one comparison.
 
 use super::State;
 use crate::Error;
@@ -12,7 +12,7 @@ use crate::record::LeaseId;
 use crate::storage::Storage;
 
 impl<S: Storage> State<S> {
-    /// [`State::range`] on behalf of a principal.
+    /// Executes [`State::range`] on behalf of a principal.
     ///
     /// # Errors
     /// The principal may not read the range; those of [`State::range`].
@@ -21,19 +21,20 @@ impl<S: Storage> State<S> {
         self.range(query)
     }
 
-    /// [`State::txn_read`] on behalf of a principal.
+    /// Executes [`State::txn_read`] on behalf of a principal.
     ///
     /// # Errors
-    /// The principal may not do everything that the transaction has, in either branch; those of [`State::txn_read`].
+    /// The principal may not do everything that the transaction has, in either branch; those of
+    /// [`State::txn_read`].
     pub fn txn_read_by(&self, principal: &Principal, txn: &Txn) -> Result<TxnOutcome, Error> {
         self.meta.auth.access(principal)?.txn(txn)?;
         self.txn_read(txn)
     }
 
-    /// Check that a principal may execute a command now.
+    /// Checks that a principal may execute a command now.
     ///
     /// # Errors
-    /// It may not.
+    /// The principal is not permitted to.
     pub fn check_command(&self, principal: &Principal, command: &Command) -> Result<(), Error> {
         let auth = &self.meta.auth;
         if !auth.is_enabled() {
@@ -48,10 +49,11 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Check that a principal may renew or end a lease: it must be allowed to write all keys that the lease holds.
+    /// Checks that a principal may renew or revoke a lease: it must be allowed to write all keys that the
+    /// lease holds.
     ///
     /// # Errors
-    /// It is not.
+    /// The principal may not write all of these keys.
     pub fn check_lease_write(&self, principal: &Principal, id: LeaseId) -> Result<(), Error> {
         self.meta.auth.check_known(principal)?;
         match self.leases.get(&id) {
@@ -62,10 +64,10 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Check that a principal may see the keys that a lease holds.
+    /// Checks that a principal may see the keys that a lease holds.
     ///
     /// # Errors
-    /// It may not.
+    /// The principal may not read all of these keys.
     pub fn check_lease_read(&self, principal: &Principal, id: LeaseId) -> Result<(), Error> {
         self.meta.auth.check_known(principal)?;
         match self.leases.get(&id) {
@@ -76,8 +78,8 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// A put attaches its key to a lease. Whoever may not write the keys that are attached already could not revoke the
-    /// lease, and must not add to it.
+    /// Checks that a put may attach its key to a lease. A principal that may not write the keys already
+    /// attached could not revoke the lease, and so must not add to it.
     fn check_lease_keys(&self, access: Access<'_>, id: LeaseId) -> Result<(), Error> {
         self.leases.get(&id).map_or(Ok(()), |lease| access.write_all(lease.keys()))
     }

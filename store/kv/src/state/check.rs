@@ -10,7 +10,7 @@ use crate::tree::{CountedTree, Only};
 use crate::versions::Versions;
 
 impl<S: Storage> State<S> {
-    /// Check the invariants. Reads every record.
+    /// Checks the invariants. Reads every record.
     ///
     /// # Errors
     /// The broken invariant.

@@ -1,14 +1,14 @@
 //! Compaction (`docs/etcd.md`, Compaction).
 //!
-//! A compaction has two parts. The *logical* one happens when its command is applied: from then on no older revision
-//! can be read. The *physical* one removes superseded records from the index and the storage. The host drives it in
-//! small steps, so members are at different points of it. No read, watch or hash may show the difference: they skip
-//! records that have yet to be removed ([`State::survives`]).
+//! A compaction has two parts. The *logical* one happens when its command is applied: from then on no older
+//! revision can be read. The *physical* one removes superseded records from the index and the storage. The
+//! host drives it in small steps, so members are at different points of it. No read, watch or hash may show
+//! the difference: they skip records that have yet to be removed ([`State::survives`]).
 //!
-//! A pass visits the keys with records to remove, in key order, with a cursor. A compaction during a pass does not
-//! restart it (frequent ones would starve the last keys); its revision applies from there on, and another pass follows.
-//! After a restart a new pass begins: a key's records are removed oldest first, so any partial removal leaves a valid
-//! state.
+//! A pass visits the keys with records to remove, in key order, with a cursor. A compaction during a pass
+//! does not restart it (frequent ones would starve the last keys); its revision applies from there on, and
+//! another pass follows. After a restart a new pass begins: a key's records are removed oldest first, so any
+//! partial removal leaves a valid state.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    /// The pass required by `meta`, from its start.
+    /// Returns the pass required by `meta`, from its start.
     pub fn pending(meta: &Meta) -> Option<Self> {
         let target = meta.compact_revision;
         (meta.finished_compaction < target).then(|| Compaction { target, cursor: Box::default() })
@@ -63,8 +63,8 @@ impl<S: Storage> State<S> {
         Ok(())
     }
 
-    /// Remove up to `budget` compacted records, visiting no more than `budget` keys. Returns true if there is more to
-    /// do.
+    /// Removes up to `budget` compacted records, visiting no more than `budget` keys. Returns true if there
+    /// is more to do.
     ///
     /// The last step of a pass records the finished compaction in [`Meta`], also in the storage.
     pub fn compact_step(&mut self, budget: usize) -> bool {
@@ -88,7 +88,7 @@ impl<S: Storage> State<S> {
         self.compaction.is_some()
     }
 
-    /// The next records to remove, from `cursor` on.
+    /// Returns the next records to remove, from `cursor` on.
     fn garbage(&self, cursor: &[u8], budget: usize) -> Garbage {
         let mut garbage = Garbage::default();
         let mut looked = 0;
@@ -104,7 +104,7 @@ impl<S: Storage> State<S> {
                 garbage.keys.push((key.into(), revisions.len()));
                 garbage.revisions.extend(&revisions);
             }
-            // This key may have more, and is visited again.
+            // This key may have more garbage, and is visited again.
             let full = revisions.len() == left;
             if full {
                 garbage.cursor = Some(key.into());
@@ -116,8 +116,8 @@ impl<S: Storage> State<S> {
 
     /// Returns true if no compaction so far removes the record of `key` at `revision`.
     ///
-    /// At or below the compaction's revision, that is the key's newest record, unless it is a tombstone. A tombstone
-    /// exactly at the compaction's revision is kept for watchers that start there.
+    /// At or below the compaction's revision, only the key's newest record survives, unless it is a
+    /// tombstone. A tombstone exactly at the compaction's revision is kept for watchers that start there.
     pub(super) fn survives(&self, revision: Revision, key: &[u8]) -> bool {
         let compact = self.meta.compact_revision;
         if revision.main > compact {

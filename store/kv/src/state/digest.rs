@@ -23,7 +23,7 @@ pub struct HashKv {
     pub hash_revision: i64,
 }
 
-/// A [`State::hash_kv`] that is made in steps, between which commands may be applied.
+/// A [`State::hash_kv`] that is computed in steps, between which commands may be applied.
 #[derive(Debug)]
 pub struct HashingKv {
     crc: Crc32c,
@@ -34,12 +34,13 @@ pub struct HashingKv {
 }
 
 impl<S: Storage> State<S> {
-    /// The checksum of all records up to a revision: equal on members with equal contents, and in an etcd with the same
-    /// history (`docs/etcd.md`, Maintenance).
+    /// Returns the checksum of all records up to a revision. It is equal on members with equal contents, and
+    /// in an etcd with the same history (`docs/etcd.md`, Maintenance).
     ///
-    /// It includes all records after the compact revision, and of earlier ones those that a compaction at the *hashed*
-    /// revision would keep. If no key was live at that revision, it includes the earlier records that the actual
-    /// compaction kept; this is etcd's behaviour. Tombstones up to the compact revision are never included.
+    /// It includes all records after the compact revision, and of earlier ones those that a compaction at the
+    /// *hashed* revision would keep. If no key was live at that revision, it includes the earlier records
+    /// that the actual compaction kept; this is etcd's behaviour. Tombstones up to the compact revision are
+    /// never included.
     ///
     /// Revision 0 is the newest. As in etcd, a negative one returns the checksum of no records.
     ///
@@ -51,10 +52,10 @@ impl<S: Storage> State<S> {
         Ok(hash.expect("no step has as many records"))
     }
 
-    /// Begin the checksum of [`hash_kv`](Self::hash_kv).
+    /// Begins the checksum of [`hash_kv`](Self::hash_kv).
     ///
     /// # Errors
-    /// As there.
+    /// The same as those of `hash_kv`.
     pub fn begin_hash_kv(&self, revision: i64) -> Result<HashingKv, Error> {
         let compact_revision = self.meta.compact_revision;
         let hash_revision = if revision == 0 { self.meta.revision } else { revision };
@@ -70,7 +71,7 @@ impl<S: Storage> State<S> {
         Ok(HashingKv { crc, next: Revision::default(), any_live, compact_revision, hash_revision })
     }
 
-    /// Add up to `max_records` records to a checksum. Returns it once it has all.
+    /// Adds up to `max_records` records to a checksum. Returns the checksum once it covers all records.
     ///
     /// # Errors
     /// [`Error::Compacted`]: there was a compaction since it was begun.
@@ -125,9 +126,10 @@ impl<S: Storage> State<S> {
         newest.is_some_and(|newest| newest.revision() == revision)
     }
 
-    /// A digest of everything that commands determine: records, leases, attached keys, members, users and roles, the
-    /// membership and the two revisions. Members that applied the same log have equal digests, whatever the progress of their
-    /// compactions. For tests and the simulator, which compare it at equal applied indexes.
+    /// Returns a digest of everything that commands determine: records, leases, attached keys, members, users
+    /// and roles, the membership and the two revisions. Members that applied the same log have equal digests,
+    /// whatever the progress of their compactions. For tests and the simulator, which compare it at equal
+    /// applied indexes.
     pub fn digest(&self) -> u64 {
         let mut hash = Fnv::new();
         hash.number(self.meta.revision);
@@ -157,7 +159,7 @@ impl<S: Storage> State<S> {
     }
 }
 
-/// FNV-1a, 64 bits. Not resistant to chosen contents.
+/// FNV-1a, 64 bits. Not resistant to deliberate collisions.
 struct Fnv(u64);
 
 impl Fnv {
@@ -175,7 +177,7 @@ impl Fnv {
         self.raw(&number.to_le_bytes());
     }
 
-    /// The length is included, so that boundaries between values count.
+    /// Hashes bytes with their length, so that boundaries between values count.
     fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as i64);
         self.raw(bytes);
@@ -195,7 +197,8 @@ impl Fnv {
         members.removed().iter().for_each(|id| self.number(*id as i64));
     }
 
-    /// Nothing as long as there were no users and roles: digests from before they existed stay valid.
+    /// Hashes users and roles. Adds nothing if there have never been any, so that digests from before this
+    /// feature stay valid.
     fn auth(&mut self, auth: &Auth) {
         if *auth == Auth::default() {
             return;

@@ -1,7 +1,7 @@
 //! Leases and their attached keys (`docs/etcd.md`, Leases).
 //!
-//! The replicated state has a lease's granted time to live and no clock. The leader's host decides *when* a lease has
-//! expired, and then proposes to revoke it.
+//! The replicated state has a lease's granted time to live and no clock. The leader's host decides *when* a
+//! lease has expired, and then proposes to revoke it.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ use crate::versions::Versions;
 /// The maximum time to live in seconds.
 pub const MAX_TTL: i64 = 9_000_000_000;
 
-/// The time to live to grant for a request of `asked` seconds, with the minimum `least`.
+/// Returns the time to live to grant for a request of `asked` seconds, with the minimum `least`.
 ///
 /// # Errors
 /// [`Error::LeaseTtlTooLarge`] beyond [`MAX_TTL`].
@@ -53,7 +53,7 @@ pub struct LeaseView {
     pub keys: Vec<Bytes>,
 }
 
-/// The leases of a storage, with their attached keys from the index.
+/// Rebuilds the leases of a storage, with their attached keys from the index.
 pub fn rebuild(stored: Vec<(LeaseId, i64)>, index: &CountedTree<Versions>) -> BTreeMap<LeaseId, Lease> {
     let mut leases: BTreeMap<LeaseId, Lease> =
         stored.into_iter().map(|(id, ttl)| (id, Lease { ttl, keys: BTreeSet::new() })).collect();
@@ -72,19 +72,19 @@ pub fn rebuild(stored: Vec<(LeaseId, i64)>, index: &CountedTree<Versions>) -> BT
 }
 
 impl<S: Storage> State<S> {
-    /// A lease, if it exists.
+    /// Returns a lease, if it exists.
     pub fn lease(&self, id: LeaseId) -> Option<LeaseView> {
         let lease = self.leases.get(&id)?;
         let keys = lease.keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
         Some(LeaseView { ttl: lease.ttl, keys })
     }
 
-    /// All leases in ascending order of id, with their granted time to live in seconds.
+    /// Returns all leases in ascending order of id, with their granted time to live in seconds.
     pub fn leases(&self) -> impl Iterator<Item = (LeaseId, i64)> {
         self.leases.iter().map(|(id, lease)| (*id, lease.ttl))
     }
 
-    /// The granted time to live of a lease in seconds, if it exists.
+    /// Returns the granted time to live of a lease in seconds, if it exists.
     pub fn lease_ttl(&self, id: LeaseId) -> Option<i64> {
         self.leases.get(&id).map(|lease| lease.ttl)
     }
@@ -105,7 +105,7 @@ impl<S: Storage> State<S> {
         Ok(Outcome::LeaseGrant { id, ttl })
     }
 
-    /// End a lease and delete its keys in ascending order, all in one revision.
+    /// Revokes a lease and deletes its keys in ascending order, all in one revision.
     pub(super) fn lease_revoke(&mut self, id: LeaseId, change: &mut Change) -> Result<Outcome, Error> {
         let lease = self.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
         for key in lease.keys {
@@ -115,7 +115,7 @@ impl<S: Storage> State<S> {
         Ok(Outcome::LeaseRevoke)
     }
 
-    /// Move a key from one lease to another; 0 is none.
+    /// Moves a key from one lease to another; 0 means no lease.
     pub(super) fn move_lease(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
         if from == to {
             return;

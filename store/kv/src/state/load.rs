@@ -1,8 +1,9 @@
 //! Loading a snapshot into a store that has never been written.
 //!
-//! Until a load is finished, its records are in the storage and in an index of their own, where no read looks for them. That needs
-//! no mark in the storage: an empty store is at revision 1 and has no records, so records of a store at revision 1 are those of an
-//! unfinished load. Whoever writes to the store meanwhile ends the load, and its records are discarded.
+//! Until a load is finished, its records are in the storage and in an index of their own, where no read looks
+//! for them. That needs no mark in the storage: an empty store is at revision 1 and has no records, so
+//! records of a store at revision 1 are those of an unfinished load. Any other write to the store ends the
+//! load, and the load's records are discarded.
 
 use alloc::vec::Vec;
 
@@ -36,7 +37,7 @@ impl Default for Loading {
 }
 
 impl Loading {
-    /// Add the next record.
+    /// Adds the next record.
     pub fn add(&mut self, revision: Revision, record: &Record) {
         self.index.upsert(record.key(), |versions| versions.add(revision, record));
         self.last = revision;
@@ -106,7 +107,7 @@ impl<S: Storage> State<S> {
         Ok(())
     }
 
-    /// Discard what an unfinished load has brought. Call it before every change of an empty store.
+    /// Discards the records of an unfinished load. Call it before every change of an empty store.
     pub(super) fn discard_load(&mut self) {
         let Some(loading) = self.loading.take() else { return };
         let mut revisions = Vec::new();

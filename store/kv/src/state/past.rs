@@ -16,7 +16,7 @@ const NARROW: usize = 64;
 /// A section of history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// In order.
+    /// The changes, in order.
     pub events: Vec<Event>,
     /// The first unread revision.
     pub next: i64,
@@ -37,10 +37,11 @@ pub struct RevisionRange {
 }
 
 impl<S: Storage> State<S> {
-    /// The changes to the keys of `range` in the revisions from `from` to `to`, inclusive, in order.
+    /// Returns the changes to the keys of `range` in the revisions from `from` to `to`, inclusive, in order.
     ///
-    /// Revisions are complete. At least one and at most `max_revisions` revisions with changes are read. `next` is
-    /// where to continue; it is `to + 1` (or one after the newest revision, if that is less) after everything was read.
+    /// Revisions are complete. At least one and at most `max_revisions` revisions with changes are read.
+    /// `next` is where to continue; it is `to + 1` (or one after the newest revision, if that is less) after
+    /// everything was read.
     ///
     /// # Errors
     /// [`Error::Compacted`] if `from` is below the last compaction.
@@ -72,7 +73,7 @@ impl<S: Storage> State<S> {
         Ok(History { events, next })
     }
 
-    /// Read every change of a section, in order, except compacted ones. Returns the first unread revision.
+    /// Reads every change of a section, in order, except compacted ones. Returns the first unread revision.
     pub(crate) fn walk(&self, stretch: RevisionRange, read: &mut Reader<'_>) -> i64 {
         let mut steps = Steps::new(stretch);
         self.storage.scan(Revision { main: stretch.from, sub: 0 }, &mut |revision, record| {
@@ -87,8 +88,8 @@ impl<S: Storage> State<S> {
         steps.next()
     }
 
-    /// Like [`State::walk`], but reads only the changes of a range with few keys, through the index. Returns `None` if
-    /// the range has many keys, or the section is so short that scanning it is cheaper.
+    /// Like [`State::walk`], but reads only the changes of a range with few keys, through the index. Returns
+    /// `None` if the range has many keys, or the section is so short that scanning it is cheaper.
     pub(crate) fn walk_narrow(
         &self,
         span: Span<'_>,
@@ -109,8 +110,8 @@ impl<S: Storage> State<S> {
         Some(steps.next())
     }
 
-    /// The revisions of changes in a range with few keys, ascending. For a key with more changes than the section may
-    /// have revisions, one more than that maximum.
+    /// Returns the revisions of changes in a range with few keys, ascending. Each key contributes at most
+    /// `max_revisions + 1` main revisions.
     fn places(&self, span: Span<'_>, stretch: RevisionRange) -> Option<Vec<Revision>> {
         let mut places = Vec::new();
         let mut keys = 0;

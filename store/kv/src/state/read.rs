@@ -1,8 +1,8 @@
 //! Reads of key ranges (`docs/etcd.md`, Range).
 //!
-//! At the newest revision, the index has everything but the values: the count is a difference of two ranks, filters and
-//! sorting by anything but the value read no record, and a page reads only the records it returns. At an older
-//! revision, the count reads later changes, or visits the keys of the range.
+//! At the newest revision, the index has everything but the values: the count is a difference of two ranks,
+//! filters and sorting by anything but the value read no record, and a page reads only the records it
+//! returns. At an older revision, the count reads later changes, or visits the keys of the range.
 //!
 //! Ties of a sort, unspecified in etcd, are ordered by ascending key.
 
@@ -28,14 +28,14 @@ const WALK_COST: usize = 8;
 struct RangeHit<'a> {
     key: &'a [u8],
     revision: Revision,
-    /// Available if this is the key's newest version.
+    /// The record without its value; available if this is the key's newest version.
     head: Option<Head>,
-    /// Read on demand.
+    /// The whole record, which is read on demand.
     record: Option<KeyValue>,
 }
 
 impl<S: Storage> State<S> {
-    /// Read a range of keys.
+    /// Reads a range of keys.
     ///
     /// # Errors
     /// [`Error::FutureRevision`] and [`Error::Compacted`] for a revision that cannot be read.
@@ -44,7 +44,7 @@ impl<S: Storage> State<S> {
         Ok(self.read(query, at))
     }
 
-    /// The revision to read at; [`LATEST`] for the newest.
+    /// Returns the revision to read at; [`LATEST`] for the newest.
     fn readable(&self, revision: i64) -> Result<i64, Error> {
         match revision {
             ..=0 => Ok(LATEST),
@@ -55,12 +55,12 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// The number of live keys in a range at the newest revision.
+    /// Returns the number of live keys in a range at the newest revision.
     pub fn count(&self, range: &KeyRange) -> u64 {
         self.count_live(Span::from(range)) as u64
     }
 
-    /// The record of `key` at `revision`, if the key was live then and the revision is not compacted.
+    /// Returns the record of `key` at `revision`, if the key was live then and the revision is not compacted.
     pub fn at(&self, key: &[u8], revision: i64) -> Option<KeyValue> {
         if revision < self.meta.compact_revision {
             return None;
@@ -69,8 +69,9 @@ impl<S: Storage> State<S> {
         (!version.tombstone).then(|| self.record(version.revision()))
     }
 
-    /// Visit the keys with a prefix that were live at a revision, ascending from `from` on, until `visit` returns false. Unlike
-    /// [`State::range`] it counts nothing and reads no record. The revision must not be compacted.
+    /// Visits the keys with a prefix that were live at a revision, ascending from `from` on, until `visit`
+    /// returns false. Unlike [`State::range`] it counts nothing and reads no record. The revision must not be
+    /// compacted.
     pub fn scan_keys(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
         let only = if revision >= self.meta.revision { Only::Live } else { Only::Any };
         self.index.ascend(from.max(prefix), only, &mut |key, versions| {
@@ -78,8 +79,8 @@ impl<S: Storage> State<S> {
         });
     }
 
-    /// Execute `query` at revision `at`, which is [`LATEST`] or readable. [`LATEST`] includes changes of the running
-    /// transaction.
+    /// Executes `query` at revision `at`, which is [`LATEST`] or readable. [`LATEST`] includes changes of the
+    /// running transaction.
     pub(super) fn read(&self, query: &Range, at: i64) -> RangeOutcome {
         let span = Span::from(&query.range);
         let count = if at == LATEST { self.count_live(span) } else { self.count_at(span, at) } as i64;
@@ -106,8 +107,9 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// The number of live keys in a range at revision `at`. Clients page through a range at the revision of their first
-    /// page, which soon is slightly old. The count is then derived from the present one and the changes since.
+    /// Returns the number of live keys in a range at revision `at`. Clients page through a range at the
+    /// revision of their first page, which soon is slightly old. The count is then derived from the present
+    /// one and the changes since.
     fn count_at(&self, span: Span<'_>, at: i64) -> usize {
         let live = self.count_live(span);
         let behind = usize::try_from(self.meta.revision - at).unwrap_or(usize::MAX);
@@ -122,7 +124,7 @@ impl<S: Storage> State<S> {
         count
     }
 
-    /// The same, derived from `live`, the present count.
+    /// Derives the number of live keys at revision `at` from `live`, the present count.
     fn count_back(&self, span: Span<'_>, at: i64, live: usize) -> usize {
         let mut changed = BTreeSet::new();
         self.storage.scan(Revision { main: at + 1, sub: 0 }, &mut |_, record| {
@@ -137,13 +139,13 @@ impl<S: Storage> State<S> {
         live - are + were
     }
 
-    /// The records of a query before sorting, in key order (descending only if sorted so by key). Stops one beyond the
-    /// limit, which shows that there are more.
+    /// Returns the records of a query before sorting, in key order (descending only if sorted so by key).
+    /// Stops one beyond the limit, which shows that there are more.
     fn find<'a>(&'a self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit<'a>> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
-        // Without an order and with another target than the key, etcd applies the limit before it sorts; the page then
-        // has the first keys, not the smallest targets. Clients may notice, so this is kept.
+        // Without an order and with another target than the key, etcd applies the limit before it sorts; the
+        // page then has the first keys, not the smallest targets. Clients may notice, so this is kept.
         let early = by_key || (query.sort_order == SortOrder::None && !filters.any());
         let most = match usize::try_from(query.limit) {
             Ok(limit) if limit > 0 && early => limit.saturating_add(1),
@@ -212,7 +214,7 @@ impl<S: Storage> State<S> {
         kv
     }
 
-    /// Visit the keys of a range, in order, until `visit` returns false.
+    /// Visits the keys of a range, in order, until `visit` returns false.
     pub(super) fn each_key<'a>(
         &'a self,
         span: Span<'_>,
@@ -241,7 +243,7 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Visit the live keys of a range, ascending, until `visit` returns false.
+    /// Visits the live keys of a range, ascending, until `visit` returns false.
     pub(super) fn each_live(&self, span: Span<'_>, mut visit: impl FnMut(&[u8], Head) -> bool) {
         self.each_key(span, Only::Live, false, &mut |key, versions| {
             versions.head().is_none_or(|head| visit(key, head))
@@ -266,7 +268,7 @@ impl RangeHit<'_> {
     }
 }
 
-/// Bounds on revisions; zero is none.
+/// Bounds on revisions; zero means no bound.
 struct Filters {
     min_mod: i64,
     max_mod: i64,

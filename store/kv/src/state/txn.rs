@@ -1,15 +1,15 @@
 //! Transactions (`docs/etcd.md`, Txn).
 //!
 //! A transaction runs in three steps, so that no change has to be undone:
-//! 1. *decide*: evaluate the conditions of the whole tree on the state before it, also those of nested transactions,
-//!    although earlier operations may run first. This determines which branches run.
-//! 2. *check*: check the operations of these branches only, on the state before the transaction: first the puts
-//!    (does the lease exist, does the key whose value is to be kept), then the revisions of ranges.
+//! 1. *decide*: evaluate the conditions of the whole tree on the state before it, also those of nested
+//!    transactions, although earlier operations may run first. This determines which branches run.
+//! 2. *check*: check the operations of these branches only, on the state before the transaction: first the
+//!    puts (the lease must exist, and so must a key whose value is to be kept), then the revisions of ranges.
 //! 3. *run*: execute the operations in order; each sees the changes before it.
 //!
-//! There is one more check than in etcd: a put that keeps the value of a key which the same transaction has deleted.
-//! The duplicate rule prevents this except for deletions up to `\0`, where etcd panics. Here it is refused like any put
-//! that keeps the value of a missing key.
+//! There is one more check than in etcd: a put that keeps the value of a key which the same transaction has
+//! deleted. The duplicate rule prevents this except for deletions up to `\0`, where etcd panics. Here it is
+//! refused like any put that keeps the value of a missing key.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -38,7 +38,7 @@ pub fn txn_is_read_only(txn: &Txn) -> bool {
 }
 
 impl<S: Storage> State<S> {
-    /// Execute a transaction for which [`txn_is_read_only`] is true, without the log.
+    /// Executes a transaction for which [`txn_is_read_only`] is true, without the log.
     ///
     /// # Errors
     /// The errors of the ranges that would run. Any other operation is refused with [`Error::KeyNotFound`].
@@ -99,7 +99,7 @@ impl<S: Storage> State<S> {
                     OpResult::DeleteRange { deleted, prev_kvs }
                 }
                 Op::Txn(nested) => OpResult::Txn(self.execute(nested, path, change)),
-                // Refused by the check.
+                // The check has refused this already.
                 Op::Empty => continue,
             };
             responses.push(OpOutcome { revision: change.seen(), outcome });
@@ -113,8 +113,9 @@ impl<S: Storage> State<S> {
         self.read(range, if newest { LATEST } else { range.revision })
     }
 
-    /// Unlike in a separate range, a negative revision is compared with the compact revision, which is initially -1. So
-    /// -1 is the newest revision until the first compaction, and lower ones are always compacted.
+    /// Checks the revision of a range in a transaction. Unlike in a separate range, a negative revision is
+    /// compared with the compact revision, which is initially -1. So -1 is the newest revision until the
+    /// first compaction, and lower ones are always compacted.
     fn check_range(&self, range: &Range) -> Result<(), Error> {
         match range.revision {
             0 => Ok(()),
@@ -182,7 +183,7 @@ fn next(path: &mut slice::Iter<'_, bool>) -> bool {
     *path.next().expect("a branch was decided for every transaction that runs")
 }
 
-/// The operations that run, in order, without the transactions that hold them.
+/// Collects the operations that run, in order, without the transactions that contain them.
 fn flatten<'a>(txn: &'a Txn, path: &mut slice::Iter<'_, bool>, ops: &mut Vec<&'a Op>) {
     for op in branch(txn, next(path)) {
         match op {
@@ -192,7 +193,7 @@ fn flatten<'a>(txn: &'a Txn, path: &mut slice::Iter<'_, bool>, ops: &mut Vec<&'a
     }
 }
 
-/// Whether a key that is to keep its value or lease is still there after the operations `before`.
+/// Checks that a key whose value or lease is to be kept still exists after the operations `before`.
 fn check_undeleted(put: &Put, before: &[&Op]) -> Result<(), Error> {
     if !put.ignore_value && !put.ignore_lease {
         return Ok(());

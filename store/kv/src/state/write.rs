@@ -21,24 +21,24 @@ pub struct Change {
 }
 
 impl Change {
-    /// No changes yet; main revision `revision` is the latest.
+    /// Creates an empty set of changes that follows main revision `revision`.
     pub fn after(revision: i64) -> Self {
         Change { main: revision + 1, events: Vec::new() }
     }
 
-    /// The revision of the next change.
+    /// Returns the revision of the next change.
     fn next(&self) -> Revision {
         Revision { main: self.main, sub: self.events.len() as i64 }
     }
 
-    /// The store's main revision as this command sees it.
+    /// Returns the store's main revision as this command sees it.
     pub fn seen(&self) -> i64 {
         if self.events.is_empty() { self.main - 1 } else { self.main }
     }
 }
 
 impl<S: Storage> State<S> {
-    /// Check a put outside a transaction: the lease first, then the key, as in etcd.
+    /// Checks a put outside a transaction: the lease first, then the key, as in etcd.
     pub(super) fn check_put(&self, put: &Put) -> Result<(), Error> {
         self.check_lease(put)?;
         self.check_ignore(put)
@@ -58,12 +58,12 @@ impl<S: Storage> State<S> {
         Ok(())
     }
 
-    /// The newest record of a key, without its value, if it is live.
+    /// Returns the newest record of a key, without its value, if it is live.
     pub(super) fn head(&self, key: &[u8]) -> Option<Head> {
         self.index.get(key)?.head()
     }
 
-    /// Write one key, after all checks. Returns the previous record if requested.
+    /// Writes one key, after all checks. Returns the previous record if requested.
     pub(super) fn put(&mut self, put: &Put, change: &mut Change) -> Option<KeyValue> {
         let revision = change.next();
         let (before, after) = self.index.upsert(&put.key, |versions| {
@@ -94,7 +94,7 @@ impl<S: Storage> State<S> {
         previous.filter(|_| put.prev_kv)
     }
 
-    /// Delete keys. Returns their number, and their records if requested.
+    /// Deletes keys. Returns their number, and their records if requested.
     pub(super) fn delete_range(&mut self, delete: &DeleteRange, change: &mut Change) -> (i64, Vec<KeyValue>) {
         let mut doomed: Vec<(Box<[u8]>, Revision)> = Vec::new();
         self.each_live(Span::from(&delete.range), |key, head| {
@@ -112,7 +112,7 @@ impl<S: Storage> State<S> {
         (deleted, previous)
     }
 
-    /// Delete a live key.
+    /// Deletes a live key.
     pub(super) fn delete(&mut self, key: Bytes, change: &mut Change) {
         let revision = change.next();
         let before = self.index.change(&key, |versions| {
@@ -125,7 +125,7 @@ impl<S: Storage> State<S> {
         self.log(change, Record::Tombstone { key });
     }
 
-    /// Write a record and add its event.
+    /// Writes a record and adds its event.
     fn log(&mut self, change: &mut Change, record: Record) {
         self.discard_load();
         let revision = change.next();

@@ -1,8 +1,8 @@
 //! Reads history for lagging watchers.
 //!
-//! They are served in turn, one batch each. A watcher of few keys is served alone, through the index. For any other, a
-//! section of history is read, and every other queued watcher that needs a part of it is served as well: after a
-//! reconnect, hundreds of watchers need about the same section, and it is read once.
+//! They are served in turn, one batch each. A watcher of few keys is served alone, through the index. For any
+//! other, a section of history is read, and every other queued watcher that needs a part of it is served as
+//! well: after a reconnect, hundreds of watchers need about the same section, and it is read once.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -32,8 +32,8 @@ struct Round<'h, S> {
 }
 
 impl Hub {
-    /// Read history for lagging watchers, until about `budget` records have been read or nothing is left to do. Returns
-    /// true if there is more: call again, perhaps after releasing the state for a moment.
+    /// Reads history for lagging watchers, until about `budget` records have been read or nothing is left to
+    /// do. Returns true if there is more: call again, perhaps after releasing the state for a moment.
     ///
     /// A call reads at most one batch more than `budget`.
     pub fn catch_up<S: Storage>(&mut self, state: &State<S>, budget: usize) -> bool {
@@ -49,8 +49,8 @@ impl Hub {
         self.has_lagging()
     }
 
-    /// Serve the first watcher in the queue. Returns the number of records read, or `None` if the given state is older
-    /// than the published revision and has nothing for it yet.
+    /// Serves the first watcher in the queue. Returns the number of records read, or `None` if the given
+    /// state is older than the published revision and has nothing for it yet.
     fn serve<S: Storage>(&mut self, first: WatcherKey, state: &State<S>) -> Option<usize> {
         let from = self.watcher(first).map_or(0, |watcher| watcher.next);
         if self.is_full(first.stream) {
@@ -73,8 +73,9 @@ impl Hub {
         Some(read)
     }
 
-    /// Read a section of history for the first watcher in the queue, and for others that need it if that requires
-    /// reading all of it. Returns the first unread revision, the batches, and the number of records read.
+    /// Reads a section of history for the first watcher in the queue, and for others that need it if that
+    /// requires reading all of it. Returns the first unread revision, the batches, and the number of records
+    /// read.
     fn gather<S: Storage>(
         &self,
         first: WatcherKey,
@@ -94,7 +95,8 @@ impl Hub {
         (next, round.batches, round.read)
     }
 
-    /// The first watcher in the queue, and those that are no further behind and whose streams have space.
+    /// Returns the first watcher in the queue, and the watchers that are no further behind and whose streams
+    /// have space.
     fn fellows(&self, first: WatcherKey, from: i64) -> Vec<WatcherKey> {
         let mut fellows = Vec::new();
         let mut room: BTreeMap<StreamId, usize> = BTreeMap::new();
@@ -111,7 +113,7 @@ impl Hub {
         fellows
     }
 
-    /// Send a watcher's batch from a section that was read up to `next`, exclusive.
+    /// Sends a watcher's batch from a section that was read up to `next`, exclusive.
     fn finish(&mut self, who: WatcherKey, batch: Batch, next: i64, first: bool) {
         let published = self.published;
         let Some(watcher) = self.watcher_mut(who) else { return };
@@ -140,7 +142,7 @@ impl<'h, S: Storage> Round<'h, S> {
         Round { hub, state, open: batches.len(), batches, read: 0 }
     }
 
-    /// Add a record. Returns false once every batch is large enough.
+    /// Adds a record. Returns false once every batch is large enough.
     fn read(&mut self, revision: Revision, record: Record) -> bool {
         self.read += 1;
         let mut found = Vec::new();

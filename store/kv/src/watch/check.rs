@@ -3,7 +3,7 @@
 use super::{Hub, Status, WatcherKey};
 
 impl Hub {
-    /// Check the invariants. Visits every watcher.
+    /// Checks the invariants. Visits every watcher.
     ///
     /// # Errors
     /// The broken invariant.

@@ -1,9 +1,10 @@
 //! Finds the watchers of a key without checking each watcher.
 //!
-//! Watchers of single keys are in a map. Watchers of ranges are in a treap ordered by the start of the range, whose
-//! nodes store the furthest end below them, so that the ranges around a key are found in logarithmic time plus a little
-//! for each. (A treap is a search tree that is also a heap by random priorities, which balance it; Seidel and Aragon,
-//! 1996. The priorities come from a counter, so that runs are reproducible.) Equal ranges share a node.
+//! Watchers of single keys are in a map. Watchers of ranges are in a treap ordered by the start of the range,
+//! whose nodes store the furthest end below them, so that the ranges around a key are found in logarithmic
+//! time plus a little for each. (A treap is a search tree that is also a heap by random priorities, which
+//! balance it; see Seidel and Aragon, 1996. The priorities come from a counter, so that runs are
+//! reproducible.) Equal ranges share a node.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -60,7 +61,7 @@ impl Until {
     }
 }
 
-/// The bounds of a range, or `None` for a single key. Bytes are shared with `range`.
+/// Returns the bounds of a range, or `None` for a single key. Bytes are shared with `range`.
 fn bounds(range: &KeyRange) -> Option<Bounds> {
     let end = match Span::from(range).end {
         End::Single => return None,
@@ -70,7 +71,7 @@ fn bounds(range: &KeyRange) -> Option<Bounds> {
     Some(Bounds { start: range.key.clone(), end })
 }
 
-/// A pseudo-random number for each counter value (the finaliser of SplitMix64).
+/// Returns a pseudo-random number for each counter value (the finaliser of SplitMix64).
 fn scatter(number: u64) -> u64 {
     let number = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -79,7 +80,7 @@ fn scatter(number: u64) -> u64 {
 }
 
 impl Interests {
-    /// Add a watcher of `range`. The range's bytes are kept.
+    /// Adds a watcher of `range`. The range's bytes are kept.
     pub fn add(&mut self, range: &KeyRange, who: WatcherKey) {
         match bounds(range) {
             None => {
@@ -92,7 +93,7 @@ impl Interests {
         }
     }
 
-    /// Remove a watcher of `range`.
+    /// Removes a watcher of `range`.
     pub fn remove(&mut self, range: &KeyRange, who: WatcherKey) {
         match bounds(range) {
             None => {
@@ -107,7 +108,7 @@ impl Interests {
         }
     }
 
-    /// The number of watchers. Visits all nodes.
+    /// Returns the number of watchers. Visits all nodes.
     pub fn len(&self) -> usize {
         fn below(tree: &Tree) -> usize {
             tree.as_ref().map_or(0, |node| below(&node.left) + below(&node.right) + node.watchers.len())
@@ -115,7 +116,7 @@ impl Interests {
         self.single.values().map(BTreeSet::len).sum::<usize>() + below(&self.ranges)
     }
 
-    /// Add all watchers of `key` to `found`, each once.
+    /// Adds all watchers of `key` to `found`, each once.
     pub fn watchers(&self, key: &[u8], found: &mut Vec<WatcherKey>) {
         if let Some(watchers) = self.single.get(key) {
             found.extend(watchers);
@@ -159,7 +160,7 @@ fn insert(tree: &mut Tree, bounds: Bounds, who: WatcherKey, priority: u64) {
     }
 }
 
-/// Rotate the left child above its parent.
+/// Rotates the left child above its parent.
 fn raise_left(node: &mut Box<Node>) {
     if let Some(mut left) = node.left.take() {
         node.left = left.right.take();
@@ -170,7 +171,7 @@ fn raise_left(node: &mut Box<Node>) {
     }
 }
 
-/// Rotate the right child above its parent.
+/// Rotates the right child above its parent.
 fn raise_right(node: &mut Box<Node>) {
     if let Some(mut right) = node.right.take() {
         node.right = right.left.take();
@@ -197,7 +198,7 @@ fn remove(tree: &mut Tree, bounds: &Bounds, who: WatcherKey) {
     node.measure();
 }
 
-/// Join two trees; everything in the left one is less.
+/// Joins two trees; everything in the left one is less.
 fn join(left: Tree, right: Tree) -> Tree {
     match (left, right) {
         (None, tree) | (tree, None) => tree,

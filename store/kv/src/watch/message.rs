@@ -26,7 +26,7 @@ pub type WatchEvent = (Event, Option<KeyValue>);
 /// A request to watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchCreate {
-    /// An empty key has been replaced by `\0`.
+    /// The keys to watch. An empty key has been replaced by `\0`.
     pub range: KeyRange,
     /// The first revision to receive; 0 for the next one.
     pub start_revision: i64,
@@ -36,7 +36,7 @@ pub struct WatchCreate {
     pub no_delete: bool,
     /// Include previous records.
     pub prev_kv: bool,
-    /// 0 lets the hub choose.
+    /// The watcher's id; 0 lets the hub choose.
     pub watch_id: i64,
     /// Large responses may be split.
     pub fragment: bool,
@@ -50,7 +50,7 @@ pub enum CancelReason {
     EmptyRange,
     /// The start revision is negative.
     Compacted,
-    /// A reason of the host.
+    /// A reason that the host gives.
     Host(String),
 }
 
@@ -63,7 +63,7 @@ pub struct WatchMessage {
     pub revision: i64,
     pub created: bool,
     pub canceled: bool,
-    /// After a cancellation because of a compaction: its revision.
+    /// The compact revision, if the watcher was cancelled because of a compaction.
     pub compact_revision: i64,
     pub cancel_reason: Option<CancelReason>,
     /// More fragments of this response follow.
@@ -73,9 +73,10 @@ pub struct WatchMessage {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HubOptions {
-    /// A response of at least this size is split if the watcher allows it. etcd's maximum request size plus 512 KiB.
+    /// A response of at least this size is split if the watcher allows it. The default is etcd's maximum
+    /// request size plus 512 KiB.
     pub fragment_bytes: usize,
-    /// The capacity of a stream.
+    /// The capacity of a stream, in bytes.
     pub stream_bytes: usize,
     /// The maximum number of revisions in a batch of history.
     pub batch_revisions: usize,

@@ -8,7 +8,7 @@ use crate::record::{KeyValue, Record};
 /// The size of the rest of a message: header, ids and flags.
 pub const MESSAGE_OVERHEAD: usize = 64;
 
-/// The encoded size of an event.
+/// Returns the encoded size of an event.
 pub fn of_event((event, previous): &WatchEvent) -> usize {
     let (kind, kv) = match &event.record {
         Record::Put(kv) => (0, of_key_value(kv)),
@@ -17,7 +17,7 @@ pub fn of_event((event, previous): &WatchEvent) -> usize {
     nested(kind + nested(kv) + previous.as_ref().map_or(0, |kv| nested(of_key_value(kv))))
 }
 
-/// Split events so that each part is below `most` bytes, or has a single event.
+/// Splits events so that each part is below `most` bytes, or has a single event.
 pub fn split(events: Vec<WatchEvent>, most: usize) -> Vec<Vec<WatchEvent>> {
     let mut parts = Vec::new();
     let mut part = Vec::new();
@@ -40,17 +40,17 @@ fn of_key_value(kv: &KeyValue) -> usize {
     of_bytes(kv.key.len()) + of_bytes(kv.value.len()) + numbers.map(of_number).iter().sum::<usize>()
 }
 
-/// The size of a field with `length` bytes.
+/// Returns the size of a field with `length` bytes.
 fn nested(length: usize) -> usize {
     1 + varint(length as u64) + length
 }
 
-/// The size of a byte field, which is omitted if empty.
+/// Returns the size of a byte field, which is omitted if empty.
 fn of_bytes(length: usize) -> usize {
     if length == 0 { 0 } else { nested(length) }
 }
 
-/// The size of a number field, which is omitted if zero.
+/// Returns the size of a number field, which is omitted if zero.
 fn of_number(number: i64) -> usize {
     if number == 0 { 0 } else { 1 + varint(number as u64) }
 }
@@ -72,7 +72,7 @@ mod tests {
         }
     }
 
-    /// Counted by hand from the field list of `mvccpb`.
+    /// The expected sizes are counted by hand from the field list of `mvccpb`.
     #[test]
     fn events() {
         let key = Bytes::from_static(b"key");

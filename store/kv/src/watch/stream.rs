@@ -9,7 +9,7 @@ use crate::record::{Event, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// Synced, or starts in the future.
+    /// The watcher is synced, or starts in the future.
     Synced,
     /// Lagging, with its position in the queue.
     Queued(u64),
@@ -22,7 +22,7 @@ pub enum Status {
 #[derive(Clone, Debug)]
 pub struct Watcher {
     pub range: KeyRange,
-    /// The first revision that it needs. Updated only while it lags.
+    /// The first revision that the watcher needs. Updated only while it lags.
     pub next: i64,
     pub status: Status,
     pub prev_kv: bool,
@@ -35,7 +35,7 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// A watcher from revision `next` on.
+    /// Creates a watcher that starts at revision `next`.
     pub fn new(request: WatchCreate, next: i64) -> Self {
         Watcher {
             range: compact(&request.range),
@@ -50,7 +50,7 @@ impl Watcher {
         }
     }
 
-    /// A watcher with [`Status::Dead`].
+    /// Creates a watcher with [`Status::Dead`].
     pub fn dead() -> Self {
         Watcher { status: Status::Dead, ..Watcher::new(WatchCreate::default(), i64::MAX) }
     }
@@ -59,12 +59,13 @@ impl Watcher {
         self.status == Status::Dead
     }
 
-    /// Returns true if it has received everything up to `revision`, the published one, and does not start later.
+    /// Returns true if the watcher has received everything up to `revision`, the published one, and does not
+    /// start later.
     pub fn has_reached(&self, revision: i64) -> bool {
         self.status == Status::Synced && self.next <= revision + 1
     }
 
-    /// Returns true if its filters accept the event.
+    /// Returns true if the watcher's filters accept the event.
     pub fn wants(&self, event: &Event) -> bool {
         match event.record {
             Record::Put(_) => !self.no_put,
@@ -73,7 +74,7 @@ impl Watcher {
     }
 }
 
-/// A copy that does not keep the original buffer alive.
+/// Returns a copy that does not keep the original buffer alive.
 fn compact(range: &KeyRange) -> KeyRange {
     KeyRange { key: Bytes::copy_from_slice(&range.key), end: Bytes::copy_from_slice(&range.end) }
 }
@@ -104,7 +105,7 @@ impl Stream {
         }
     }
 
-    /// The next free id, from the stream's counter on.
+    /// Returns the next free id, from the stream's counter on.
     pub fn choose_id(&mut self) -> i64 {
         while self.watchers.contains_key(&self.next_id) {
             self.next_id += 1;
@@ -113,13 +114,13 @@ impl Stream {
         self.next_id - 1
     }
 
-    /// Account for a queued message.
+    /// Accounts for a queued message.
     pub fn sent(&mut self, bytes: usize) {
         self.outstanding.push_back(bytes);
         self.outstanding_bytes += bytes;
     }
 
-    /// Account for the oldest `count` messages, received by the client.
+    /// Accounts for the oldest `count` messages, received by the client.
     pub fn taken(&mut self, count: usize) {
         let count = count.min(self.outstanding.len());
         self.outstanding_bytes -= self.outstanding.drain(..count).sum::<usize>();
@@ -129,19 +130,19 @@ impl Stream {
         self.outstanding.len()
     }
 
-    /// Returns true if it cannot take any events.
+    /// Returns true if the stream cannot take any events.
     pub fn is_full(&self) -> bool {
         self.room() == 0
     }
 
-    /// The number of messages it can still take.
+    /// Returns the number of messages that the stream can still take.
     pub fn room(&self) -> usize {
         let open = self.outstanding_bytes < self.capacity_bytes;
         if open { self.capacity.saturating_sub(self.outstanding.len()) } else { 0 }
     }
 
-    /// Returns true if enough has been received for the blocked watchers to continue. One free place is not enough:
-    /// they would queue up again for each single message.
+    /// Returns true if enough has been received for the blocked watchers to continue. One free slot is not
+    /// enough: they would queue up again for each single message.
     pub fn has_room_again(&self) -> bool {
         self.outstanding.len() <= self.capacity / 2 && self.outstanding_bytes <= self.capacity_bytes / 2
     }

@@ -4,8 +4,8 @@ use quorate_kv::*;
 
 use crate::common::{bytes, get, keys};
 
-/// A state with the users `root` and `u`, who has the role `r`: read and write `k/`, read `ro`, write `wo`. Authentication is
-/// on.
+/// A state with the users `root` and `u`, who has the role `r`: read and write `k/`, read `ro`, write `wo`.
+/// Authentication is on.
 struct World {
     state: State<MemoryStorage>,
     index: u64,
@@ -49,7 +49,7 @@ impl World {
         self.auth(AuthChange::RoleGrantPermission { role: role.into(), permission })
     }
 
-    /// A user as of now.
+    /// Returns a user's principal at the current auth revision.
     fn user(&self, name: &str) -> Principal {
         Principal::User { name: bytes(name), revision: self.state.auth().revision() }
     }
@@ -65,7 +65,7 @@ impl World {
         outcome
     }
 
-    /// A change of users and roles by the node.
+    /// Applies a change of users and roles on behalf of a member.
     fn auth(&mut self, change: AuthChange) -> Result<Outcome, Error> {
         self.apply(&Principal::Node, Command::Auth(Box::new(change)))
     }
@@ -80,7 +80,7 @@ fn a_command_is_checked_when_it_is_applied() {
     assert_eq!(world.apply(&Principal::Anonymous, Command::Put(put("k/1"))), Err(Error::UserNameEmpty));
     assert!(world.apply(&root, Command::Put(put("z"))).is_ok());
     assert!(world.apply(&Principal::Node, Command::Put(put("z"))).is_ok());
-    // The right is taken away before the put in the log.
+    // The permission is revoked before the put in the log.
     world.auth(AuthChange::UserRevokeRole { user: "u".into(), role: "r".into() }).unwrap();
     assert_eq!(world.apply(&user, Command::Put(put("k/1"))), Err(Error::AuthRevisionOld));
     assert_eq!(world.apply(&world.user("u"), Command::Put(put("k/1"))), Err(Error::PermissionDenied));
@@ -193,7 +193,7 @@ fn only_root_administers() {
             "{command:?}"
         );
     }
-    // Other changes do not invalidate root's identity for administration, a new password does.
+    // Other changes do not invalidate root's identity for administration, but a new password does.
     let root = world.user("root");
     world.auth(AuthChange::RoleAdd { name: "other".into() }).unwrap();
     assert!(world.apply(&root, commands[2].clone()).is_ok());
@@ -252,7 +252,7 @@ fn a_token_is_given_out_for_the_password_that_was_compared() {
     assert_eq!(anyone(&mut world, authenticate("u", revision + 2)), Err(Error::AuthNotEnabled));
 }
 
-/// A permission that covers no key, or a second one on the same range.
+/// Covers a permission that includes no key, and a second permission on the same range.
 #[test]
 fn permissions_are_sound() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! Corners of compaction that random histories rarely reach.
+//! Corner cases of compaction that random histories rarely reach.
 
 use crate::common::*;
 use quorate_kv::*;
@@ -18,7 +18,8 @@ fn seen(store: &Store, range: &KeyRange, from: i64, to: i64) -> Vec<Revision> {
 }
 
 /// A key deleted and put again in one revision: the deletion is superseded at once, and a compaction to that
-/// revision removes it, also from the sight of a watcher that starts there, whether it is gone yet or not.
+/// revision removes it, even for a watcher that starts there, whether or not it has been physically removed
+/// yet.
 #[test]
 fn versions_superseded_within_one_revision() {
     let mut store = Store::new();
@@ -97,7 +98,7 @@ fn a_restart_during_a_pass() {
     assert!(!State::restore(store.state.storage().clone()).compact_step(1), "finished for good");
 }
 
-/// Compacting looks at what may have to go, not at every key.
+/// Compaction visits only the keys that may have garbage, not every key.
 #[test]
 fn a_step_does_not_walk_keys_without_history() {
     let mut store = Store::new();

@@ -55,7 +55,7 @@ impl Storage for Counting {
     }
 }
 
-/// A thousand keys at revisions 2 to 1001, with values of 100 bytes.
+/// Returns a state with a thousand keys at revisions 2 to 1001, with values of 100 bytes.
 fn thousand() -> State<Counting> {
     let mut state = State::restore(Counting::default());
     for number in 0..1000 {
@@ -99,7 +99,7 @@ fn a_page_reads_what_it_returns() {
         ..page(1)
     };
     check(&state, oldest, 1);
-    // A later page at the first page's revision: what changed since is read to count.
+    // A later page at the first page's revision: the count reads the changes since then.
     for index in 0..20 {
         let write = put(&format!("new{index}"), "");
         state.apply(2000 + index, (1, 1), &Command::Put(write)).outcome.expect("a put");
@@ -123,7 +123,7 @@ fn a_key_behind_a_long_history_is_found_through_the_index() {
     assert_eq!((read, history.events.len(), history.next), (2, 2, 1003));
 }
 
-/// A batch of history ends with its bytes, in what is read as in what is sent.
+/// A batch of history ends at its byte limit, which bounds both reading and sending.
 #[test]
 fn catching_up_reads_a_batch_at_a_time() {
     let state = thousand();

@@ -4,7 +4,7 @@ use crate::common::random;
 use proptest::prelude::*;
 use quorate_kv::*;
 
-/// Puts and deletions of a list of operations as the duplicate rule sees them, or nothing if it refuses.
+/// The puts and deletions of a list of operations, as the duplicate rule sees them.
 #[derive(Default)]
 struct Changes<'a> {
     puts: Vec<&'a [u8]>,
@@ -54,7 +54,7 @@ fn changes(ops: &[Op]) -> Option<Changes<'_>> {
     Some(all)
 }
 
-/// The least limit under which a transaction is small enough.
+/// Returns the smallest limit on operations that admits a transaction.
 fn need(txn: &Txn) -> usize {
     let ops = txn.success.iter().chain(&txn.failure);
     let nested = ops.map(|op| if let Op::Txn(nested) = op { need(nested) } else { 0 }).max();

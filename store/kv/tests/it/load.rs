@@ -6,7 +6,7 @@ use quorate_kv::*;
 
 use crate::common::*;
 
-/// A store with history, a compaction, deletions and leases, and what a snapshot has of it.
+/// Returns a store with history, a compaction, deletions and leases, and the content of its snapshot.
 fn source() -> (Store, Vec<(Revision, Record)>, Loaded) {
     let mut store = Store::new();
     store.apply(Command::LeaseGrant { id: 7, ttl: 60 }).outcome.expect("a lease");
@@ -45,7 +45,7 @@ fn finish(loaded: &Loaded) -> Command {
     Command::Load(Box::new(Load::Finish(loaded.clone())))
 }
 
-/// Load all but the last `left` records, a few at a time.
+/// Loads all but the last `left` records, a few at a time.
 fn load(store: &mut Store, all: &[(Revision, Record)], left: usize) {
     let mut after = Revision::default();
     for slice in all[..all.len() - left].chunks(5) {
@@ -72,7 +72,7 @@ fn a_loaded_store_is_its_source() {
     assert_eq!(store.put("next", ""), source.state.revision() + 1);
 }
 
-/// A member that restarts or gets an image in the middle goes on like the others.
+/// A member that restarts or receives a snapshot during a load continues like the others.
 #[test]
 fn an_unfinished_load_is_in_the_storage() {
     let (source, all, loaded) = source();
@@ -104,7 +104,7 @@ fn a_load_can_be_begun_again() {
     assert_eq!(store.state.digest(), source.state.digest());
 }
 
-/// Two loads at the same time, with equal revisions and other values: neither can end with some of both.
+/// Two concurrent loads with equal revisions and different values: neither can finish with records of both.
 #[test]
 fn two_loads_do_not_mix() {
     let (_, all, loaded) = source();

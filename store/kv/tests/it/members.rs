@@ -17,7 +17,7 @@ fn started(id: u64, name: &str) -> Member {
     Member { id, name: name.into(), peer_urls: url(name), client_urls, ..Member::default() }
 }
 
-/// Three voters, all started, with ids 10, 20 and 30.
+/// Returns three voters, all started, with ids 10, 20 and 30.
 fn three() -> Members {
     Members::founding([started(20, "b"), started(10, "a"), started(30, "c")])
 }
@@ -38,7 +38,7 @@ fn promote(id: u64) -> MemberChange {
     MemberChange::Promote { id, strict: true }
 }
 
-/// Carry out changes that must succeed.
+/// Applies changes that must succeed.
 fn with(mut members: Members, changes: &[MemberChange]) -> Members {
     for change in changes {
         assert_eq!(members.change(change), Ok(()), "{change:?}");
@@ -46,7 +46,7 @@ fn with(mut members: Members, changes: &[MemberChange]) -> Members {
     members
 }
 
-/// The error of a refused change, which must not change the table.
+/// Returns the error of a refused change, which must not change the table.
 fn refused(members: &Members, change: MemberChange) -> Error {
     let mut copy = members.clone();
     let error = copy.change(&change).expect_err("refused");
@@ -79,12 +79,13 @@ fn duplicate_ids_and_urls_are_refused() {
     assert_eq!(refused(&members, add(0, "x")), Error::MemberExists, "0 is nobody's");
     assert_eq!(refused(&members, add(40, "a")), Error::PeerUrlExists);
     assert_eq!(refused(&members, MemberChange::Update { id: 10, peer_urls: url("b") }), Error::PeerUrlExists);
-    // Its own URL is not in its way, and a removed member's is free.
+    // A member's own URL is not a conflict, and a removed member's URL is free.
     let members = with(members, &[MemberChange::Update { id: 10, peer_urls: url("a") }]);
     drop(with(members, &[add(40, "c")]));
 }
 
-/// A removed id does not return, and its member is as unknown as one that never was: etcd's clients see one text.
+/// A removed id does not return, and its member is as unknown as one that never was: etcd's clients see one
+/// text.
 #[test]
 fn a_removed_id_never_returns() {
     let members = with(three(), &[remove(30)]);
@@ -126,11 +127,11 @@ fn the_last_voter_stays() {
     drop(with(lone, &[remove(20)]));
 }
 
-/// `--strict-reconfig-check`: what would leave no quorum of started voters.
+/// `--strict-reconfig-check` refuses changes that would leave no quorum of started voters.
 #[test]
 fn a_quorum_of_started_voters_remains() {
     let lone = Members::founding([started(10, "a")]);
-    // From one to two is how a cluster grows; to three only after the second has started.
+    // A cluster may always grow from one voter to two, but to three only after the second has started.
     let two = with(lone, &[add(20, "b")]);
     assert_eq!(refused(&two, add(30, "c")), Error::NotEnoughStarted);
     assert_eq!(refused(&two, remove(10)), Error::NotEnoughStarted, "the one left has not started");
@@ -138,7 +139,7 @@ fn a_quorum_of_started_voters_remains() {
     let lax =
         MemberChange::Add { id: 30, peer_urls: url("c"), is_learner: false, max_learners: 0, strict: false };
     drop(with(two.clone(), &[lax, add_learner(40, "d"), MemberChange::Remove { id: 10, strict: false }]));
-    // Two voters of which one runs, and a learner that does: with it there would be two of three.
+    // One of two voters runs, and so does a learner: after its promotion, two of three would run.
     let two = with(two, &[add_learner(40, "d"), promote(40)]);
     assert_eq!(ids(&two).0, [10, 20, 40]);
     let mut none = Members::founding([Member { client_urls: Vec::new(), ..started(10, "a") }]);
@@ -147,8 +148,8 @@ fn a_quorum_of_started_voters_remains() {
     drop(with(none, &[MemberChange::Promote { id: 40, strict: false }]));
 }
 
-/// After a lost disk, the member returns as a learner with another id, in its old position, and the old id cannot
-/// return. It does not count towards the maximum number of learners.
+/// After a lost disk, the member returns as a learner with another id, in its old position, and the old id
+/// cannot return. It does not count towards the maximum number of learners.
 #[test]
 fn a_lost_member_is_replaced_in_one_step() {
     let members = with(three(), &[add_learner(40, "d"), MemberChange::Replace { old: 20, new: 21 }]);
@@ -158,10 +159,10 @@ fn a_lost_member_is_replaced_in_one_step() {
     assert!(!new.is_started() && members.is_removed(20));
     assert_eq!(refused(&members, MemberChange::Replace { old: 21, new: 21 }), Error::MemberExists);
     assert_eq!(refused(&members, MemberChange::Replace { old: 10, new: 40 }), Error::MemberExists);
-    // It loses its disk again before it was promoted: it is still to vote in the end.
+    // The member loses its disk again before it was promoted; it must still become a voter in the end.
     let members = with(members, &[MemberChange::Replace { old: 21, new: 22 }]);
     assert!(members.get(22).is_some_and(|member| member.is_returning && member.is_learner));
-    // One that was only a learner stays one.
+    // A member that was only a learner stays a learner.
     let members = with(members, &[MemberChange::Replace { old: 40, new: 41 }, promote(22)]);
     assert!(members.get(41).is_some_and(|member| !member.is_returning && member.is_learner));
     assert!(members.get(22).is_some_and(|member| !member.is_returning && !member.is_learner));
@@ -177,7 +178,7 @@ fn invalid_tables_are_refused() {
     assert!(!parts(&[2, 1], &[]) && !parts(&[1, 1], &[]) && !parts(&[0], &[]) && !parts(&[1], &[1]));
 }
 
-/// Two nodes create the same cluster, with its members in different order.
+/// Two members create the same cluster, with its members in different order.
 #[test]
 fn initial_members_have_identical_states() {
     let membership = Bytes::from_static(b"voters 10 20 30");
@@ -195,7 +196,7 @@ fn initial_members_have_identical_states() {
         storage.set_meta(&Meta { members: Arc::new(members), membership, ..Meta::default() });
         State::restore(storage).digest()
     };
-    // Whatever two nodes could differ in, the digest tells.
+    // The digest reveals every way in which two members could differ.
     let bare = with(three(), &[remove(30)]);
     let digests = [
         digest(three(), b""),
@@ -219,7 +220,8 @@ fn an_initial_state_is_created_once() {
     let _ = State::found(state.into_storage(), [started(10, "a")], Bytes::new());
 }
 
-/// An entry with a configuration leaves its content and nothing else, and survives a restart.
+/// An entry with a configuration stores that configuration and changes nothing else. The configuration
+/// survives a restart.
 #[test]
 fn a_configuration_is_kept() {
     let mut state = State::found(MemoryStorage::new(), [started(10, "a")], Bytes::from_static(b"old"));
@@ -244,7 +246,7 @@ fn a_change_without_urls_is_not_proposed() {
 }
 
 proptest! {
-    /// Any changes at all, against the twin; and the invariants hold after each.
+    /// Arbitrary changes give the same results as in the model, and the invariants hold after each.
     #[test]
     fn the_table_agrees_with_the_model(
         founders in prop::collection::vec(random::member(), 1..4),

@@ -1,5 +1,5 @@
-//! The hub's six guarantees hold for any interleaving of writes, slow clients, compactions, catching up and snapshots.
-//! See the `watch` module, and `client` for the checks.
+//! The hub's six guarantees hold for any interleaving of writes, slow clients, compactions, catching up and
+//! snapshots. See the `watch` module, and `client` for the checks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,12 +14,12 @@ enum Step {
     /// Change some keys in one revision: put those with a value, delete the others.
     Write(Vec<(u8, Option<u8>)>),
     Publish(usize),
-    /// Compact so many revisions below the newest.
+    /// Compact this many revisions below the newest.
     Compact(i64),
     Remove(usize),
     Open(u64, usize),
     Close(u64),
-    /// The start revision is so many below the published one, or absolute if negative.
+    /// The start revision is this many below the published one, or absolute if negative.
     Create(u64, WatchCreate),
     Cancel(u64, i64),
     Progress(u64),
@@ -211,7 +211,7 @@ impl World {
         }
     }
 
-    /// Deliver all messages until no watcher lags.
+    /// Delivers all messages until no watcher lags.
     fn settle(&mut self) {
         self.publish(usize::from(u16::MAX).min(self.unpublished.len()));
         for _ in 0..1000 {
@@ -233,7 +233,7 @@ impl World {
         self.progress_everywhere();
     }
 
-    /// Progress is sent when no watcher lags or starts in the future.
+    /// Requests progress on every stream. It is sent when no watcher lags or starts in the future.
     fn progress_everywhere(&mut self) {
         let streams: Vec<_> = self.clients.keys().copied().collect();
         for StreamId(stream) in streams {

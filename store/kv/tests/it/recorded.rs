@@ -1,6 +1,6 @@
-//! Answers of etcd 3.4.23 and 3.5.1, as far as the state machine decides them. Assertions give the numbers of the rows; a
-//! letter after a number marks a related case. Each block runs in order, and the first begins with an empty store. r is the
-//! revision in the header.
+//! Answers of etcd 3.4.23 and 3.5.1, as far as the state machine decides them. Assertions give the numbers of
+//! the rows; a letter after a number marks a related case. Each block runs in order, and the first begins
+//! with an empty store. r is the revision in the header.
 //!
 //! # Keys
 //!
@@ -89,7 +89,7 @@ fn page(limit: i64) -> Range {
     Range { limit, ..get("p/", "p0") }
 }
 
-/// Rows 1 to 15.
+/// Runs rows 1 to 15.
 fn kv_block() -> Store {
     let mut store = Store::new();
     assert_eq!(store.state.revision(), 1);
@@ -380,7 +380,7 @@ fn hashes_of_a_small_history() {
     check(&store, 7, &[(8, 510_521_204)]);
 }
 
-/// Where no key is live at the hashed revision, etcd leaves out nothing that is still there.
+/// If no key is live at the hashed revision, etcd hashes all records that it still has.
 #[test]
 fn hashes_where_nothing_is_live() {
     let mut store = Store::new();
@@ -400,7 +400,7 @@ fn hashes_where_nothing_is_live() {
     }
 }
 
-/// Which of several errors a client sees, as etcd 3.5.1 answered.
+/// If several errors apply, a client sees the one that etcd 3.5.1 returned.
 #[test]
 fn the_order_of_checks() {
     let mut store = kv_block();

@@ -1,5 +1,5 @@
-//! Answers of etcd 3.4.23 and 3.5.1 on one watch stream, at revision 28, compacted at 5, and related rules. Assertions
-//! give the numbers of the rows. r is the revision in the header.
+//! Answers of etcd 3.4.23 and 3.5.1 on one watch stream, at revision 28, compacted at 5, and related rules.
+//! Assertions give the numbers of the rows. r is the revision in the header.
 //!
 //! | row | request | answer |
 //! |---|---|---|
@@ -28,7 +28,7 @@ struct Watching {
 }
 
 impl Watching {
-    /// As the rows begin: at revision 28, compacted at 5.
+    /// Creates the state in which the rows begin: at revision 28, compacted at 5.
     fn new() -> Self {
         let mut store = Store::new();
         for revision in 2..=28 {
@@ -105,7 +105,7 @@ fn change(key: &str, put: bool, revision: i64) -> (String, bool, i64) {
     (key.into(), put, revision)
 }
 
-/// Rows 70 to 72; at revision 32 afterwards.
+/// Runs rows 70 to 72, which end at revision 32.
 fn first_rows() -> Watching {
     let mut on = Watching::new();
     assert_eq!(on.create(watch("w/", "w0")), [created(0, 28)], "70");
@@ -287,7 +287,7 @@ fn a_closed_stream_gets_no_messages() {
     assert_eq!(on.create(watch("k", "")), [created(0, 29)], "ids begin anew");
 }
 
-/// The place in the queue of those waiting for room goes with the watcher, not with its id.
+/// A position in the queue of blocked watchers belongs to the watcher, not to its id.
 #[test]
 fn an_id_used_again_while_its_stream_is_full() {
     let mut on = Watching::new();
@@ -318,7 +318,7 @@ fn a_stream_is_also_full_of_bytes() {
     assert_eq!(on.hub.outstanding(STREAM), 4, "created, and three of more than 300 bytes");
 }
 
-/// Someone far behind takes turns with someone who is nearly there.
+/// A watcher that is far behind takes turns with one that has nearly caught up.
 #[test]
 fn the_slowest_watcher_does_not_delay_others() {
     let mut store = Store::new();
@@ -336,7 +336,7 @@ fn the_slowest_watcher_does_not_delay_others() {
     assert!(on.take().iter().any(|message| message.watch_id == 1 && !message.events.is_empty()));
 }
 
-/// A reconnect of many: the stretch is read once for all of them.
+/// When many watchers reconnect, their section of history is read once for all of them.
 #[test]
 fn lagging_watchers_share_a_read() {
     let mut store = Store::new();

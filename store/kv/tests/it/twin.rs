@@ -9,7 +9,7 @@ use quorate_kv::*;
 #[derive(Clone, Debug)]
 enum Step {
     Command(Command),
-    /// The host finds time for some physical compaction.
+    /// The host runs a step of physical compaction.
     Compact(usize),
     Restart,
     Read(Range),
@@ -25,7 +25,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// Two members at different paces, and the twin.
+/// Two members that compact at different rates, and the model.
 struct Members {
     brisk: State<MemoryStorage>,
     idle: State<MemoryStorage>,
@@ -156,7 +156,8 @@ proptest! {
             members.step(step);
         }
         members.compare(&probe, &reads);
-        // However the physical removal ends, nothing changes; and then both have done the same work.
+        // Finishing the physical removal changes nothing visible, and afterwards both members have done the
+        // same work.
         while members.brisk.compact_step(2) {}
         members.compare(&probe, &reads);
         while members.idle.compact_step(1000) {}
@@ -175,7 +176,8 @@ proptest! {
     }
 }
 
-/// Enough keys that counting a little back reads what has changed instead of walking.
+/// The store has so many keys that a count at a recent revision reads the changes since, instead of visiting
+/// the keys.
 #[test]
 fn counts_a_little_back_in_a_larger_store() {
     let mut store = crate::common::Store::new();

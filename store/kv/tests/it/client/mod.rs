@@ -10,7 +10,7 @@ use crate::model::{Model, inside};
 #[derive(Clone, Debug)]
 struct Watched {
     request: WatchCreate,
-    /// Every change up to here that concerns it was received.
+    /// Every relevant change up to this revision was received.
     covered: i64,
     /// Cancelled because of a compaction; the id is not free yet.
     dead: bool,
@@ -19,7 +19,7 @@ struct Watched {
 #[derive(Clone, Debug)]
 pub struct Client {
     pub capacity: usize,
-    /// Messages on the way to it.
+    /// Messages in flight to the client.
     pub inbox: VecDeque<WatchMessage>,
     creates: VecDeque<WatchCreate>,
     cancels: VecDeque<i64>,
@@ -28,7 +28,7 @@ pub struct Client {
     pub seen: BTreeMap<i64, Vec<Event>>,
     /// Ids the hub has chosen by itself so far.
     chosen: i64,
-    /// The parts so far of a response in fragments.
+    /// The fragments of a response that have arrived so far.
     parts: Option<WatchMessage>,
     progress: i64,
     asked_progress: usize,
@@ -61,7 +61,7 @@ impl Client {
         self.creates.push_back(request.clone());
     }
 
-    /// There is an answer only if the watcher exists.
+    /// Records a cancel request, which is answered only if the watcher exists.
     pub fn asks_to_cancel(&mut self, id: i64) {
         if self.watched.contains_key(&id) {
             self.cancels.push_back(id);
@@ -72,13 +72,15 @@ impl Client {
         self.asked_progress += 1;
     }
 
-    /// Responses with changes on the way are bounded, whatever happens. Those that are split count once.
+    /// Checks that the number of responses with changes in flight is bounded. A fragmented response counts
+    /// once.
     pub fn check_bounds(&self) {
         let changes = self.inbox.iter().filter(|message| !message.events.is_empty() && !message.fragment);
         assert!(changes.count() <= self.capacity, "more changes queued than agreed");
     }
 
-    /// A message was put on the stream, judged at once; what the client takes later is only counted.
+    /// Checks a message as soon as it is put on the stream. When the client takes it later, it is only
+    /// counted.
     pub fn receives(&mut self, message: WatchMessage, truth: &Truth<'_>) {
         self.inbox.push_back(message.clone());
         if let Some(parts) = &self.parts {
@@ -168,8 +170,8 @@ impl Client {
         }
     }
 
-    /// Ordered, unique, reliable and atomic in one: a response with header revision H holds exactly the
-    /// changes after what is covered and up to H.
+    /// Checks the guarantees ordered, unique, reliable and atomic at once: a response with header revision H
+    /// holds exactly the changes after what is covered and up to H.
     fn sees_whole(&mut self, message: &WatchMessage, truth: &Truth<'_>) {
         let watched = self.watched.get_mut(&message.watch_id).expect("checked");
         assert!(message.revision <= truth.published);
@@ -205,7 +207,7 @@ impl Client {
         }
     }
 
-    /// In the end everything has been seen, and every request answered that has an answer.
+    /// Checks at the end that every change has been seen, and that every request that has an answer got it.
     pub fn is_content(&self, truth: &Truth<'_>) {
         assert!(self.creates.is_empty());
         assert!(self.parts.is_none());
@@ -216,7 +218,7 @@ impl Client {
     }
 }
 
-/// The changes a watcher has yet to see, up to a revision.
+/// Returns the changes a watcher has yet to see, up to a revision.
 fn expected(watched: &Watched, to: i64, truth: &Truth<'_>) -> Vec<Event> {
     let WatchCreate { range, no_put, no_delete, .. } = &watched.request;
     let wanted = |event: &&Event| {
@@ -240,7 +242,7 @@ fn check_previous(watched: &Watched, event: &Event, previous: Option<&KeyValue>,
     assert_eq!(previous.is_none(), gone);
 }
 
-/// A lower bound of an event's size on the wire.
+/// Returns a lower bound of an event's size on the wire.
 fn rough(event: &Event) -> usize {
     match &event.record {
         Record::Put(kv) => kv.key.len() + kv.value.len() + 10,

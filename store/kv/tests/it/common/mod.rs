@@ -1,4 +1,4 @@
-//! Short ways to say commands, shared by the tests.
+//! Shorthands for commands, shared by the tests.
 
 use bytes::Bytes;
 use quorate_kv::*;
@@ -16,7 +16,7 @@ impl Store {
         Store { state: State::restore(MemoryStorage::new()), index: 0 }
     }
 
-    /// Validate and apply, as the server does.
+    /// Validates and applies a command, as the server does.
     pub fn apply(&mut self, command: Command) -> Applied {
         if let Err(error) = validate(&command, 128) {
             return Applied { revision: self.state.revision(), outcome: Err(error), events: Vec::new() };
@@ -25,13 +25,13 @@ impl Store {
         self.state.apply(self.index, (1, 1), &command)
     }
 
-    /// Apply something that must succeed; the answer and the revision.
+    /// Applies a command that must succeed. Returns the revision and the outcome.
     pub fn ok(&mut self, command: Command) -> (i64, Outcome) {
         let applied = self.apply(command.clone());
         (applied.revision, applied.outcome.unwrap_or_else(|error| panic!("{command:?}: {error}")))
     }
 
-    /// Apply something that must be refused; it must change nothing.
+    /// Applies a command that must be refused and must change nothing.
     pub fn refused(&mut self, command: Command) -> Error {
         let before = (self.state.digest(), self.state.revision());
         let applied = self.apply(command.clone());
@@ -115,7 +115,7 @@ pub fn kv(key: &str, value: &str, create: i64, modified: i64, version: i64) -> K
     }
 }
 
-/// The keys of an answer, as text.
+/// Returns the keys of an answer, as text.
 pub fn names(outcome: &RangeOutcome) -> Vec<&str> {
     outcome.kvs.iter().map(|kv| std::str::from_utf8(&kv.key).expect("text")).collect()
 }

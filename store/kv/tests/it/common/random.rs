@@ -1,4 +1,4 @@
-//! Random commands over a small key space, legal and not.
+//! Random commands over a small key space, valid and invalid.
 
 use proptest::prelude::*;
 use quorate_golden::strategy;
@@ -115,7 +115,7 @@ fn transaction(op: impl Strategy<Value = Op> + Clone, most: usize) -> impl Strat
     strategy!(Txn { compare: prop::collection::vec(compare(), 0..2), success: ops(), failure: ops() })
 }
 
-/// A command; compactions are to revisions around the first forty.
+/// Generates a command. Compactions target roughly the first forty revisions.
 pub fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         8 => put().prop_map(Command::Put),
@@ -129,7 +129,7 @@ pub fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// An alarm that an operator raises or clears, or a downgrade.
+/// Generates an alarm that an operator raises or clears, or a downgrade.
 fn maintenance_command() -> impl Strategy<Value = Command> {
     let kind = prop::sample::select(vec![AlarmKind::NoSpace, AlarmKind::Corrupt]);
     let alarm = strategy!(Alarm { kind: kind, member: 0..2u64 });
@@ -143,7 +143,7 @@ fn urls() -> impl Strategy<Value = Vec<String>> {
     prop::collection::vec((0..6u64).prop_map(|at| format!("http://{at}")), 1..3)
 }
 
-/// A founding member, started or not.
+/// Generates a founding member, started or not.
 pub fn member() -> impl Strategy<Value = Member> {
     (1..5u64, urls(), urls(), any::<bool>(), any::<bool>()).prop_map(
         |(id, peer_urls, client_urls, started, is_learner)| Member {
@@ -156,7 +156,7 @@ pub fn member() -> impl Strategy<Value = Member> {
     )
 }
 
-/// Something about members, of few ids.
+/// Generates a command about members, with few distinct ids.
 pub fn membership_command() -> impl Strategy<Value = Command> {
     let id = || 0..9u64;
     let change = prop_oneof![

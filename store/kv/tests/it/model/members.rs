@@ -1,5 +1,5 @@
-//! A simple model of the members table: an unordered list and a history of each id, with etcd's conditions written like
-//! its own functions, by counting.
+//! A simple model of the members table: an unordered list and a history of each id, with etcd's conditions
+//! written like its own functions, by counting.
 
 use quorate_kv::*;
 
@@ -24,7 +24,8 @@ impl Roster {
         all
     }
 
-    /// `nmembers` and `nstarted` of etcd, beginning at the counts given, and whether the second makes a quorum.
+    /// Returns etcd's `nmembers` and `nstarted`, counted on from the given values, and whether the started
+    /// ones form a quorum.
     fn quorum(&self, mut members: usize, mut started: usize, but: u64) -> (usize, usize, bool) {
         for member in self.members.iter().filter(|member| !member.is_learner && member.id != but) {
             members += 1;
@@ -71,7 +72,7 @@ impl Roster {
         Ok(())
     }
 
-    /// May leave half a change behind when it fails; the caller works on a copy.
+    /// Applies a change. A failure may leave it half applied, so the caller works on a copy.
     pub fn change(&mut self, change: &MemberChange) -> Result<(), Error> {
         match change.clone() {
             MemberChange::Add { id, peer_urls, is_learner, max_learners, strict } => {

@@ -1,5 +1,5 @@
-//! A simple model: a store that keeps every change in one list and computes everything from it. A transaction runs on a
-//! copy that is discarded if an operation fails.
+//! A simple model: a store that keeps every change in one list and computes everything from it. A transaction
+//! runs on a copy that is discarded if an operation fails.
 
 pub mod members;
 
@@ -39,7 +39,7 @@ impl Model {
         }
     }
 
-    /// The live records as of a main revision.
+    /// Returns the live records as of a main revision.
     pub fn live(&self, at: i64) -> Live {
         let mut live = Live::new();
         for event in self.changes.iter().filter(|event| event.revision.main <= at) {
@@ -124,7 +124,7 @@ impl Model {
         }
     }
 
-    /// The keys of a lease.
+    /// Returns the keys of a lease.
     pub fn attached(&self, id: LeaseId) -> Vec<Bytes> {
         let live = self.live(i64::MAX);
         live.values().filter(|kv| kv.lease == id).map(|kv| kv.key.clone()).collect()
@@ -173,7 +173,7 @@ impl Model {
         if self.holds(txn) { &txn.success } else { &txn.failure }
     }
 
-    /// Checks against the state before, for the branches that will run.
+    /// Checks the puts of the branches that will run against the state before the transaction.
     fn check_puts(&self, start: &Model, txn: &Txn) -> Result<(), Error> {
         for op in start.ops(txn) {
             match op {
@@ -296,8 +296,8 @@ impl Model {
         RangeOutcome { kvs, more, count }
     }
 
-    /// The changes that compactions leave: at or below the compact revision only the newest of a key, and that
-    /// only if it is a put, or a deletion exactly there.
+    /// Returns the changes that compactions leave: at or below the compact revision only the newest of a key,
+    /// and that only if it is a put, or a deletion exactly there.
     pub fn kept(&self) -> Vec<Event> {
         let newest: BTreeMap<&Bytes, Revision> = self
             .changes
@@ -320,7 +320,7 @@ impl Model {
         self.kept().into_iter().filter(wanted).collect()
     }
 
-    /// `HashKV` by laying out every byte.
+    /// Computes `HashKV` by laying out every byte.
     pub fn hash(&self, revision: i64) -> u32 {
         let mut bytes = b"key".to_vec();
         let live = self.live(revision);
@@ -347,7 +347,7 @@ impl Model {
         crc32c::crc32c(&bytes)
     }
 
-    /// Leases that own keys, for comparing.
+    /// Returns the leases that own keys, for comparisons.
     pub fn leased(&self) -> BTreeSet<LeaseId> {
         self.live(i64::MAX).values().map(|kv| kv.lease).filter(|id| *id != 0).collect()
     }
