@@ -1,10 +1,11 @@
 //! Durations in the flags of etcd and etcdctl.
 //!
-//! Source: Go's `time.ParseDuration`: a sequence of decimal numbers each with a unit, such as `1h30m`, `1.5s`, `100ms`.
+//! Source: Go's `time.ParseDuration`: a sequence of decimal numbers each with a unit, such as `1h30m`,
+//! `1.5s`, `100ms`.
 
 use std::time::Duration;
 
-/// Parses a duration in Go's notation. Returns `None` for negative ones: no flag takes them.
+/// Parses a duration in Go's notation. Returns `None` for negative ones: no flag accepts them.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
@@ -24,7 +25,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     Some(total)
 }
 
-/// The unit at the front, in nanoseconds, and what follows it.
+/// Returns the unit at the start of `text`, in nanoseconds, and the rest of the text.
 fn unit(text: &str) -> Option<(u64, &str)> {
     const UNITS: [(&str, u64); 8] = [
         ("ns", 1),
@@ -39,7 +40,8 @@ fn unit(text: &str) -> Option<(u64, &str)> {
     UNITS.iter().find_map(|(name, nanos)| text.strip_prefix(name).map(|after| (*nanos, after)))
 }
 
-/// `number` (digits with at most one point) times `nanos`, exactly, cut off below a nanosecond.
+/// Returns `number` (digits with at most one point) times `nanos`, computed exactly and truncated to
+/// nanoseconds.
 fn scaled(number: &str, nanos: u64) -> Option<Duration> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {

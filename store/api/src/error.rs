@@ -1,16 +1,17 @@
 //! All errors that a client can get, with their codes and texts.
 //!
-//! gRPC has seventeen codes and etcd many more errors, so its clients distinguish them by the *text*. The Go client and
-//! Patroni compare whole strings, others search for a part. So the texts below are part of the protocol, exactly as in
-//! etcd (`docs/etcd.md`, Errors).
+//! gRPC has seventeen codes and etcd many more errors, so its clients distinguish them by the *text*. The Go
+//! client and Patroni compare whole strings, others search for a part. So the texts below are part of the
+//! protocol, exactly as in etcd (`docs/etcd.md`, Errors).
 //!
-//! Two codes look like mistakes and are kept, since etcd sends them: `too many requests` and `not enough started
-//! members` arrive as `Unknown` (its table has other codes, but its server does not map them).
+//! Two codes look like mistakes and are kept, since etcd sends them: `too many requests` and
+//! `not enough started members` arrive as `Unknown` (its table has other codes, but its server does not map
+//! them).
 //!
-//! **Did the state change, and may the caller retry?** None of these errors changes the state, except timeouts: a write
-//! that timed out, or whose caller gave up, may still be committed later; see [`ApiError::is_ambiguous`]. Clients retry
-//! reads on `Unavailable` automatically, so a write must get it only if nothing was done, or with the text of a
-//! timeout.
+//! **Did the state change, and may the caller retry?** None of these errors changes the state, except
+//! timeouts: a write that timed out, or whose caller gave up, may still be committed later; see
+//! [`ApiError::is_ambiguous`]. Clients retry reads on `Unavailable` automatically, so a write must get it
+//! only if nothing was done, or with the text of a timeout.
 //!
 //! Source: etcd's `rpctypes` as of 3.7.
 
@@ -18,7 +19,7 @@ use std::fmt;
 
 use tonic::{Code, Status};
 
-/// One table defines the enum, its codes and its texts, so that they are always complete.
+/// Defines the enum, its codes and its texts from one table, so that they are always complete.
 macro_rules! errors {
     ($($(#[$doc:meta])* $name:ident: $code:ident, $text:literal;)*) => {
         /// An error for clients.
@@ -30,7 +31,7 @@ macro_rules! errors {
         impl ApiError {
             pub const ALL: &'static [ApiError] = &[$(ApiError::$name),*];
 
-            /// The gRPC code on the wire.
+            /// Returns the gRPC code on the wire.
             pub const fn code(self) -> Code {
                 match self { $(ApiError::$name => Code::$code),* }
             }
@@ -107,7 +108,7 @@ errors! {
     RootUserMissing: FailedPrecondition, "etcdserver: root user does not exist";
     RootRoleMissing: FailedPrecondition, "etcdserver: root user does not have root role";
     UserExists: FailedPrecondition, "etcdserver: user name already exists";
-    /// A user without a name; a caller who has not said who it is.
+    /// A user's name is empty, or the caller is not authenticated.
     UserNameEmpty: InvalidArgument, "etcdserver: user name is empty";
     UserNotFound: FailedPrecondition, "etcdserver: user name not found";
     RoleExists: FailedPrecondition, "etcdserver: role name already exists";
@@ -126,7 +127,7 @@ errors! {
     AuthRevisionOld: InvalidArgument, "etcdserver: revision of auth store is old";
     /// The token is unknown, expired or forged.
     InvalidAuthToken: Unauthenticated, "etcdserver: invalid auth token";
-    /// `Unknown` on etcd's wire, as the next two.
+    /// `Unknown` on etcd's wire, like the next two errors.
     PasswordForNoPasswordUser: Unknown,
         "auth: authentication failed, password was given for no password user";
     PasswordTooLong: Unknown, "bcrypt: password length exceeds 72 bytes";
@@ -134,15 +135,15 @@ errors! {
     TokenVerifyOnly: Unknown, "auth: token signing attempted with verify-only key";
 
     // Downgrades.
-    /// The version of a downgrade is no version.
+    /// The target of a downgrade is not a valid version.
     BadDowngradeVersion: InvalidArgument, "etcdserver: wrong downgrade target version format";
-    /// A downgrade goes to the minor release before, and no other.
+    /// A downgrade can only target the previous minor release.
     WrongDowngradeVersion: InvalidArgument, "etcdserver: invalid downgrade target version";
     DowngradeInProgress: FailedPrecondition, "etcdserver: cluster has a downgrade job in progress";
     /// There is no downgrade to cancel.
     NoDowngrade: FailedPrecondition, "etcdserver: no inflight downgrade job";
 
-    // What etcd does not have.
+    // Errors that etcd does not have.
     NeedsLevel4: FailedPrecondition, "quorate: available once all members run release 0.2 or a later one";
     NeedsLevel5: FailedPrecondition, "quorate: available once all members run release 0.3 or a later one";
     NeedsLevel6: FailedPrecondition, "quorate: available once all members run release 0.4 or a later one";
@@ -156,9 +157,9 @@ errors! {
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
-    /// Records are missing, or two loads have met.
+    /// Records are missing, or two loads ran at the same time.
     LoadInterrupted: Aborted, "quorate: another load has begun, or the snapshot is damaged: load it again";
-    /// It concerns the whole cluster.
+    /// The request concerns the whole cluster.
     OnlyDefaultKeyspace: FailedPrecondition, "quorate: only the default keyspace serves this";
 
     // The member and the cluster as a whole.

@@ -1,7 +1,7 @@
 //! etcd's v3 API: its messages, their conversion to commands, and its errors.
 //!
-//! This crate contains everything that is specific to etcd's wire format and texts, so `quorate-kv` does not depend on
-//! protobuf and `quorate-server` has no etcd texts.
+//! This crate contains everything that is specific to etcd's wire format and texts, so `quorate-kv` does not
+//! depend on protobuf and `quorate-server` has no etcd texts.
 //!
 //! | module | content |
 //! |---|---|
@@ -15,14 +15,14 @@
 //! | [`duration`] | durations in Go's notation |
 //! | [`version`] | the versions reported to clients |
 //!
-//! Source: etcd's `rpc.proto`, `kv.proto`, `auth.proto`, `v3lock.proto` and `v3election.proto` as of release 3.7, and its documented behaviour;
-//! where releases differ the newest is followed.
+//! Source: etcd's `rpc.proto`, `kv.proto`, `auth.proto`, `v3lock.proto` and `v3election.proto` as of release
+//! 3.7, and its documented behaviour; where releases differ the newest is followed.
 //!
 //! Invariants:
 //!
 //! 1. Keys and values are never copied: a decoded message shares its buffer, and the conversions move
-//!    [`bytes::Bytes`] from message to command and from record to message. In return, a key keeps its whole message
-//!    alive; copy *small* keys that are stored for long.
+//!    [`bytes::Bytes`] from message to command and from record to message. In return, a key keeps its whole
+//!    message alive; copy *small* keys that are stored for long.
 //! 2. Decoding never panics: unknown enum numbers, missing content and negative numbers are all handled.
 //! 3. Each text that clients compare is defined once, and tested against a second, independent list.
 #![forbid(unsafe_code)]
@@ -55,15 +55,15 @@ pub mod proto {
     pub mod etcdserverpb {
         include!("generated/etcdserverpb.rs");
     }
-    /// Locks made by the server.
+    /// Server-side locks.
     pub mod v3lockpb {
         include!("generated/v3lockpb.rs");
     }
-    /// Elections held by the server.
+    /// Server-side elections.
     pub mod v3electionpb {
         include!("generated/v3electionpb.rs");
     }
-    /// Many etcds in one cluster, and transactions across them.
+    /// Keyspaces (many etcds in one cluster), and transactions across them.
     pub mod quorate {
         pub mod v1 {
             include!("generated/quorate.v1.rs");

@@ -1,9 +1,9 @@
 //! Message size limits, and the transport's errors with etcd's texts.
 //!
-//! Two limits apply to a large write. `--max-request-bytes` (1.5 MiB) limits entries of the replicated log; larger ones
-//! are refused with [`ApiError::RequestTooLarge`]. The transport accepts 512 KiB more, and refuses larger messages
-//! before decoding them. The second error comes from the gRPC library, like those for unknown methods and services.
-//! Clients expect the codes and texts of Go's library, on which etcd is built:
+//! Two limits apply to a large write. `--max-request-bytes` (1.5 MiB) limits entries of the replicated log;
+//! larger ones are refused with [`ApiError::RequestTooLarge`]. The transport accepts 512 KiB more, and
+//! refuses larger messages before decoding them. The second error comes from the gRPC library, like those for
+//! unknown methods and services. Clients expect the codes and texts of Go's library, on which etcd is built:
 //!
 //! | refusal | what clients expect |
 //! |---|---|
@@ -11,8 +11,8 @@
 //! | unknown method | `Unimplemented`, `unknown method X for service Y` |
 //! | unknown service | `Unimplemented`, `unknown service Y` |
 //!
-//! A [`Call`](crate::rpc::Call) rewords an error that comes before the first response. A handler that reads a request
-//! stream calls [`in_etcds_words`] itself.
+//! A [`Call`](crate::rpc::Call) rewords an error that comes before the first response. A handler that reads a
+//! request stream calls [`in_etcds_words`] itself.
 
 use tonic::{Code, Status};
 
@@ -25,28 +25,29 @@ pub const DEFAULT_MAX_REQUEST_BYTES: usize = 1_572_864;
 /// The transport accepts this much beyond `--max-request-bytes`: 512 KiB.
 pub const RECEIVE_OVERHEAD_BYTES: usize = 524_288;
 
-/// The maximum size that etcd adds to a request before it measures it: a header with a 64-bit request id (14 bytes) and
-/// the tag of the request within the log's entry (1 byte); the length prefix is counted separately.
+/// The maximum size that etcd adds to a request before it measures it: a header with a 64-bit request id (14
+/// bytes) and the tag of the request within the log's entry (1 byte); the length prefix is counted
+/// separately.
 const ENTRY_OVERHEAD_BYTES: usize = 15;
 
-/// The largest message the transport accepts.
+/// Returns the largest message the transport accepts.
 pub const fn max_receive_bytes(max_request_bytes: usize) -> usize {
     max_request_bytes.saturating_add(RECEIVE_OVERHEAD_BYTES)
 }
 
-/// Refuse a write whose log entry would be too large. Reads are not limited.
+/// Refuses a write whose log entry would be too large. Reads are not limited.
 pub fn check_write_size(request: &impl prost::Message, max_request_bytes: usize) -> Result<(), ApiError> {
     let bytes = request.encoded_len();
     let entry = bytes.saturating_add(prost::length_delimiter_len(bytes)).saturating_add(ENTRY_OVERHEAD_BYTES);
     if entry > max_request_bytes { Err(ApiError::RequestTooLarge) } else { Ok(()) }
 }
 
-/// The error for a message larger than the transport accepts.
+/// Returns the error for a message larger than the transport accepts.
 pub fn received_too_large(found: u64, limit: u64) -> Status {
     Status::resource_exhausted(format!("grpc: received message larger than max ({found} vs. {limit})"))
 }
 
-/// Replace the transport's errors by etcd's; other statuses are unchanged.
+/// Replaces the transport's errors by etcd's; other statuses are unchanged.
 pub fn in_etcds_words(status: Status) -> Status {
     if status.code() != Code::OutOfRange {
         return status;
@@ -57,15 +58,16 @@ pub fn in_etcds_words(status: Status) -> Status {
     }
 }
 
-/// The two sizes in tonic's text: "Error, decoded message length too large: found N bytes, the limit is: M
-/// bytes".
+/// Parses the two sizes in tonic's text: "Error, decoded message length too large: found N bytes, the limit
+/// is: M bytes".
 fn too_large(text: &str) -> Option<(u64, u64)> {
     let (_, sizes) = text.split_once("decoded message length too large: found ")?;
     let (found, rest) = sizes.split_once(" bytes, the limit is: ")?;
     Some((found.parse().ok()?, rest.strip_suffix(" bytes")?.parse().ok()?))
 }
 
-/// The error for an unknown path: Go's library distinguishes malformed paths, unknown services and unknown methods.
+/// Returns the error for an unknown path: Go's library distinguishes malformed paths, unknown services and
+/// unknown methods.
 pub fn unknown_path(path: &str) -> Status {
     let is_known = |service| Schema::get().methods().iter().any(|method| method.service == service);
     let text = match path.strip_prefix('/').unwrap_or(path).rsplit_once('/') {

@@ -1,9 +1,10 @@
 //! gRPC methods: which one a request belongs to, and how a server's [`Call`] reaches its handler.
 //!
-//! `cargo xtask codegen` writes a module for each service, such as [`kv_server`](crate::proto::etcdserverpb::kv_server), with a
-//! row for each method. tonic's own generator is not used: it writes a client and a server for each method, and compiles tonic
-//! once for each. Here all unary methods share one instance, over [`Untyped`]. A server's streams keep their types, so that an
-//! event costs no allocation.
+//! `cargo xtask codegen` writes a module for each service, such as
+//! [`kv_server`](crate::proto::etcdserverpb::kv_server), with a row for each method. tonic's own generator is
+//! not used: it writes a client and a server for each method, and compiles tonic once for each. Here all
+//! unary methods share one instance, over [`Untyped`]. A server's streams keep their types, so that an event
+//! costs no allocation.
 
 use std::pin::Pin;
 
@@ -71,7 +72,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// The path after the name of the service.
+    /// Returns the path after the name of the service.
     pub(crate) fn method(&self) -> &str {
         self.request.uri().path().splitn(3, '/').nth(2).unwrap_or_default()
     }
@@ -133,7 +134,7 @@ impl Call {
 
 type UntypedHandler = Box<dyn FnOnce(Request<Bytes>) -> BoxFuture<RpcResult<Outgoing>> + Send>;
 
-/// A handler as the service of one call.
+/// Wraps a handler as the service of one call.
 fn once<Q, A, F: Future<Output = RpcResult<A>>>(
     handler: impl FnOnce(Q) -> F + Send,
 ) -> impl Service<Q, Response = Response<A>, Error = Status, Future = F> + Send {
@@ -141,7 +142,8 @@ fn once<Q, A, F: Future<Output = RpcResult<A>>>(
     service_fn(move |request| handler.take().expect("a call is handled once")(request))
 }
 
-/// Gives etcd's code and text to the refusal of a large message. It is in the headers, where a success has no status.
+/// Gives etcd's code and text to the refusal of a large message. The refusal is in the headers, where a
+/// successful response has no status.
 fn reword(mut response: http::Response<Body>) -> http::Response<Body> {
     if let Some(status) = Status::from_header_map(response.headers())
         && status.code() == Code::OutOfRange

@@ -1,8 +1,8 @@
 //! The messages and RPCs of the proto files, at run time: for the [JSON mapping](crate::json) and for gRPC
 //! reflection.
 //!
-//! `cargo xtask codegen` writes the descriptors of all files under `proto` beside the generated Rust. They are read when
-//! they are first needed, and a new message or service needs no line here.
+//! `cargo xtask codegen` writes the descriptors of all files under `proto` beside the generated Rust. They
+//! are read when they are first needed, and a new message or service needs no line here.
 
 mod descriptor;
 
@@ -34,7 +34,7 @@ pub struct File {
 
 #[derive(Debug)]
 pub struct Method {
-    /// With the package: `etcdserverpb.KV`.
+    /// The service's name with its package, such as `etcdserverpb.KV`.
     pub service: String,
     pub name: String,
     pub input: TypeId,
@@ -45,7 +45,7 @@ pub struct Method {
 
 #[derive(Debug)]
 pub struct Message {
-    /// With the package.
+    /// The message's name with its package.
     pub name: String,
     pub fields: Vec<Field>,
 }
@@ -74,16 +74,16 @@ pub enum Kind {
     Message(TypeId),
 }
 
-/// The place of a message or enum in the schema.
+/// The index of a message or enum in the schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TypeId(usize);
 
-/// The values' names and numbers.
+/// The names and numbers of an enum's values.
 #[derive(Debug)]
 pub struct Enum(Vec<(String, i32)>);
 
 impl Schema {
-    /// The schema of this crate's proto files.
+    /// Returns the schema of this crate's proto files.
     pub fn get() -> &'static Schema {
         &SCHEMA
     }
@@ -104,7 +104,7 @@ impl Schema {
         self.files.iter().find(|file| file.name == name)
     }
 
-    /// The file that declares a message, enum, service or method.
+    /// Returns the file that declares a message, enum, service or method.
     pub fn file_of(&self, symbol: &str) -> Option<&File> {
         self.symbols.get(symbol).map(|&file| &self.files[file])
     }
@@ -152,7 +152,7 @@ struct Declared {
 }
 
 impl Declared {
-    /// Add these messages and enums, and those inside the messages.
+    /// Adds these messages and enums, and those inside the messages.
     fn add(&mut self, scope: &str, messages: Vec<descriptor::Message>, enums: Vec<descriptor::Enum>) {
         for declared in enums {
             let name = format!("{scope}.{}", declared.name);
@@ -209,7 +209,7 @@ impl Declared {
 }
 
 impl Message {
-    /// The field with this name, in either style.
+    /// Returns the field with this name, in either style.
     pub fn named(&self, name: &str) -> Option<&Field> {
         self.fields.iter().find(|field| field.name == name || field.json_name == name)
     }

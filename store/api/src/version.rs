@@ -1,14 +1,14 @@
 //! The versions reported to clients of etcd.
 //!
-//! These are not the version of this program (the package's, which is reported beside them). They name the etcd release
-//! whose behaviour is implemented, and clients choose features by them.
+//! These are not the version of this program (the package's, which is reported beside them). They name the
+//! etcd release whose behaviour is implemented, and clients choose features by them.
 //!
-//! - They are exactly three plain integers. Patroni splits `/version`'s `etcdserver` and `etcdcluster` at the dots
-//!   and parses each part as a number: any suffix crashes it.
-//! - Kubernetes and Cilium parse `Status.version` to decide whether progress requests on watches are reliable (from
-//!   3.4.31 and 3.5.13 on); etcd3gw chooses its URL prefix by `/version`.
-//! - The rules implemented are those of 3.7: unknown sort options are refused, a member that is not ready answers
-//!   `FailedPrecondition`, and `KV.RangeStream` exists.
+//! - They are exactly three plain integers. Patroni splits `/version`'s `etcdserver` and `etcdcluster` at the
+//!   dots and parses each part as a number: any suffix crashes it.
+//! - Kubernetes and Cilium parse `Status.version` to decide whether progress requests on watches are reliable
+//!   (from 3.4.31 and 3.5.13 on); etcd3gw chooses its URL prefix by `/version`.
+//! - The rules implemented are those of 3.7: unknown sort options are refused, a member that is not ready
+//!   answers `FailedPrecondition`, and `KV.RangeStream` exists.
 
 use crate::ApiError;
 
@@ -18,17 +18,17 @@ pub const VERSION: &str = "3.7.0";
 /// `/version`'s `etcdcluster`: the common version of all members. Its patch number is always 0, as in etcd.
 pub const CLUSTER_VERSION: &str = "3.7.0";
 
-/// `Status.storageVersion` and `/version`'s `storage`. The files here have another format; the field follows the
-/// cluster's version, as in etcd.
+/// `Status.storageVersion` and `/version`'s `storage`. The files here have another format; the field follows
+/// the cluster's version, as in etcd.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
 /// The version in snapshot files: any etcd from this release on reads them.
 pub const SNAPSHOT_VERSION: &str = "3.5.0";
 
-/// The version that a request for a downgrade names, without its patch number.
+/// Returns the version that a request for a downgrade names, without its patch number.
 ///
 /// # Errors
-/// It is not `major.minor` or `major.minor.patch`, or not the minor release before this one.
+/// The version is not `major.minor` or `major.minor.patch`, or not the minor release before this one.
 pub fn downgrade_target(version: &str) -> Result<String, ApiError> {
     let numbers: Result<Vec<u64>, _> = version.split('.').map(str::parse).collect();
     match numbers.as_deref() {
@@ -45,7 +45,7 @@ pub fn downgrade_target(version: &str) -> Result<String, ApiError> {
 mod tests {
     use super::*;
 
-    /// Patroni's reading: each dot-separated part is an integer, and there are three.
+    /// Patroni requires exactly three dot-separated parts, each an integer.
     #[test]
     fn three_plain_integers() {
         for version in [VERSION, CLUSTER_VERSION, STORAGE_VERSION] {

@@ -14,7 +14,7 @@ impl From<&Alarm> for pb::AlarmMember {
     }
 }
 
-/// The kind with this number in a message; `None` for 0, which stands for all of them.
+/// Returns the alarm kind with this number in a message, or `None` for 0, which stands for all kinds.
 ///
 /// # Errors
 /// The number is unknown.

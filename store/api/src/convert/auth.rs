@@ -8,7 +8,7 @@ use authpb::permission::Type;
 impl TryFrom<authpb::Permission> for Permission {
     type Error = Error;
 
-    /// etcd stores an unknown type, which then permits nothing.
+    /// Converts a permission. etcd stores one of an unknown type, which then permits nothing.
     fn try_from(permission: authpb::Permission) -> Result<Permission, Error> {
         let kind = match Type::try_from(permission.perm_type) {
             Ok(Type::Read) => PermissionKind::Read,
@@ -35,7 +35,7 @@ impl From<&Permission> for authpb::Permission {
     }
 }
 
-/// etcd's answer for the role `root`, whatever it was granted.
+/// Returns the permission that etcd reports for the role `root`, regardless of what the role was granted.
 pub fn root_permission() -> authpb::Permission {
     authpb::Permission {
         perm_type: Type::Readwrite as i32,

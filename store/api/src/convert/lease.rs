@@ -1,21 +1,21 @@
 //! Checks the requests of the Lease service.
 //!
-//! The state machine expects a lease with a fixed id and time to live, so that every replica does the same. Both are
-//! determined here and in the server, before the proposal.
+//! The state machine expects a lease with a fixed id and time to live, so that every replica does the same.
+//! Both are determined here and in the server, before the proposal.
 
 use quorate_kv::{Error, LeaseId};
 
 use crate::proto::etcdserverpb as pb;
 
-/// The minimum time to live in seconds: one and a half election timeouts, rounded up, so that a new leader can receive
-/// a renewal before the lease expires.
+/// Returns the minimum time to live in seconds: one and a half election timeouts, rounded up, so that a new
+/// leader can receive a renewal before the lease expires.
 pub const fn min_ttl_seconds(election_timeout_millis: u64) -> i64 {
     // 3/2 of a timeout, in whole seconds; the configuration limits the timeout to less than a minute.
     election_timeout_millis.saturating_mul(3).div_ceil(2000) as i64
 }
 
-/// The requested id (`None`: the server chooses one) and the time to live to grant. Negative ids are legal, and so is
-/// any time to live up to the maximum.
+/// Returns the requested id (`None`: the server chooses one) and the time to live to grant. Negative ids are
+/// legal, and so is any time to live up to the maximum.
 pub fn grant(request: &pb::LeaseGrantRequest, min_ttl: i64) -> Result<(Option<LeaseId>, i64), Error> {
     let ttl = quorate_kv::clamp_ttl(request.ttl, min_ttl)?;
     Ok(((request.id != 0).then_some(request.id), ttl))

@@ -1,7 +1,8 @@
 //! Converts request messages into the state machine's commands.
 //!
-//! Source: the field comments of etcd's `rpc.proto`, and for transactions the observed rules of `applyCompare`: an
-//! operand that does not belong to the compared field counts as absent, that is, zero or empty.
+//! Source: the field comments of etcd's `rpc.proto`, and for transactions the observed rules of
+//! `applyCompare`: an operand that does not belong to the compared field counts as absent, that is, zero or
+//! empty.
 
 use bytes::Bytes;
 use quorate_kv::{
@@ -14,7 +15,7 @@ use pb::compare::{CompareResult as PbResult, CompareTarget as PbTarget, TargetUn
 use pb::range_request::{SortOrder as PbOrder, SortTarget as PbSort};
 use pb::request_op::Request;
 
-/// Fails with [`Error::InvalidSort`] for an unknown number.
+/// Converts a sort order. Fails with [`Error::InvalidSort`] for an unknown number.
 pub fn sort_order(number: i32) -> Result<SortOrder, Error> {
     match PbOrder::try_from(number) {
         Ok(PbOrder::None) => Ok(SortOrder::None),
@@ -24,7 +25,7 @@ pub fn sort_order(number: i32) -> Result<SortOrder, Error> {
     }
 }
 
-/// Fails with [`Error::InvalidSort`] for an unknown number.
+/// Converts a sort target. Fails with [`Error::InvalidSort`] for an unknown number.
 pub fn sort_target(number: i32) -> Result<SortTarget, Error> {
     match PbSort::try_from(number) {
         Ok(PbSort::Key) => Ok(SortTarget::Key),
@@ -128,7 +129,8 @@ fn compare_result(number: i32) -> CompareResult {
     }
 }
 
-/// The target determines the field; the operand is used only if it belongs to that field.
+/// Combines a target and an operand. The target determines the field; the operand is used only if it belongs
+/// to that field.
 fn compare_target(target: i32, operand: Option<TargetUnion>) -> CompareTarget {
     match (PbTarget::try_from(target), operand) {
         (Ok(PbTarget::Version), Some(TargetUnion::Version(version))) => CompareTarget::Version(version),

@@ -1,8 +1,8 @@
 //! Converts results into response messages with their headers.
 //!
-//! A header names the member that *answers*, not the leader. Its revision is the store's when the request was carried
-//! out: for a write its own revision, for a range at an old revision still the current one. The exceptions are those of
-//! etcd:
+//! A header names the member that *answers*, not the leader. Its revision is the store's when the request was
+//! carried out: for a write its own revision, for a range at an old revision still the current one. The
+//! exceptions are those of etcd:
 //!
 //! | response | header |
 //! |---|---|
@@ -37,7 +37,7 @@ impl Answering {
         }
     }
 
-    /// The header of the Cluster service, without a revision.
+    /// Returns the header of the Cluster service, without a revision.
     pub fn cluster_header(&self) -> pb::ResponseHeader {
         self.header(0)
     }
@@ -68,7 +68,7 @@ impl From<&Member> for pb::Member {
     }
 }
 
-/// The member list of all responses of the Cluster service.
+/// Returns the member list of all responses of the Cluster service.
 pub fn members<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<pb::Member> {
     members.into_iter().map(Into::into).collect()
 }
@@ -115,7 +115,8 @@ fn response_op(op: OpOutcome) -> pb::ResponseOp {
     pb::ResponseOp { response: Some(response) }
 }
 
-/// Both record types have the same fields in the same order, so the vector is converted in place.
+/// Converts records to messages. Both types have the same fields in the same order, so the vector is
+/// converted in place.
 fn key_values(kvs: Vec<KeyValue>) -> Vec<mvccpb::KeyValue> {
     kvs.into_iter().map(Into::into).collect()
 }

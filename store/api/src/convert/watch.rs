@@ -1,8 +1,8 @@
 //! Converts the messages of the Watch service.
 //!
-//! There are two traps. A watch on an *empty* key is legal, unlike any other request: it starts at the smallest key,
-//! one zero byte. And a deletion's record has only the key and the revision of the deletion; the deleted record is in
-//! `prev_kv`, if requested.
+//! There are two traps. A watch on an *empty* key is legal, unlike any other request: it starts at the
+//! smallest key, one zero byte. And a deletion's record has only the key and the revision of the deletion;
+//! the deleted record is in `prev_kv`, if requested.
 
 use bytes::Bytes;
 use quorate_kv::{Event, KeyRange, KeyValue, Record};
@@ -12,10 +12,10 @@ use crate::proto::etcdserverpb::watch_create_request::FilterType;
 use crate::proto::mvccpb;
 use mvccpb::event::EventType;
 
-/// `cancel_reason` if the explicit id is in use on the stream.
+/// The `cancel_reason` if the explicit id is in use on the stream.
 pub const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
-/// `cancel_reason` if the range's end is not after its key.
+/// The `cancel_reason` if the range's end is not after its key.
 pub const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 
 /// The watch id of responses without a watcher: refused creates, and manual progress.
@@ -28,7 +28,7 @@ pub struct Filters {
     pub no_delete: bool,
 }
 
-/// The key range, taken out of the request.
+/// Takes the key range out of the request.
 pub fn range(request: &mut WatchCreateRequest) -> KeyRange {
     let mut key = std::mem::take(&mut request.key);
     if key.is_empty() {
@@ -37,14 +37,14 @@ pub fn range(request: &mut WatchCreateRequest) -> KeyRange {
     KeyRange { key, end: std::mem::take(&mut request.range_end) }
 }
 
-/// The filters of a request. Duplicates and unknown numbers are ignored.
+/// Returns the filters of a request. Duplicates and unknown numbers are ignored.
 pub fn filters(request: &WatchCreateRequest) -> Filters {
     let has = |kind: FilterType| request.filters.contains(&(kind as i32));
     Filters { no_put: has(FilterType::Noput), no_delete: has(FilterType::Nodelete) }
 }
 
-/// Convert an event, with the previous record if requested and present. The bytes are shared with the event, which goes
-/// to many watchers.
+/// Converts an event, with the previous record if requested and present. The bytes are shared with the event,
+/// which goes to many watchers.
 pub fn event(event: &Event, prev_kv: Option<KeyValue>) -> mvccpb::Event {
     let (kind, kv) = match &event.record {
         Record::Put(kv) => (EventType::Put, kv.clone().into()),

@@ -1,5 +1,5 @@
-//! The table against a second one, typed from etcd's documentation of its errors: number of the code on the
-//! wire, text.
+//! Compares the table of errors with a second one, typed from etcd's documentation: each error's numeric code
+//! on the wire, and its text.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,7 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (3, "etcdserver: invalid downgrade target version"),
     (9, "etcdserver: cluster has a downgrade job in progress"),
     (9, "etcdserver: no inflight downgrade job"),
-    // Those that etcd does not have.
+    // Errors that etcd does not have.
     (9, "quorate: available once all members run release 0.2 or a later one"),
     (9, "quorate: available once all members run release 0.3 or a later one"),
     (9, "quorate: available once all members run release 0.4 or a later one"),
@@ -184,7 +184,7 @@ fn refusals_that_etcd_does_not_have() {
     }
 }
 
-/// What may be executed in spite of the refusal is what says so: a time-out, or a caller that left.
+/// An error is ambiguous exactly if its text says so: a timeout, or a caller that gave up.
 #[test]
 fn ambiguous_refusals() {
     for &error in ApiError::ALL {

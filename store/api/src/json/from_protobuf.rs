@@ -1,4 +1,4 @@
-//! Protobuf's wire format to JSON.
+//! Converts protobuf's wire format to JSON.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -10,10 +10,10 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 
 use crate::schema::{Field, Kind, Message, Schema, TypeId};
 
-/// Levels of messages in messages; the decoder of requests has the same limit.
+/// The maximum nesting depth of messages; the decoder of requests has the same limit.
 const MAX_DEPTH: usize = 100;
 
-/// Bytes that are not the message they should be.
+/// The error for bytes that are not a valid message of the expected type.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Malformed(Cow<'static, str>);
 
@@ -31,10 +31,10 @@ impl std::fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
-/// Append a message to `out` as a JSON object.
+/// Appends a message to `out` as a JSON object.
 ///
 /// # Errors
-/// `data` is no such message, or too deeply nested.
+/// `data` is not a message of this type, or is too deeply nested.
 pub fn from_protobuf(message: TypeId, data: &[u8], out: &mut String) -> Result<(), Malformed> {
     object(Schema::get().message(message), data, out, MAX_DEPTH)
 }
@@ -75,7 +75,7 @@ fn object(message: &Message, mut data: &[u8], out: &mut String, depth: usize) ->
     Ok(())
 }
 
-/// One value, or several numbers that are packed into one record.
+/// Writes one value, or several numbers that are packed into one record.
 fn values(
     field: &Field,
     wire_type: WireType,
@@ -141,7 +141,7 @@ fn number(kind: Kind, value: u64, out: &mut String) {
     };
 }
 
-/// Append a JSON string. Like Go's encoder it escapes what HTML and JavaScript would interpret.
+/// Appends a JSON string. Like Go's encoder it escapes what HTML and JavaScript would interpret.
 pub fn quote(text: &str, out: &mut String) {
     out.push('"');
     for c in text.chars() {

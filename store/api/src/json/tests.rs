@@ -1,4 +1,4 @@
-//! The mapping, on messages of the API.
+//! Tests of the JSON mapping on messages of the API.
 
 use proptest::prelude::*;
 use prost::Message;
@@ -7,7 +7,7 @@ use super::{from_protobuf, to_protobuf};
 use crate::proto::etcdserverpb as pb;
 use crate::schema::{Schema, TypeId};
 
-/// Input and output of an RPC.
+/// Returns the input and output types of an RPC.
 fn messages(service: &str, method: &str) -> (TypeId, TypeId) {
     let mut methods = Schema::get().methods().iter();
     let found = methods.find(|found| found.service == service && found.name == method).expect("a method");
@@ -90,7 +90,7 @@ fn what_is_no_message_is_refused_with_a_clear_text() {
     let deep = r#"{"success":[{"request_txn":"#.repeat(10_000);
     let error = read::<pb::TxnRequest>(messages("etcdserverpb.KV", "Txn").0, &deep).expect_err("deep");
     assert!(error.contains("recursion limit"), "{error}");
-    // What is ignored may be as deep as it likes.
+    // An ignored value may be nested to any depth.
     let ignored = format!(r#"{{"nosuch":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
     assert_eq!(range(&ignored), Ok(pb::RangeRequest::default()));
 }
@@ -128,7 +128,7 @@ fn packed_numbers_are_a_list() {
     assert_eq!(read(id, &json), Ok(request));
 }
 
-/// JSON that mostly fits some message.
+/// Generates JSON that mostly fits some message.
 fn json() -> impl Strategy<Value = String> {
     let names = Schema::get().methods().iter().flat_map(|method| &Schema::get().message(method.input).fields);
     let names: Vec<String> = names.map(|field| field.name.clone()).chain(["nosuch".to_owned()]).collect();
@@ -155,7 +155,7 @@ fn json() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    /// Whatever is accepted is a valid message, which is written and read again as itself.
+    /// Any accepted JSON yields a valid message, which survives being written and read again.
     #[test]
     fn accepted_json_survives_a_round_trip(json in json(), damage in any::<Option<(u16, u8)>>()) {
         let mut json = json.into_bytes();

@@ -1,4 +1,4 @@
-//! JSON to protobuf's wire format.
+//! Converts JSON to protobuf's wire format.
 
 use std::fmt;
 
@@ -19,11 +19,11 @@ const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, TOLERA
 /// Integers above this may have been rounded on their way through a floating-point number: 2^53.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
-/// Append the first JSON value in `json` to `out`, as this message. What follows that value is not looked at, and nothing
-/// but white space is an empty message: both as in etcd's gateway.
+/// Appends the first JSON value in `json` to `out`, as this message. As in etcd's gateway, any text after
+/// that value is ignored, and input that is only white space is an empty message.
 ///
 /// # Errors
-/// The value is no JSON, or no such message.
+/// The value is not valid JSON, or not a message of this type.
 pub fn to_protobuf(message: TypeId, json: &[u8], out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
     if json.trim_ascii().is_empty() {
         return Ok(());
@@ -131,7 +131,7 @@ impl<'de> Visitor<'de> for List<'_> {
 struct Value<'a> {
     field: &'static Field,
     out: &'a mut Vec<u8>,
-    /// `null` is then an empty value; elsewhere it is as absent.
+    /// In a list, `null` is an empty value; elsewhere it counts as absent.
     is_in_list: bool,
 }
 
@@ -147,7 +147,8 @@ impl Value<'_> {
         self.out.extend_from_slice(value);
     }
 
-    /// Sign extension makes negative numbers of 32 bits ten bytes long: that is protobuf's format.
+    /// Writes an integer. Sign extension makes a negative 32-bit number ten bytes long, as protobuf's format
+    /// requires.
     fn integer<E: serde_core::de::Error>(self, value: i128) -> Result<(), E> {
         let encoded = match self.field.kind {
             Kind::Int32 | Kind::Enum(_) => i32::try_from(value).ok().map(|value| i64::from(value) as u64),
@@ -218,7 +219,7 @@ impl<'de> Visitor<'de> for Value<'_> {
         self.integer(value.into())
     }
 
-    /// Some languages have no other numbers.
+    /// Accepts a floating-point number as an integer, because some languages have no other numbers.
     fn visit_f64<E: serde_core::de::Error>(self, value: f64) -> Result<(), E> {
         if value.fract() != 0.0 || value.abs() > MAX_EXACT {
             return Err(E::custom(format_args!("{value} is no exact integer, expected {self}")));
@@ -259,7 +260,7 @@ impl<'de> Visitor<'de> for Value<'_> {
         encode_key(self.field.number, WireType::LengthDelimited, self.out);
         let start = self.out.len();
         Fields { message: Schema::get().message(id), out: self.out }.visit_map(object)?;
-        // The length stands before the content, and is known after it.
+        // The length precedes the content, but is known only after the content is written.
         let mut length = Vec::with_capacity(10);
         encode_varint((self.out.len() - start) as u64, &mut length);
         self.out.splice(start..start, length);
@@ -267,7 +268,7 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 }
 
-/// Decodes all forms that clients send. Line breaks are ignored, as by Go's decoder.
+/// Decodes all forms of base64 that clients send. Line breaks are ignored, as by Go's decoder.
 fn base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
     let engine = if text.contains(['-', '_']) { URL_SAFE } else { STANDARD };
     match text.contains(['\r', '\n']) {

@@ -14,7 +14,7 @@ use crate::proto::etcdserverpb as pb;
 use crate::rpc::{Accept, Call, Rpc, RpcResult};
 use pb::kv_server::{Kv, dispatch};
 
-/// Answers a range, refuses a removal for a reason of its own, and counts nothing else.
+/// A service with fixed answers: it serves a range, checks the size of a put, and refuses everything else.
 struct OneAnswer;
 
 #[tonic::async_trait]
@@ -81,7 +81,8 @@ async fn a_message_too_large_for_the_transport_is_refused_as_by_etcd() {
     let status = call(put).await.unwrap_err();
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert_eq!(status.message(), format!("grpc: received message larger than max ({size} vs. 2097152)"));
-    // One between the two limits is the handler's to refuse, and one below both is none of anybody's.
+    // A request between the two limits is left to the handler to refuse, and a request below both is
+    // accepted.
     let status = call(put_of(DEFAULT_MAX_REQUEST_BYTES)).await.unwrap_err();
     assert_eq!(
         (status.code(), status.message()),
@@ -118,7 +119,8 @@ fn only_the_transports_text_is_reworded() {
     assert_eq!(status.message(), "grpc: received message larger than max (6 vs. 5)");
 }
 
-/// etcd's documented pair: 1,500,000 bytes of value pass, 1,572,864 do not; and the exact edge.
+/// Checks the exact limit, and etcd's documented examples: a value of 1,500,000 bytes passes, and one of
+/// 1,572,864 does not.
 #[test]
 fn the_write_limit_counts_key_and_framing() {
     let check = |value_bytes| check_write_size(&put_of(value_bytes), DEFAULT_MAX_REQUEST_BYTES);

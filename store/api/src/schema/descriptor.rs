@@ -2,7 +2,7 @@
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct FileSet {
-    /// Each a [`File`], undecoded: reflection sends them as they are.
+    /// The encoded [`File`]s, which reflection sends as they are.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub files: Vec<Vec<u8>>,
 }
@@ -43,7 +43,7 @@ pub struct Field {
     pub label: i32,
     #[prost(int32, tag = "5")]
     pub kind: i32,
-    /// Of a message or enum: a dot and its full name.
+    /// For a field of a message or enum type: a dot and the type's full name.
     #[prost(string, tag = "6")]
     pub type_name: String,
     #[prost(string, tag = "10")]

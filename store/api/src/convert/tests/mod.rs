@@ -1,4 +1,5 @@
-//! The rule tables of the conversions, the rows of etcd's recorded answers that they decide, and properties.
+//! Tests of the conversions: their rule tables, the rows of etcd's recorded answers that they decide, and
+//! properties.
 
 mod requests;
 mod responses;
@@ -6,7 +7,7 @@ mod wire;
 
 use bytes::Bytes;
 
-/// Bytes of a literal.
+/// Returns the bytes of a literal.
 fn b(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }

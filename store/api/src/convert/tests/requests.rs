@@ -1,4 +1,4 @@
-//! From messages to commands.
+//! Tests of the conversion from messages to commands.
 
 use proptest::prelude::*;
 use quorate_kv::{
@@ -48,7 +48,7 @@ fn a_range_keeps_every_field() {
         max_create_revision: 4,
     };
     assert_eq!(Range::try_from(request), Ok(wanted));
-    // The flags one at a time, so that none stands for another.
+    // Each flag is set alone, so that none can be mistaken for another.
     let key = || KeyRange { key: b("k"), ..Default::default() };
     let flag = |serializable, keys_only, count_only| pb::RangeRequest {
         key: b("k"),
@@ -91,7 +91,7 @@ fn sort_numbers() {
         assert_eq!(range(order, target, "k"), Err(Error::InvalidSort));
         assert_eq!(range(order, target, ""), Err(Error::EmptyKey), "the key is looked at first");
     }
-    // A key alone is the state machine's to refuse.
+    // An empty key alone is left to the state machine to refuse.
     assert!(range(0, 0, "").is_ok());
 }
 
@@ -166,8 +166,8 @@ fn compare_results_and_ranges() {
     }
 }
 
-/// Branches stay apart, order stays, nesting stays, and an operation without an arm is kept as such: it is
-/// refused when the transaction is validated (row 37 of `store/kv/tests/it/recorded.rs`).
+/// Branches, order and nesting are preserved, and so is an operation without content: it is refused when the
+/// transaction is validated (row 37 of `store/kv/tests/it/recorded.rs`).
 #[test]
 fn a_transaction_keeps_its_shape() {
     let put = |key| op(Request::RequestPut(pb::PutRequest { key: b(key), ..Default::default() }));
@@ -201,7 +201,7 @@ fn a_transaction_keeps_its_shape() {
     assert_eq!(Txn::try_from(request), Ok(wanted));
 }
 
-/// A sort option nobody knows is found at any depth and in either branch.
+/// An unknown sort option is found at any depth and in either branch.
 #[test]
 fn a_bad_sort_inside_a_transaction_is_refused() {
     let bad = || {
@@ -215,7 +215,8 @@ fn a_bad_sort_inside_a_transaction_is_refused() {
     assert_eq!(Txn::try_from(around), Err(Error::InvalidSort));
 }
 
-/// Rows 60, 62 and 63: the shortest is two seconds, the longest nine thousand million, ids may be negative.
+/// Rows 60, 62 and 63: the minimum time to live is two seconds, the maximum is nine billion, and ids may be
+/// negative.
 #[test]
 fn lease_grants() {
     let min_ttl = lease::min_ttl_seconds(1000);
@@ -250,7 +251,7 @@ fn watch_spans() {
     }
 }
 
-/// Row 81, and what it leaves open.
+/// Row 81, and the cases that it leaves open.
 #[test]
 fn watch_filters() {
     let filters = |numbers: &[i32]| {
@@ -265,7 +266,7 @@ fn watch_filters() {
     assert_eq!(filters(&[2, -1]), (false, false));
 }
 
-/// Operations with numbers in and out of bounds, nested so deep.
+/// Generates operations with valid and invalid enum numbers, nested up to `depth` levels.
 pub(super) fn any_op(depth: u32) -> BoxedStrategy<pb::RequestOp> {
     let key = || prop::collection::vec(any::<u8>(), 0..4).prop_map(bytes::Bytes::from);
     let range =
@@ -292,7 +293,7 @@ pub(super) fn any_op(depth: u32) -> BoxedStrategy<pb::RequestOp> {
     prop_oneof![3 => leaf, 1 => txn].prop_map(|request| pb::RequestOp { request }).boxed()
 }
 
-/// The first range in order with a number out of bounds, found the plain way.
+/// Returns the error of the first range with an invalid enum number, found by a plain search.
 fn first_bad_sort(ops: &[pb::RequestOp]) -> Option<Error> {
     ops.iter().find_map(|op| match &op.request {
         Some(Request::RequestRange(range)) => {
@@ -305,7 +306,7 @@ fn first_bad_sort(ops: &[pb::RequestOp]) -> Option<Error> {
 }
 
 proptest! {
-    /// Whatever a transaction holds, it converts or is refused for a bad sort; never a panic.
+    /// Any transaction is either converted or refused for a bad sort option; none causes a panic.
     #[test]
     fn transactions_convert_unless_a_sort_is_unknown(ops in prop::collection::vec(any_op(2), 0..5)) {
         let wanted = first_bad_sort(&ops);

@@ -1,4 +1,4 @@
-//! The messages as bytes: numbers that surprise, bytes that are not copied, and bytes that mean nothing.
+//! Tests of the encoded messages: surprising field numbers, decoding without copies, and malformed input.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use super::requests::any_op;
 use crate::convert::{lease, watch};
 use crate::proto::{etcdserverpb as pb, mvccpb};
 
-/// Written by hand from the field numbers: tag, length, content.
+/// The expected bytes are written by hand from the field numbers: tag, length, content.
 #[test]
 fn surprising_field_numbers() {
     let compare = pb::Compare { range_end: b("z"), ..Default::default() };
@@ -29,7 +29,7 @@ fn surprising_field_numbers() {
     assert_eq!(ttl.encode_to_vec(), [0x18, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1]);
 }
 
-/// A put as a Go client sends it, with a field this release does not know behind it.
+/// A put as a Go client sends it, followed by a field that this release does not know.
 #[test]
 fn unknown_fields_are_ignored() {
     let bytes: &[u8] = &[0x0a, 1, b'k', 0x12, 1, b'v', 0x18, 5, 0x20, 1, 0x78, 9];
@@ -37,7 +37,7 @@ fn unknown_fields_are_ignored() {
     assert_eq!(put, Put { key: b("k"), value: b("v"), lease: 5, prev_kv: true, ..Default::default() });
 }
 
-/// Keys and values of a command lie in the very buffer the message came in.
+/// The keys and values of a command share the buffer in which the message arrived.
 #[test]
 fn nothing_is_copied_on_the_way_in() {
     let put = |fill: u8| pb::PutRequest {
@@ -58,7 +58,7 @@ fn nothing_is_copied_on_the_way_in() {
     }
 }
 
-/// Nesting without end is refused when decoding, before any conversion walks it.
+/// Excessive nesting is refused when decoding, before any conversion walks it.
 #[test]
 fn deep_nesting_does_not_decode() {
     let mut request = pb::TxnRequest::default();
@@ -87,13 +87,13 @@ fn convert_whatever_decodes(bytes: &[u8]) {
 }
 
 proptest! {
-    /// Any bytes: they decode or not, and what decodes converts or is refused. Never a panic.
+    /// Arbitrary bytes never cause a panic: if they decode, the message is converted or refused.
     #[test]
     fn garbage_is_harmless(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         convert_whatever_decodes(&bytes);
     }
 
-    /// The same for what was a message before a few of its bytes changed.
+    /// A valid message with a few changed bytes never causes a panic either.
     #[test]
     fn damaged_messages_are_harmless(
         ops in prop::collection::vec(any_op(2), 1..5),
@@ -107,7 +107,7 @@ proptest! {
         convert_whatever_decodes(&bytes);
     }
 
-    /// A record survives the way out and back in.
+    /// A record survives encoding and decoding.
     #[test]
     fn records_survive_the_wire(
         key in prop::collection::vec(any::<u8>(), 0..20),
