@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// The time for each answer, or for all answers of a command together.
+/// The time allowed for each answer, or for all answers of a command together.
 #[derive(Debug, Clone)]
 pub(crate) struct Deadline {
     pub(crate) timeout: Duration,
@@ -20,7 +20,7 @@ impl Deadline {
         Deadline { timeout, end: Some(Arc::default()) }
     }
 
-    /// Returns the time for the next answer.
+    /// Returns the time allowed for the next answer.
     pub(crate) fn left(&self) -> Duration {
         let now = Instant::now();
         match &self.end {
@@ -29,7 +29,8 @@ impl Deadline {
         }
     }
 
-    /// Returns the time for a connection that may take `timeout`. Those before the first call do not count.
+    /// Returns the time allowed for a connection attempt that may take `timeout`. Attempts before the first
+    /// call do not count towards the command's time.
     pub(crate) fn left_to_connect(&self, timeout: Duration) -> Duration {
         let end = self.end.as_ref().and_then(|end| end.get());
         end.map_or(timeout, |end| timeout.min(end.saturating_duration_since(Instant::now())))

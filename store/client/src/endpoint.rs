@@ -6,7 +6,7 @@ use std::str::FromStr;
 /// One server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
-    /// As given, which is how it is shown.
+    /// The endpoint as the user wrote it, which is also how it is displayed.
     text: String,
     /// `host:port`, or `unix:PATH` for a local socket.
     pub authority: String,
@@ -15,19 +15,19 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns true if the connection needs TLS. Without a scheme the other flags decide: `has_certificates` says that
-    /// some were given.
+    /// Returns true if the connection needs TLS. Without a scheme the other flags decide: `has_certificates`
+    /// says that some were given.
     pub fn is_secure(&self, has_certificates: bool) -> bool {
         self.tls.unwrap_or(has_certificates)
     }
 
-    /// Returns the path of a local socket, if it is one.
+    /// Returns the path if the endpoint is a local socket.
     pub(crate) fn path(&self) -> Option<&str> {
         self.authority.strip_prefix("unix:")
     }
 }
 
-/// Returns the `host:port` of an address. Without a host it is this machine, as for etcdctl.
+/// Returns the `host:port` of an address. A missing host means this machine, as in etcdctl.
 fn authority(address: &str) -> Option<String> {
     let (host, port) = address.rsplit_once(':')?;
     let is_host =

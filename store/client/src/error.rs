@@ -23,16 +23,16 @@ pub enum ClientError {
     /// The answer to a request that changes something was lost.
     #[error("{0}; the change may have happened: look before you repeat it")]
     Unknown(Box<ClientError>),
-    /// An error with what helps against it, in a line of its own.
+    /// An error with a remedy, which is shown on a line of its own.
     #[error("{0}\n  {1}")]
     Explained(Box<ClientError>, String),
     /// Invalid input.
     #[error("{0}")]
     Input(String),
-    /// Standard input or output or a file failed.
+    /// I/O on standard input, standard output or a file failed.
     #[error("{what}: {error}")]
     Io { what: String, error: std::io::Error },
-    /// A command that was run ended with this exit code. It has said why itself.
+    /// A child command exited with this code. It has reported the reason itself.
     #[error("the command ended with exit code {0}")]
     Command(u8),
 }
@@ -47,7 +47,7 @@ impl ClientError {
         }
     }
 
-    /// Returns true if another endpoint may do better.
+    /// Returns true if another endpoint may succeed.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self, ClientError::Refused { code: Code::Unavailable | Code::DeadlineExceeded, .. })
     }
@@ -58,14 +58,14 @@ impl ClientError {
     }
 }
 
-/// Returns true if a status was made on this side, because no answer came.
+/// Returns true if a status was created by the client, because no answer arrived.
 pub(crate) fn is_answer_lost(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
         || status.source().is_some()
         || status.message().contains("request timed out")
 }
 
-/// Asks the usual questions, unless the remedies of all refusals are known.
+/// Returns the usual troubleshooting questions, unless all refusals have known remedies.
 fn question(refusals: &[String]) -> &'static str {
     let is_known = !refusals.is_empty() && refusals.iter().all(|refusal| !remedy(refusal).is_empty());
     if is_known { "" } else { "; is the cluster running, and is --endpoints right?" }
@@ -75,7 +75,7 @@ fn lines(refusals: &[String]) -> String {
     refusals.iter().map(|refusal| format!("\n  {refusal}{}", remedy(refusal))).collect()
 }
 
-/// Parts of etcd's texts and of TLS errors, and what helps.
+/// Substrings of etcd's error texts and of TLS errors, each with its remedy.
 const REMEDIES: [(&str, &str); 27] = [
     ("UnknownIssuer", "name the authority that has signed the server's certificate with --cacert"),
     ("BadSignature", "another authority of the same name has signed the server's certificate: see --cacert"),

@@ -1,5 +1,5 @@
-//! Several endpoints: connections to the first that accepts one, and read-only requests to one after another until one
-//! answers, or to all at once.
+//! Failover between endpoints. A connection goes to the first endpoint that accepts it. A read-only request
+//! goes to one endpoint after another until one answers, or to all at once.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use tokio::task::{JoinError, JoinSet};
 
 use crate::{Client, ClientError, Connection, Endpoint, decode, error};
 
-/// Time for a connection before the next endpoint is tried, too.
+/// How long a connection attempt may take before the next endpoint is tried in parallel.
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 
 /// The answer of one of several endpoints.
@@ -20,7 +20,8 @@ pub struct Reply<A> {
     pub answer: Result<A, ClientError>,
 }
 
-/// An answer with the connection that it came from, or an error; the flag says whether another endpoint may do better.
+/// An answer with the connection that it came from, or an error; the flag says whether another endpoint may
+/// succeed.
 type Attempt = Result<(Connection, Bytes), (ClientError, bool)>;
 
 impl Client {
@@ -35,7 +36,8 @@ impl Client {
         self.first(share, |endpoint| self.clone().ask(endpoint, path, message.clone())).await
     }
 
-    /// Connects to the first endpoint that accepts a connection. One that hangs does not keep it from the others.
+    /// Connects to the first endpoint that accepts a connection. An endpoint that hangs does not keep the
+    /// others from being tried.
     pub async fn connect(&self) -> Result<Connection, ClientError> {
         let endpoint = self.first(DIAL_PAUSE, |endpoint| {
             let client = self.clone();
@@ -47,8 +49,8 @@ impl Client {
         self.open(&endpoint.await?).await
     }
 
-    /// Returns the first success. The next endpoint is tried once the others have failed, or after `pause`; they may still
-    /// succeed. An error with the flag `false` is final.
+    /// Returns the first success. The next endpoint is tried once the others have failed, or after `pause`;
+    /// earlier attempts may still succeed. An error with the flag `false` is final.
     async fn first<T, F>(&self, pause: Duration, try_at: impl Fn(Endpoint) -> F) -> Result<T, ClientError>
     where
         T: Send + 'static,
@@ -104,7 +106,7 @@ impl Client {
         decoded.collect()
     }
 
-    /// Returns the endpoint that says that it leads, and its member's id.
+    /// Returns the endpoint that reports itself as the leader, and its member id.
     pub async fn leader(&self) -> Option<(Endpoint, u64)> {
         self.each(&StatusRequest {}).await.into_iter().find_map(|reply| {
             let status = reply.answer.ok()?;
@@ -121,7 +123,7 @@ impl Client {
                 (begun.elapsed(), answer.map(|(_, answer)| answer).map_err(|(error, _)| error))
             })
         };
-        // The first connection logs in, for all of them.
+        // The first connection logs in on behalf of all connections.
         if self.settings.credentials.is_some() {
             let _ = self.connect().await;
         }

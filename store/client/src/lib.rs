@@ -1,8 +1,8 @@
 //! A client of a cluster: connections, the login, and typed calls.
 //!
-//! Reads go from endpoint to endpoint until one answers ([`Client::read`]). Changes try the next endpoint only while no
-//! connection could be made. Once a change has been sent, a lost answer does not tell whether it was applied, and repeating
-//! it is the user's decision ([`ClientError::Unknown`]).
+//! Reads go from endpoint to endpoint until one answers ([`Client::read`]). Changes try the next endpoint
+//! only while no connection could be made. Once a change has been sent, a lost answer does not tell whether
+//! it was applied, and repeating it is the user's decision ([`ClientError::Unknown`]).
 //!
 //! | module | content |
 //! |---|---|
@@ -70,20 +70,20 @@ struct Settings {
     endpoints: Vec<Endpoint>,
     tls: TlsOptions,
     credentials: Option<Credentials>,
-    /// Sent instead of that of a login.
+    /// A token that is sent instead of one from a login.
     token: Option<AsciiMetadataValue>,
-    /// `None` for the default one.
+    /// The keyspace; `None` for the default one.
     keyspace: Option<AsciiMetadataValue>,
-    /// Of reads; `None` for linearizable ones.
+    /// The consistency of reads; `None` for linearizable reads.
     consistency: Option<AsciiMetadataValue>,
     dial_timeout: Duration,
     deadline: Deadline,
-    /// For a whole command that moves data, which has no limit unless the user names one.
+    /// The timeout of a whole command that transfers data. It has no limit unless the user sets one.
     whole_timeout: Option<Duration>,
     tuning: Tuning,
 }
 
-/// Shares its connections with its clones.
+/// A client of a cluster. It shares its connections with its clones.
 #[derive(Clone)]
 pub struct Client {
     settings: Settings,
@@ -102,9 +102,9 @@ pub struct Connection {
     endpoint: Endpoint,
     raw: Raw,
     deadline: Deadline,
-    /// In bytes.
+    /// The maximum size of a request, in bytes.
     longest_request: usize,
-    /// Each call is reported.
+    /// True if each call is reported.
     debug: bool,
 }
 
@@ -122,7 +122,8 @@ impl Connection {
             )));
         }
         let (begun, time) = (Instant::now(), self.deadline.left());
-        // The server can drop what nobody waits for any more. It waits longer, so that this side says why.
+        // The timeout lets the server drop a request that is no longer awaited. The server's timeout is
+        // longer, so that the client reports the cause.
         let raw = self.raw.with_timeout(time + Duration::from_millis(100));
         let answer = tokio::time::timeout(time, raw.call_at(path, message)).await.unwrap_or_else(|_| {
             let timeout = self.deadline.timeout;
@@ -148,7 +149,7 @@ impl Connection {
         self.raw.with("hasleader", "true").converse(first).await
     }
 
-    /// Returns the names and values of the metadata that calls have.
+    /// Returns the names and values of the metadata that is sent with each call.
     pub fn metadata(&self) -> Vec<(&'static str, String)> {
         let entry = |name| Some((name, self.raw.metadata.get(name)?.to_str().ok()?.to_owned()));
         METADATA.into_iter().filter_map(entry).collect()
@@ -156,7 +157,7 @@ impl Connection {
 
     /// Wraps an error that this server returned.
     pub fn refused(&self, status: &Status) -> ClientError {
-        // The text of a failed transport is in its cause.
+        // The text of a transport failure is in the error's source.
         let message = match status.source() {
             Some(cause) => format!("{}: {}", status.message(), transport::root_cause(cause)),
             None => status.message().to_owned(),
@@ -174,7 +175,7 @@ impl Client {
         &self.settings.endpoints
     }
 
-    /// Returns how to talk TLS to an endpoint, or `None` for one in the clear.
+    /// Returns the TLS configuration for an endpoint, or `None` for a plaintext endpoint.
     pub fn tls(&self, endpoint: &Endpoint) -> Result<Option<Arc<quorate_tls::Client>>, ClientError> {
         let tls = &self.settings.tls;
         let client = endpoint.is_secure(tls.is_set()).then(|| tls.client()).transpose();
@@ -193,7 +194,7 @@ impl Client {
         Client { settings, session: self.session.clone() }
     }
 
-    /// Returns a client of another keyspace. The login stays that of this one.
+    /// Returns a client of another keyspace. It keeps the login of this client.
     pub fn with_keyspace(&self, name: &str) -> Result<Client, ClientError> {
         let keyspace =
             name.parse().map_err(|_| ClientError::Input(format!("{name}: no keyspace has this name")))?;
@@ -206,12 +207,12 @@ impl Client {
         self.with_deadline(Deadline::for_each_answer(timeout))
     }
 
-    /// Returns a client that waits for each answer as long as for a whole command: for commands that go on.
+    /// Returns a client for long-running commands, which allows each answer the time of a whole command.
     pub fn without_end(&self) -> Client {
         self.with_timeout(self.settings.deadline.timeout)
     }
 
-    /// Returns a client for one command, whose answers share the time.
+    /// Returns a client for one command, whose answers share one deadline.
     pub fn for_one_command(&self) -> Client {
         self.with_deadline(Deadline::for_all_answers(self.settings.deadline.timeout))
     }
@@ -229,7 +230,7 @@ impl Client {
         self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Connects to one endpoint. A connection that was made before is used again; it reconnects by itself.
+    /// Connects to one endpoint. An existing connection is reused; it reconnects by itself.
     async fn channel(&self, endpoint: &Endpoint) -> Result<Channel, ClientError> {
         let known =
             self.session().channels.iter().find(|(at, _)| at == endpoint).map(|(_, channel)| channel.clone());
@@ -267,17 +268,19 @@ impl Client {
         Ok(connection)
     }
 
-    /// Forgets the connection to an endpoint, so that the next one is made, and its server greeted, anew.
+    /// Drops the connection to an endpoint, so that the next call connects and waits for the server's
+    /// greeting again.
     fn disconnect(&self, endpoint: &Endpoint) {
         self.session().channels.retain(|(at, _)| at != endpoint);
     }
 
-    /// Forgets all connections and the login, so that the next call finds an endpoint that is there. Calls under way go on.
+    /// Drops all connections and the login, so that the next call finds a live endpoint. Calls in progress
+    /// continue.
     pub fn start_over(&self) {
         *self.session() = Session::default();
     }
 
-    /// Forgets the login, so that the next connection makes a new one.
+    /// Forgets the login, so that the next connection logs in again.
     fn log_out(&self) {
         self.session().token = None;
     }

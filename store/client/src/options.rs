@@ -1,7 +1,7 @@
 //! The flags that all client commands share. Names, variables and meanings are etcdctl's.
 //!
-//! A flag wins over its variable; an empty one counts as unset. `--command-timeout` is longer by default than etcdctl's five
-//! seconds, because a server needs seven to say that it has no quorum.
+//! A flag overrides its environment variable; an empty one counts as unset. `--command-timeout` is longer by
+//! default than etcdctl's five seconds, because a server needs seven to say that it has no quorum.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -74,7 +74,7 @@ impl Options {
         self.endpoints.iter().any(|list| !list.0.is_empty())
     }
 
-    /// Returns a client with these settings. Asks for a missing password; connects to nothing yet.
+    /// Returns a client with these settings. Prompts for a missing password, but does not connect yet.
     pub fn client(&self) -> Result<Client, ClientError> {
         self.tuning.check()?;
         let mut endpoints: Vec<Endpoint> = self.endpoints.iter().flat_map(|list| list.0.clone()).collect();

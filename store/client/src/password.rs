@@ -1,4 +1,5 @@
-//! Passwords: never shown, and not only from the command line, where every process can read them.
+//! Password input. Passwords are never shown, and need not be given on the command line, where every process
+//! can read them.
 
 use std::fmt;
 use std::io::{BufRead, IsTerminal};
@@ -25,7 +26,7 @@ impl FromStr for Secret {
     }
 }
 
-/// Asks on the terminal, without an echo.
+/// Prompts for a password on the terminal, without echo.
 pub(crate) fn ask(prompt: &str) -> Result<String, ClientError> {
     rpassword::prompt_password(prompt).map_err(|error| {
         ClientError::Input(format!(
@@ -41,8 +42,8 @@ pub(crate) fn from_file(file: &Path) -> Result<String, ClientError> {
     Ok(text.lines().next().unwrap_or("").to_owned())
 }
 
-/// Returns the password that a user shall have from now on: the next line of standard input, or, on a terminal, what is
-/// typed twice.
+/// Returns a user's new password: the next line of standard input or, on a terminal, a password that is typed
+/// twice.
 pub fn choose(name: &str, is_interactive: bool) -> Result<Secret, ClientError> {
     let stdin = std::io::stdin();
     if !is_interactive || !stdin.is_terminal() {

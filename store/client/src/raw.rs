@@ -1,4 +1,5 @@
-//! Calls over one connection, as they are given: no login, no failover, no deadline. The type of a request names its method.
+//! Plain calls over one connection, without login, failover or deadline. The type of a request determines its
+//! method.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -38,7 +39,7 @@ where
     /// Returns a client whose calls have this metadata, too. An empty value is left out.
     ///
     /// # Panics
-    /// No header can have this name or value.
+    /// The name or the value is not valid in a header.
     pub fn with(&self, name: &'static str, value: &str) -> Self {
         let mut raw = self.clone();
         if !value.is_empty() {
@@ -68,14 +69,14 @@ where
         async move { decode(raw.call_at(Q::PATH, message).await?.into_inner()) }
     }
 
-    /// Makes a unary call with an encoded message. The answer has its metadata.
+    /// Makes a unary call with an encoded message. The response includes its metadata.
     pub async fn call_at(&self, path: &'static str, message: Bytes) -> RpcResult<Bytes> {
         let (request, path) = (self.request(Outgoing::encoded(message)), PathAndQuery::from_static(path));
         self.ready().await?.unary(request, path, Untyped).await
     }
 
-    /// Begins a call with one request and a stream of responses. The request ends with its message, because a server may wait
-    /// for that before it answers.
+    /// Begins a call with one request and a stream of responses. The request stream is closed after that
+    /// message, because a server may wait for that before it answers.
     pub async fn receive<Q: Rpc<ServerStreaming>>(
         &self,
         request: &Q,
@@ -85,12 +86,12 @@ where
         Ok(Responses { responses, requests: None, kind: PhantomData })
     }
 
-    /// Begins a call with a stream of requests. A server may send no headers before it has the first.
+    /// Begins a call with a stream of requests. A server may send no headers before it has the first request.
     pub async fn converse<Q: Rpc<Bidirectional>>(&self, first: &Q) -> Result<Responses<Q::Response>, Status> {
         self.converse_at(PathAndQuery::from_static(Q::PATH), first).await
     }
 
-    /// The same at any path.
+    /// Begins a call with a stream of requests at an arbitrary path.
     pub async fn converse_at<A>(
         &self,
         path: PathAndQuery,
@@ -121,7 +122,7 @@ fn encode(message: &impl Message) -> Outgoing {
 /// The responses of a call.
 pub struct Responses<A> {
     responses: Streaming<Bytes>,
-    /// Of a call whose requests are a stream too, which stays open as long as this exists.
+    /// The request stream of a bidirectional call. It stays open as long as this sender exists.
     requests: Option<mpsc::Sender<Outgoing>>,
     kind: PhantomData<fn() -> A>,
 }

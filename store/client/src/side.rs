@@ -1,4 +1,5 @@
-//! The flags of a command that talks to two clusters: what is not given for one of them is as for both.
+//! The flags of a command that talks to two clusters: a flag that is not given for one cluster defaults to
+//! the shared flag.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,9 @@
-//! Connections that tell why a server refuses them.
+//! Connections that report why a server refuses them.
 //!
-//! A server that does not like a client says so, and closes the connection. TLS 1.3 takes the client's certificate only
-//! after the client considers the handshake done, so the refusal meets requests that are already on their way. Whether a
-//! write fails first or the refusal is read first is a matter of luck. Two layers take the luck out of it:
+//! A server that rejects a client sends the reason and closes the connection. TLS 1.3 checks the client's
+//! certificate only after the client considers the handshake done, so the refusal crosses requests that are
+//! already in flight. Whether a write fails first or the refusal is read first is a race. Two layers remove
+//! that race:
 //!
 //! | layer | place | effect |
 //! |---|---|---|
@@ -21,7 +22,8 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// A socket that reports its end to the reader only, after everything that has arrived. Writes after the end are dropped.
+/// A socket that reports its closing only to the reader, after all data that has arrived. Writes after the
+/// closing are dropped.
 pub(crate) struct ReadToEnd<S>(pub(crate) S);
 
 impl<S: AsyncRead + Unpin> AsyncRead for ReadToEnd<S> {
@@ -31,7 +33,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadToEnd<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match ready!(Pin::new(&mut self.0).poll_read(cx, buf)) {
-            // An end like any other: it depends on what was on its way.
+            // A reset counts as a normal end of the stream: which of the two occurs depends on the data in
+            // flight.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Poll::Ready(Ok(())),
             result => Poll::Ready(result),
         }
@@ -59,14 +62,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReadToEnd<S> {
     }
 }
 
-/// The type of the frame that ends a connection of HTTP/2.
+/// The type of the frame that ends an HTTP/2 connection.
 const GOAWAY: u8 = 7;
 
 /// A server's first bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Greeting {
     Http2,
-    /// HTTP/2 that says good-bye at once, with this reason.
+    /// An immediate HTTP/2 GOAWAY, with this reason.
     Refusal(String),
     /// A TLS record, in a connection without TLS.
     Tls,
@@ -80,7 +83,7 @@ impl Greeting {
         match (read, bytes) {
             (Err(error), _) => Greeting::End(Some(error.to_string())),
             (Ok(()), []) => Greeting::End(None),
-            // HTTP/2 begins with a frame of settings, and a frame with its length in three bytes.
+            // HTTP/2 begins with a SETTINGS frame, and a frame begins with its length in three bytes.
             (Ok(()), [0, ..]) => refusal(bytes).map_or(Greeting::Http2, Greeting::Refusal),
             (Ok(()), [0x14..=0x17, ..]) => Greeting::Tls,
             (Ok(()), _) => Greeting::Other,
@@ -94,7 +97,7 @@ fn refusal(mut bytes: &[u8]) -> Option<String> {
         let length = u32::from_be_bytes([0, *a, *b, *c]) as usize;
         let (payload, after) = rest.split_at_checked(length)?;
         if *kind == GOAWAY {
-            // After the last stream and the error code.
+            // The reason follows the last stream id and the error code.
             return payload.get(8..).map(|reason| String::from_utf8_lossy(reason).into_owned());
         }
         bytes = after;
@@ -150,7 +153,8 @@ mod tests {
 
     use super::*;
 
-    /// The server answers, closes, and its machine resets the connection when more comes: the next write would fail.
+    /// The server answers and closes, and its machine resets the connection when more data arrives, so the
+    /// next write would fail.
     #[tokio::test]
     async fn the_last_words_are_read_however_much_was_written() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

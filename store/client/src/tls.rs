@@ -51,7 +51,7 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// Returns the same with other files where they are given.
+    /// Returns these options with the given files in place of their own.
     pub(crate) fn with(self, cacert: Option<PathBuf>, pair: Option<(PathBuf, PathBuf)>) -> TlsOptions {
         let (cert, key) = pair.map_or((self.cert, self.key), |(cert, key)| (Some(cert), Some(key)));
         TlsOptions { cacert: cacert.or(self.cacert), cert, key, ..self }
@@ -62,13 +62,13 @@ impl TlsOptions {
         self.is_required() || self.insecure_skip_tls_verify
     }
 
-    /// Returns true if such an endpoint must have TLS. `--insecure-skip-tls-verify` alone asks for it where it is spoken:
-    /// scripts set it for all clusters.
+    /// Returns true if an endpoint without a scheme must use TLS. `--insecure-skip-tls-verify` alone asks for
+    /// TLS only where the server supports it, because scripts set that flag for all clusters.
     pub(crate) fn is_required(&self) -> bool {
         self.cacert.is_some() || self.cert.is_some() || self.insecure_transport == Some(false)
     }
 
-    /// Reads the files.
+    /// Reads the files and returns the TLS configuration.
     pub fn client(&self) -> Result<Arc<Client>, TlsError> {
         let pair = self.cert.clone().zip(self.key.clone());
         let client = Client::new(ClientSettings {

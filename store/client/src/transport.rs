@@ -1,4 +1,4 @@
-//! How bytes reach a server: one HTTP/2 connection.
+//! The transport to a server: one HTTP/2 connection.
 
 use std::sync::Arc;
 
@@ -37,7 +37,8 @@ async fn greeted(endpoint: &Endpoint, settings: &Settings, is_secure: bool) -> R
     let (report, greeting) = oneshot::channel();
     let mut report = Some(report);
     let endpoint = endpoint.clone();
-    // Called again when the connection is lost. Then the calls themselves fail.
+    // The connector is called again when the connection is lost. Errors are then reported by the calls
+    // themselves.
     let connector = tower::service_fn(move |_: Uri| {
         let (endpoint, tls, report) = (endpoint.clone(), tls.clone(), report.take());
         async move { Ok::<_, BoxError>(TokioIo::new(Greeted::new(dial(&endpoint, tls).await?, report))) }
@@ -67,7 +68,7 @@ async fn dial(
     if let Some(path) = endpoint.path() {
         return Ok(Box::new(ReadToEnd(UnixStream::connect(path).await?)));
     }
-    // It tries the other addresses of a name soon after the first.
+    // This connector tries the other addresses of a host name soon after the first.
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
     let socket = connector.call(format!("http://{}", endpoint.authority).parse()?).await?;

@@ -1,12 +1,12 @@
-//! Flags of etcdctl that few need. What has no object here says so when it is used.
+//! Rarely needed flags of etcdctl. A flag that has no effect here says so when it is used.
 
 use std::time::Duration;
 
 use crate::ClientError;
 use crate::options::{duration, truth};
 
-/// Shortest interval of HTTP/2 pings on a connection with open calls. etcd closes connections that ping more often than
-/// every five seconds, so etcdctl also makes more of its default of two.
+/// Shortest interval of HTTP/2 pings on a connection with open calls. etcd closes connections that ping more
+/// often than every five seconds, so etcdctl also raises its default of two seconds.
 const SHORTEST_PING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, clap::Args)]
@@ -54,7 +54,7 @@ pub struct Tuning {
 }
 
 impl Tuning {
-    /// Refuses what cannot be done, and says what has no effect.
+    /// Refuses unsupported flags, and warns of flags that have no effect.
     pub(crate) fn check(&self) -> Result<(), ClientError> {
         if let Some(domain) = &self.discovery_srv {
             return Err(ClientError::Input(format!(
@@ -77,7 +77,7 @@ impl Tuning {
         self.keepalive_time.max(SHORTEST_PING_INTERVAL)
     }
 
-    /// Returns the longest request and the longest answer. As in etcdctl, 0 stands for the default.
+    /// Returns the maximum sizes of a request and of a response. As in etcdctl, 0 stands for the default.
     pub(crate) fn limits(&self) -> [usize; 2] {
         [self.max_request_bytes, self.max_recv_bytes]
             .map(|limit| limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX))

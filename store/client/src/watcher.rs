@@ -1,7 +1,7 @@
 //! A watch that survives the loss of its server.
 //!
-//! When the stream breaks, it is opened again at the next endpoint, from the revision after the last event, so that no
-//! event is missed or seen twice. Only an error from a server that answers ends it.
+//! When the stream breaks, it is opened again at the next endpoint, from the revision after the last event,
+//! so that no event is missed or seen twice. Only an error from a server that answers ends it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,15 +18,16 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 pub struct Watcher {
     client: Client,
-    /// The next stream starts at its revision; 0 before the first response means now.
+    /// The request for the next stream, with the revision at which it starts. Before the first response, 0
+    /// means the current revision.
     request: pb::WatchCreateRequest,
     stream: Option<(Connection, Responses<pb::WatchResponse>)>,
-    /// Where the next stream is opened, among the client's endpoints.
+    /// The index of the client's endpoint at which the next stream is opened.
     next: usize,
     was_created: bool,
     /// The loss of the last stream was reported, and no other is open yet.
     is_lost: bool,
-    /// A notification asks the server for its progress.
+    /// Notifying this sends a progress request to the server.
     progress: Arc<Notify>,
 }
 
@@ -42,8 +43,8 @@ impl Watcher {
         Watcher { progress, ..self }
     }
 
-    /// Returns the next response with events, or a progress notification. Says once that the server is lost, and once that
-    /// the watch goes on.
+    /// Returns the next response with events, or a progress notification. Reports once that the server is
+    /// lost, and once that the watch has resumed.
     pub async fn next(&mut self) -> Result<pb::WatchResponse, ClientError> {
         loop {
             let why = match self.step().await? {
@@ -73,7 +74,7 @@ impl Watcher {
         }
     }
 
-    /// Returns a response, or why another stream is needed.
+    /// Returns a response, or the reason why another stream is needed.
     async fn step(&mut self) -> Result<Result<pb::WatchResponse, String>, ClientError> {
         let (connection, responses) = match &mut self.stream {
             Some(stream) => stream,
@@ -128,11 +129,11 @@ impl Watcher {
         Ok((connection, responses))
     }
 
-    /// Decides what an error means: another endpoint is tried if this one is gone or has no leader, and after a login
-    /// that has expired; other errors are final.
+    /// Decides what an error means: another endpoint is tried if this one is gone or has no leader, and after
+    /// a login that has expired; other errors are final.
     fn lost(&self, error: ClientError) -> Result<Result<pb::WatchResponse, String>, ClientError> {
         match error {
-            // A reset connection is reported as one of the three after the first.
+            // A reset connection is reported with one of the three codes after the first.
             ClientError::Refused {
                 code: Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled,
                 ..
@@ -145,7 +146,7 @@ impl Watcher {
         }
     }
 
-    /// Remembers what has been seen.
+    /// Records the progress of the watch, so that the next stream resumes from there.
     fn advance(&mut self, response: &pb::WatchResponse) {
         let next = &mut self.request.start_revision;
         let now = response.header.as_ref().map_or(0, |header| header.revision);
@@ -162,7 +163,7 @@ impl Watcher {
 }
 
 fn why_canceled(response: &pb::WatchResponse) -> String {
-    // etcd gives no reason for the usual one.
+    // etcd gives no reason text for the usual kind of cancellation.
     let reason = match response.cancel_reason.as_str() {
         "" => "etcdserver: mvcc: required revision has been compacted",
         reason => reason,
