@@ -1,7 +1,7 @@
-//! Connections that are held beside the load, to measure what they cost it.
+//! Connections that are held open during the load, to measure their effect on it.
 //!
-//! Idle ones have said hello and then nothing. Slow ones send one byte a second, which together are valid HTTP/2: a preface,
-//! empty settings, then pings.
+//! Idle connections send the preface and then nothing. Slow connections send one byte a second, and these
+//! bytes form valid HTTP/2: a preface, empty settings, then pings.
 
 use std::io;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use tokio::task::JoinHandle;
 use super::http2::{PING_FRAME, SILENT_PREFACE};
 use super::target::{Stream, Target};
 
-/// Between two bytes on a slow connection.
+/// The time between two bytes on a slow connection.
 const BYTE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Closed when dropped.
+/// The held connections, which are closed when this value is dropped.
 pub(crate) struct IdleConnections {
     _idle: Vec<Box<dyn Stream>>,
     slow: JoinHandle<()>,
 }
 
 impl IdleConnections {
-    /// Opens this many connections, in turn to each of the targets.
+    /// Opens the idle and the slow connections, round-robin over the targets.
     pub(crate) async fn open(targets: &[Target], idle: u32, slow: u32) -> io::Result<IdleConnections> {
         let mut opened = Vec::new();
         for target in targets.iter().cycle().take((idle + slow) as usize) {
@@ -43,7 +43,7 @@ impl Drop for IdleConnections {
     }
 }
 
-/// Sends a byte on each connection once in an interval, evenly spread over it.
+/// Sends one byte per interval on each connection, spread evenly over the interval.
 async fn drip(mut sockets: Vec<Box<dyn Stream>>) {
     let Some(pause) = BYTE_INTERVAL.checked_div(sockets.len() as u32) else { return };
     let mut pace = tokio::time::interval(pause.max(Duration::from_micros(1)));
@@ -54,7 +54,7 @@ async fn drip(mut sockets: Vec<Box<dyn Stream>>) {
         };
         for socket in &mut sockets {
             pace.tick().await;
-            // A server may close a connection that is as slow as this; that is its answer.
+            // A server may close a connection that is this slow; that is not an error.
             if socket.write_all(&[byte]).await.is_ok() {
                 let _ = socket.flush().await;
             }

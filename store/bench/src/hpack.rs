@@ -1,12 +1,13 @@
 //! HTTP/2 header blocks, as far as a gRPC client of one method needs them.
 //!
-//! Source: RFC 7541. Sending: nearly all requests of a connection have the same headers, so the first block enters the long
-//! ones into the server's table, and every later block has a byte for each. Receiving: the client announces a table of size 0,
-//! so a server may only use the static table and literals. Every block can then be decoded alone, and equal blocks can be
-//! recognised by comparing bytes, which makes reading trailers cheap.
+//! Source: RFC 7541. Sending: nearly all requests of a connection have the same headers, so the first block
+//! enters the long ones into the server's table, and every later block has a byte for each. Receiving: the
+//! client announces a table of size 0, so a server may only use the static table and literals. Every block
+//! can then be decoded alone, and equal blocks can be recognised by comparing bytes, which makes reading
+//! trailers cheap.
 //!
-//! Caveats: the Huffman decoder has only symbols of at most 15 bits, which is all of printable ASCII but the backslash;
-//! gRPC percent-encodes everything else. An unknown symbol ends the text with `?`.
+//! Caveats: the Huffman decoder has only symbols of at most 15 bits, which is all of printable ASCII but the
+//! backslash; gRPC percent-encodes everything else. An unknown symbol ends the text with `?`.
 
 /// The request headers of one method at one server.
 pub(crate) struct RequestHeaders {
@@ -27,11 +28,11 @@ const SCHEME_HTTPS: u8 = 0x87;
 /// Per-entry overhead in a table (RFC 7541, section 4.1).
 const ENTRY_BYTES: usize = 32;
 
-/// Of a call: a name and a value.
+/// One metadata entry of a call: a name and a value.
 pub(crate) type Metadatum = (&'static str, String);
 
 impl RequestHeaders {
-    /// Headers of a POST to `path`, with this metadata.
+    /// Encodes the headers of a POST to `path`, with this metadata.
     pub(crate) fn new(
         path: &str,
         authority: &str,
@@ -60,7 +61,7 @@ impl RequestHeaders {
         RequestHeaders { first, later, table_bytes, others }
     }
 
-    /// Headers of a POST to another path, which enter nothing into the table.
+    /// Encodes the headers of a POST to another path. They add nothing to the table.
     pub(crate) fn elsewhere(&self, path: &str) -> Vec<u8> {
         let mut block = self.first[..2].to_vec();
         let others = self.others.iter().map(|(name, value)| (*name, &**value));
@@ -73,7 +74,7 @@ impl RequestHeaders {
     }
 }
 
-/// A text without Huffman's code: its length as an integer with a prefix of 7 bits, then its bytes.
+/// Appends a string without Huffman coding: its length as an integer with a prefix of 7 bits, then its bytes.
 fn literal(out: &mut Vec<u8>, text: &str) {
     match text.len().checked_sub(0x7f) {
         None => out.push(text.len() as u8),
@@ -131,7 +132,7 @@ pub(crate) fn read(mut block: &[u8]) -> Option<Trailers> {
     Some(found)
 }
 
-/// Decodes an integer whose first byte has `bits` of it.
+/// Decodes an integer with a prefix of `bits` bits.
 fn integer(input: &mut &[u8], bits: u32) -> Option<usize> {
     let mask = (1usize << bits) - 1;
     let (&first, mut rest) = input.split_first()?;
@@ -164,7 +165,7 @@ fn string(input: &mut &[u8]) -> Option<String> {
 }
 
 /// The printable symbols by length of their code, in order of their code: the code is canonical, so lengths
-/// and order are all there is to it (RFC 7541, appendix B). Symbol 0 shares a length with some of them.
+/// and order define it completely (RFC 7541, appendix B). Symbol 0 shares a length with some of them.
 const SYMBOLS: [(u32, &str); 9] = [
     (5, "012aceiost"),
     (6, " %-./3456789=A_bdfghlmnpru"),

@@ -1,15 +1,16 @@
 //! The client's half of HTTP/2 for unary gRPC calls, as a value: bytes in, bytes out.
 //!
-//! Source: RFC 9113. The load tool shares the machine with the servers it measures, and a general client costs more
-//! processor time per call than the servers do. Here a call is two frames appended to a buffer, and a batch of responses
-//! is one pass over the received bytes.
+//! Source: RFC 9113. The load tool shares the machine with the servers it measures, and a general client
+//! costs more processor time per call than the servers do. Here a call is two frames appended to a buffer,
+//! and a batch of responses is one pass over the received bytes.
 //!
-//! Simplifications: responses are never throttled (the client announces the largest stream window and refills the
-//! connection's in large steps), and header blocks need no table (see [`super::hpack`]). Complete are the *sender's* duties of flow control (stream and connection windows, frame size), settings,
-//! pings, and the outcome of every call.
+//! Simplifications: responses are never throttled (the client announces the largest stream window and refills
+//! the connection's in large steps), and header blocks need no table (see [`super::hpack`]). The following
+//! are implemented in full: the *sender's* duties of flow control (stream and connection windows, frame
+//! size), settings, pings, and the outcome of every call.
 //!
-//! Invariants: a call that was started ends exactly once, in [`Http2::done`] or by [`Http2::abandon`]; no received bytes
-//! can cause a panic; an error is final for the connection.
+//! Invariants: a call that was started ends exactly once, in [`Http2::done`] or by [`Http2::abandon`]; no
+//! received bytes can cause a panic; an error is final for the connection.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -19,7 +20,7 @@ use super::hpack::{self, RequestHeaders};
 /// The client preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// The preface, and settings without any.
+/// The preface, followed by an empty SETTINGS frame.
 pub(crate) const SILENT_PREFACE: [u8; 33] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 pub(crate) const PING_FRAME: [u8; 17] = *b"\0\0\x08\x06\0\0\0\0\0_silent_";
@@ -28,7 +29,7 @@ const FRAME_HEADER: usize = 9;
 /// The largest frame accepted: the protocol's default.
 const MAX_FRAME_IN: usize = 16_384;
 const WINDOW_DEFAULT: i64 = 65_535;
-/// The peer's table for headers, unless it says otherwise.
+/// The size of the peer's header table, unless its settings say otherwise.
 const TABLE_BYTES_DEFAULT: usize = 4096;
 /// The connection's receive window, and the number of received bytes after which it is refilled.
 const WINDOW_IN: u32 = 1 << 30;
@@ -65,7 +66,7 @@ pub(crate) struct Done {
     /// The client that made the call.
     pub(crate) slot: u32,
     pub(crate) started: Instant,
-    /// How it ended.
+    /// How the call ended.
     pub(crate) outcome: CallResult,
 }
 
@@ -147,7 +148,7 @@ impl Http2 {
         }
     }
 
-    /// Returns true once the peer's settings have arrived. No call may begin before.
+    /// Returns true once the peer's settings have arrived. No call may begin earlier.
     pub(crate) fn settled(&self) -> bool {
         self.settled
     }
@@ -452,13 +453,13 @@ fn unpadded(flags: u8, payload: &[u8]) -> Result<&[u8], Fault> {
     Ok(&rest[..len.ok_or(Fault::Protocol("more padding than frame"))?])
 }
 
-/// Returns true if a protobuf message that begins with field 1 (a response's header) has field 2 right after it: in
-/// `RangeResponse`, the first record. Both are length-delimited.
+/// Returns true if a protobuf message that begins with field 1 (a response's header) has field 2 right after
+/// it: in `RangeResponse`, the first record. Both are length-delimited.
 fn has_field_two(message: &[u8]) -> bool {
     let mut rest = message;
     if let Some((&0x0a, after)) = rest.split_first() {
         let Some((&len, after)) = after.split_first() else { return false };
-        // A header has four integers of at most ten bytes each: its length always fits one byte.
+        // A response header has four integers of at most ten bytes each: its length always fits one byte.
         rest = after.get(usize::from(len)..).unwrap_or_default();
     }
     rest.first() == Some(&0x12)

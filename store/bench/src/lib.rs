@@ -1,11 +1,12 @@
 //! `quorate bench`: measures how fast a cluster answers, and what that costs.
 //!
-//! A closed loop, like etcd's own load tool: each of `--clients` makes one call at a time and the next when it is
-//! answered. So the figures of both tools are comparable. It works with every server of etcd's API. The load tool usually
-//! shares the machine with the servers, so it is built to cost little ([`http2`]), and it prints its own cost.
+//! A closed loop, like etcd's own load tool: each of `--clients` makes one call at a time and the next when
+//! it is answered. So the figures of both tools are comparable. It works with every server of etcd's API. The
+//! load tool usually shares the machine with the servers, so it is built to cost little ([`http2`]), and it
+//! prints its own cost.
 //!
-//! A run: connect; with `--fill`, put every key once; make `--warmup` calls that are not counted, then `--total` calls that
-//! are. The servers' processor time covers the counted calls only.
+//! A run: connect; with `--fill`, put every key once; make `--warmup` calls that are not counted, then
+//! `--total` calls that are. The servers' processor time covers the counted calls only.
 //!
 //! It is a crate of its own so that it is optimised where the binary's other commands need not be.
 #![forbid(unsafe_code)]
@@ -34,7 +35,7 @@ use target::Targets;
 use quorate_api::proto::etcdserverpb::RangeRequest;
 use quorate_client::{Client, ClientError, Endpoint, Options};
 
-/// Clients that fill the store before a run of reads.
+/// The number of clients that fill the store before a run of reads.
 const FILL_CLIENTS: u32 = 256;
 
 /// Runs `quorate bench`. Returns the exit code.

@@ -1,8 +1,9 @@
 //! The requests: one prepared message whose key is patched in place for every call.
 //!
-//! Keys are decimal numbers of fixed width with leading zeros, so that all requests of a run have the same size, the keys
-//! form one contiguous range, and a person can look one up. The value is one block of pseudorandom bytes for the whole
-//! run, as in etcd's own load tool: compression gains nothing inside a value.
+//! Keys are decimal numbers of fixed width with leading zeros, so that all requests of a run have the same
+//! size, the keys form one contiguous range, and a person can look one up. The value is one block of
+//! pseudorandom bytes for the whole run, as in etcd's own load tool: compression gains nothing inside a
+//! value.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, request_op};
@@ -26,7 +27,7 @@ pub(crate) struct KeySpace {
 }
 
 impl KeySpace {
-    /// Returns `None` if the largest key does not fit.
+    /// Creates a key space. Returns `None` if the largest key does not fit into `width` digits.
     pub(crate) fn new(count: u64, width: usize) -> Option<KeySpace> {
         let digits = count.checked_sub(1)?.to_string().len();
         (digits <= width).then_some(KeySpace { count, width })
@@ -65,14 +66,14 @@ impl Random {
 /// A request whose key is still to be filled in.
 struct Request {
     path: &'static str,
-    /// Framed for gRPC.
+    /// The message, framed for gRPC.
     bytes: Vec<u8>,
-    /// Where the key is.
+    /// The offsets of the key in `bytes`.
     keys_at: Vec<usize>,
 }
 
 pub(crate) struct Load {
-    /// The usual method.
+    /// The path of the main method.
     pub(crate) path: &'static str,
     request: Request,
     /// A second method, and its share of the calls in percent.
@@ -116,7 +117,7 @@ impl Load {
         Load { path: request.path, request, other: None, keys, order, random: Random(seed), next: 0 }
     }
 
-    /// Returns the next request, framed for gRPC, and its path if that is not the usual one.
+    /// Returns the next request, framed for gRPC, and its path if that is not that of the main method.
     pub(crate) fn next(&mut self) -> (&[u8], Option<&'static str>) {
         let number = match self.order {
             KeyOrder::Random => self.random.below(self.keys.count),
@@ -172,7 +173,7 @@ impl Request {
         Request::new(message, keys)
     }
 
-    /// `message` has the key 0 where the keys come.
+    /// Prepares a request. `message` has the key 0 wherever a key is to be filled in.
     fn new<Q: Rpc>(message: Q, keys: KeySpace) -> Request {
         let body = message.encode_to_vec();
         // gRPC's frame header: uncompressed, and the length.
@@ -189,7 +190,7 @@ impl Request {
     }
 }
 
-/// A put whose value has no digits, so that it is not taken for a key.
+/// Returns a put whose value has no digits, so that the value is not mistaken for a key.
 fn put(keys: KeySpace, value_bytes: usize, seed: u64) -> PutRequest {
     let mut random = Random(seed ^ 0x0076_616c_7565);
     let mut value: Vec<u8> = Vec::with_capacity(value_bytes + 8);

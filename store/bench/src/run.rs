@@ -1,11 +1,12 @@
 //! The load: each client makes one call at a time on one connection.
 //!
-//! One thread drives all connections. A connection is a task that waits for its socket, processes all answers that have
-//! arrived, starts the next call of each answered client, and sends them in one write; tasks exchange nothing. The latency
-//! of a call runs from when its request enters the send buffer to when its answer is decoded.
+//! One thread drives all connections. A connection is a task that waits for its socket, processes all answers
+//! that have arrived, starts the next call of each answered client, and sends them in one write; tasks
+//! exchange nothing. The latency of a call runs from when its request enters the send buffer to when its
+//! answer is decoded.
 //!
-//! If a connection breaks, its calls in flight count as errors and are not repeated, and its clients continue at the next
-//! endpoint.
+//! If a connection breaks, its calls in flight count as errors and are not repeated, and its clients continue
+//! at the next endpoint.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ pub(crate) struct Tally {
 /// A phase, shared by its connections.
 pub(crate) struct Phase {
     load: RefCell<Load>,
-    /// Between an answer and the next calls on its connection.
+    /// The pause between an answer and the next calls on its connection.
     pause: Duration,
     remaining: Cell<u64>,
     ended: Cell<u64>,
@@ -93,7 +94,7 @@ impl Phase {
 
 pub(crate) struct Connection {
     targets: Targets,
-    /// The current target.
+    /// The index of the current target.
     at: usize,
     clients: u32,
     path: &'static str,
@@ -227,7 +228,7 @@ impl Link {
         if self.http2.exhausted() && phase.remaining.get() > 0 {
             return Err(io::Error::other("all stream numbers are used up"));
         }
-        // What the socket does not take now goes with the next phase.
+        // Bytes that the socket does not accept now are sent in the next phase.
         poll_fn(|context| match self.poll_send(context) {
             Poll::Pending => Poll::Ready(Ok(())),
             sent => sent,
@@ -238,7 +239,7 @@ impl Link {
     /// Sends the buffer and processes what arrives, once.
     async fn turn(&mut self) -> io::Result<()> {
         let count = poll_fn(|context| {
-            // Whatever is left is sent when the socket takes more, or after the next answers.
+            // The remaining bytes are sent when the socket accepts more, or after the next answers.
             if let Poll::Ready(Err(error)) = self.poll_send(context) {
                 return Poll::Ready(Err(error));
             }
@@ -257,7 +258,7 @@ impl Link {
         Ok(())
     }
 
-    /// Ready once everything is sent.
+    /// Writes the send buffer to the socket. Is ready once everything is sent.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.http2.out.is_empty() {
             match ready!(Pin::new(&mut self.socket).poll_write(context, &self.http2.out))? {

@@ -1,11 +1,11 @@
 //! Processor time and peak memory of the servers of a run, if they run on this machine.
 //!
-//! Source: Linux's /proc. A server is found by the port it listens on: `/proc/net/tcp` gives the socket's inode, and the
-//! process that holds it has a link to it under `/proc/<pid>/fd`. Processor time is fields 14 and 15 of
-//! `/proc/<pid>/stat`, peak memory is `VmHWM` of `/proc/<pid>/status`.
+//! Source: Linux's /proc. A server is found by the port it listens on: `/proc/net/tcp` gives the socket's
+//! inode, and the process that holds it has a link to it under `/proc/<pid>/fd`. Processor time is fields 14
+//! and 15 of `/proc/<pid>/stat`, peak memory is `VmHWM` of `/proc/<pid>/status`.
 //!
-//! Caveats: processes of other users cannot be inspected; on other systems than Linux nothing is found. Peak memory counts
-//! from the start of the process, not of the run.
+//! Caveats: processes of other users cannot be inspected; on other systems than Linux nothing is found. Peak
+//! memory counts from the start of the process, not of the run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -44,7 +44,7 @@ impl Server {
     }
 }
 
-/// Returns the processor seconds that a process has used.
+/// Returns the processor seconds that this process has used.
 pub(crate) fn own_cpu_seconds() -> f64 {
     cpu_seconds("self").unwrap_or(0.0)
 }

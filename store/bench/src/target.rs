@@ -1,4 +1,4 @@
-//! A server to load, and connections to it in the clear or over TLS.
+//! A server to load, and connections to it in plaintext or over TLS.
 
 use std::io;
 use std::rc::Rc;
@@ -13,9 +13,9 @@ use super::hpack::{Metadatum, RequestHeaders};
 pub(super) struct Target {
     /// `host:port`.
     pub(super) authority: String,
-    /// `None` for a server in the clear.
+    /// The TLS configuration; `None` for a plaintext server.
     tls: Option<Arc<quorate_tls::Client>>,
-    /// Sent with each call: the user's token and the keyspace, if there are any.
+    /// The metadata of each call: the user's token and the keyspace, if there are any.
     metadata: Vec<Metadatum>,
 }
 
@@ -48,7 +48,7 @@ impl Target {
         Ok(Box::new(socket))
     }
 
-    /// The headers of calls to `path`.
+    /// Returns the headers of calls to `path`.
     pub(super) fn headers(&self, path: &str) -> RequestHeaders {
         RequestHeaders::new(path, &self.authority, self.tls.is_some(), &self.metadata)
     }

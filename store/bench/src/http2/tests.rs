@@ -1,4 +1,4 @@
-//! The client's half against frames written by hand. Against real servers it is tested by running it.
+//! Tests the client against hand-written frames. Running the tool tests it against real servers.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn give(http2: &mut Http2, bytes: &[u8]) {
     assert_eq!(http2.receive(bytes), Ok(bytes.len()));
 }
 
-/// Every frame in `bytes`: kind, flags, stream, length.
+/// Returns every frame in `bytes`: kind, flags, stream, length.
 fn frames(mut bytes: &[u8]) -> Vec<(u8, u8, u32, usize)> {
     let mut found = Vec::new();
     while !bytes.is_empty() {
@@ -39,7 +39,7 @@ fn trailers(status: &str) -> Vec<u8> {
     block
 }
 
-/// An answer: headers, a range's message with or without a record, trailers.
+/// Builds a response: headers, a range's message with or without a record, trailers.
 fn answer(id: u32, record: bool, status: &str) -> Vec<u8> {
     let message: &[u8] =
         if record { &[0, 0, 0, 0, 6, 0x0a, 2, 8, 1, 0x12, 0] } else { &[0, 0, 0, 0, 4, 0x0a, 2, 8, 1] };
@@ -82,7 +82,7 @@ fn only_the_first_block_is_spelled_out() {
     let lens: Vec<usize> =
         frames(&http2.out).iter().filter(|frame| frame.0 == HEADERS).map(|f| f.3).collect();
     assert_eq!(lens, [http2.headers.first.len(), 6]);
-    // A peer without a table gets every block spelled out.
+    // A peer without a table gets literal headers in every block.
     let mut http2 = connection();
     give(&mut http2, &frame(SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]));
     http2.out.clear();
@@ -110,7 +110,7 @@ fn a_large_request_waits_for_both_windows() {
     assert_eq!(sent(&mut http2), (0, false), "the connection's window is still closed");
     give(&mut http2, &frame(WINDOW_UPDATE, 0, 0, &10_000u32.to_be_bytes()));
     assert_eq!(sent(&mut http2), (10_000, false));
-    // A second request may not overtake what the connection's window holds back.
+    // A second request may not overtake data that waits for the connection's window.
     http2.start(1, Instant::now(), b"small");
     assert_eq!(sent(&mut http2), (0, false));
     give(&mut http2, &frame(WINDOW_UPDATE, 0, 0, &100_000u32.to_be_bytes()));
