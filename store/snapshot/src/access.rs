@@ -47,7 +47,7 @@ pub fn write_users<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tre
     })
 }
 
-/// Users, roles, and whether they matter.
+/// Reads the users, the roles, and whether authentication is on.
 ///
 /// # Errors
 /// The file cannot be read, or is damaged.
@@ -77,7 +77,8 @@ pub fn read(database: &mut Database) -> Result<Auth, SnapshotError> {
         .ok_or_else(|| database.damaged("authentication is on, but the user root lacks the role root"))
 }
 
-/// When the password was set is not stored: at `revision`, the last one, at the latest.
+/// Converts a user. etcd does not store when the password was set, so `revision`, the last auth revision, is
+/// taken as the upper bound.
 fn user(user: authpb::User, revision: u64, roles: &Roles) -> User {
     let has_password = !user.options.is_some_and(|options| options.no_password);
     let exists = |role: &String| role == ROOT || roles.contains_key(role.as_str());
@@ -85,8 +86,8 @@ fn user(user: authpb::User, revision: u64, roles: &Roles) -> User {
     User::new(has_password.then_some(Secret(user.password)), revision, held)
 }
 
-/// Up to release 3.5, etcd also stores permissions that cover no key or are of an unknown type, which permit nothing, and
-/// the same range twice, which permits both.
+/// Converts a role's permissions. Up to release 3.5, etcd also stores permissions that cover no key or are of
+/// an unknown type, which permit nothing, and the same range twice, which permits both.
 fn permissions(role: authpb::Role) -> Vec<Permission> {
     let mut granted: BTreeMap<KeyRange, PermissionKind> = BTreeMap::new();
     let known =

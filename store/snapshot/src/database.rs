@@ -14,42 +14,42 @@ use crate::{HASH_BYTES, SnapshotError};
 /// The greatest depth of a tree that is read; no file comes close.
 const MAX_DEPTH: usize = 32;
 
-/// The page sizes that systems have.
+/// The page sizes of existing systems.
 const PAGE_SIZES: [u64; 7] = [1 << 10, 1 << 11, 1 << 12, 1 << 13, 1 << 14, 1 << 15, 1 << 16];
 
 pub struct Database {
     file: File,
     path: PathBuf,
     meta: Meta,
-    /// Pages that may still be read: a tree whose pages contain each other must end.
+    /// The number of pages that may still be read. It ends the traversal of a tree whose pages form a cycle.
     budget: u64,
 }
 
 /// A tree within the file.
 pub enum Bucket {
     Page(u64),
-    /// The content of its only page.
+    /// A bucket that is stored inline: the content of its only page.
     Inline(Vec<u8>),
 }
 
-/// Takes a key, its value and its flags.
+/// A callback for a key, its value and its flags.
 type Visit<'v> = &'v mut dyn FnMut(&[u8], &[u8], u32) -> Result<(), SnapshotError>;
 
-/// Takes a key and its value. Returns `None` if they are malformed.
+/// A callback for a key and its value. It returns `None` if they are malformed.
 type VisitPair<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Option<()>;
 
-/// Open a snapshot, and compare its hash unless that is to be skipped.
+/// Opens a snapshot, and verifies its hash unless `skip_hash_check` is set.
 ///
 /// # Errors
-/// It is none, or damaged.
+/// The file is not a snapshot, or is damaged.
 pub fn open(path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotError> {
     open_file(File::open(path)?, path, skip_hash_check)
 }
 
-/// [`open`] for a file that is open already. Errors call it `path`.
+/// Like [`open`], for a file that is already open. Errors refer to the file as `path`.
 ///
 /// # Errors
-/// As there.
+/// The same as those of `open`.
 pub fn open_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotError> {
     file.seek(SeekFrom::Start(0))?;
     let bytes = file.metadata()?.len();
@@ -80,7 +80,8 @@ pub fn open_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<D
     Ok(Database { file, path, meta, budget })
 }
 
-/// The meta page that counts. The second one's place depends on the page size, which is known only from them.
+/// Returns the newest valid meta page. The offset of the second meta page depends on the page size, which
+/// only the meta pages record.
 fn newest_meta(file: &mut File) -> io::Result<Option<Meta>> {
     let mut found: Option<Meta> = None;
     for at in std::iter::once(0).chain(PAGE_SIZES) {
@@ -116,7 +117,7 @@ impl Database {
         damaged(&self.path, what)
     }
 
-    /// A named bucket.
+    /// Returns the bucket with this name.
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
@@ -136,7 +137,7 @@ impl Database {
         }
     }
 
-    /// Visit all keys of a bucket, ascending.
+    /// Visits all keys of a bucket, ascending.
     ///
     /// # Errors
     /// The file cannot be read, or is damaged; or `visit` fails.
@@ -147,7 +148,8 @@ impl Database {
         }
     }
 
-    /// Visit all keys of a named bucket, ascending; none if there is no such bucket. `what` says what is malformed.
+    /// Visits all keys of a named bucket, ascending; a missing bucket counts as empty. `what` describes a
+    /// malformed entry in the error.
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
@@ -194,7 +196,7 @@ impl Database {
         Ok(())
     }
 
-    /// A page, with those that belong to it.
+    /// Reads a page with its overflow pages.
     fn page(&mut self, id: u64) -> Result<Vec<u8>, SnapshotError> {
         let page_bytes = u64::from(self.meta.page_bytes);
         let mut page = self.read(id, page_bytes)?;
@@ -215,7 +217,7 @@ impl Database {
         }
         let at = id.checked_mul(u64::from(self.meta.page_bytes));
         self.file.seek(SeekFrom::Start(at.ok_or_else(|| self.damaged("a page is missing"))?))?;
-        // Memory grows with what is there, not with what a page claims.
+        // Memory grows with the bytes that the file really has, not with the size that a page claims.
         let mut page = Vec::new();
         (&mut self.file).take(bytes).read_to_end(&mut page)?;
         match page.len() as u64 == bytes {

@@ -23,7 +23,7 @@ use crate::page::{self, PAGE_BYTES};
 use crate::tree::{Pages, Tree};
 use crate::{SnapshotError, access};
 
-/// Pages before the first tree: two meta pages.
+/// The number of pages before the first tree: two meta pages.
 const FIRST_PAGE: u64 = 2;
 
 /// etcd's buckets, in their order.
@@ -48,7 +48,7 @@ pub const COMPACTION_FINISHED: &[u8] = b"finishedCompactRev";
 pub struct Lease {
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// Granted, in seconds.
+    /// The granted time to live, in seconds.
     #[prost(int64, tag = "2")]
     pub ttl: i64,
     #[prost(int64, tag = "3")]
@@ -63,13 +63,13 @@ pub struct FilePlan {
 }
 
 impl FilePlan {
-    /// The length of the file without its hash.
+    /// Returns the length of the file without its hash.
     pub fn bytes(&self) -> u64 {
         self.pages * PAGE_BYTES as u64
     }
 }
 
-/// Find out how long the file will be. Reads the whole state.
+/// Computes the length of the file. Reads the whole state.
 ///
 /// # Errors
 /// The state cannot be read.
@@ -79,7 +79,7 @@ pub fn measure(view: &View) -> Result<FilePlan, SnapshotError> {
     Ok(FilePlan { root, pages: pages.next() })
 }
 
-/// Write the file. Returns its SHA-256, which follows it. `measured` is that of the same view.
+/// Writes the file. Returns its SHA-256, which follows the content. `measured` must come from the same view.
 ///
 /// # Errors
 /// The state cannot be read, or `out` fails.
@@ -113,7 +113,7 @@ impl<W: Write> Write for Hashed<W> {
     }
 }
 
-/// Returns the root page.
+/// Writes all buckets. Returns the root page.
 fn write_buckets<W: Write>(view: &View, pages: &mut Pages<W>) -> Result<u64, SnapshotError> {
     let mut root = Tree::default();
     for name in BUCKETS {
@@ -191,7 +191,7 @@ fn write_meta<W: Write>(meta: &Meta, pages: &mut Pages<W>, bucket: &mut Tree) ->
     bucket.push(pages, b"term", &numbers[1])
 }
 
-/// A revision as a key: ascending like the revisions.
+/// Encodes a revision as a key, so that keys sort like their revisions.
 fn revision_key(revision: Revision) -> [u8; 17] {
     let mut key = [b'_'; 17];
     key[..8].copy_from_slice(&revision.main.to_be_bytes());

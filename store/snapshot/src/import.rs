@@ -1,7 +1,7 @@
 //! Reads a state from etcd's buckets.
 //!
-//! Keys with their whole history, leases, users and roles, alarms and the revisions of compactions are taken over, as by etcd.
-//! What belongs to the old cluster is not: its members and its place in the log.
+//! Keys with their whole history, leases, users and roles, alarms and the revisions of compactions are
+//! imported, as etcd does. The old cluster's members and its position in the log are not.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,13 +24,14 @@ const BATCH_BYTES: u64 = 8 << 20;
 /// How the revisions of the new state follow from the snapshot's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Revisions {
-    /// Add this to the last revision, so that clients that have seen later ones than the snapshot do not see them again.
+    /// The amount to add to the last revision, so that clients that have seen revisions later than the
+    /// snapshot do not see them again.
     pub bump: u64,
-    /// Compact everything up to there, so that watches start anew.
+    /// True to compact everything up to the new revision, so that watches start anew.
     pub mark_compacted: bool,
 }
 
-/// Fill an empty store from a snapshot. Returns the metadata for it, which has no members yet: set it with
+/// Fills an empty store from a snapshot. Returns the metadata for it, which has no members yet: set it with
 /// [`Storage::set_meta`] and write a checkpoint.
 ///
 /// # Errors
@@ -61,7 +62,7 @@ pub fn read(
     Ok(meta)
 }
 
-/// Revisions, compactions and users.
+/// Reads the revisions, the compactions and the users.
 pub(crate) fn read_meta(database: &mut Database, last: i64) -> Result<Meta, SnapshotError> {
     let (scheduled, finished) = compactions(database)?;
     let compact_revision = scheduled.max(finished);
@@ -71,10 +72,10 @@ pub(crate) fn read_meta(database: &mut Database, last: i64) -> Result<Meta, Snap
     Ok(Meta { revision: last.max(compact_revision).max(meta.revision), ..meta })
 }
 
-/// Takes a record with its revision.
+/// A callback for a record with its revision.
 type Take<'t> = &'t mut dyn FnMut(Revision, Record) -> Result<(), SnapshotError>;
 
-/// Returns the last main revision, or 0.
+/// Passes each record to `take`. Returns the last main revision, or 0.
 pub(crate) fn read_records(database: &mut Database, take: Take<'_>) -> Result<i64, SnapshotError> {
     let Some(bucket) = database.bucket("key")? else {
         return Err(database.damaged("it has no bucket `key`"));
@@ -91,7 +92,7 @@ pub(crate) fn read_records(database: &mut Database, take: Take<'_>) -> Result<i6
     Ok(last.main)
 }
 
-/// A record of the bucket `key`; `None` if it is malformed.
+/// Decodes a record of the bucket `key`. Returns `None` if it is malformed.
 fn record(key: &[u8], value: &[u8]) -> Option<(Revision, Record)> {
     let revision = revision(key)?;
     let kv = mvccpb::KeyValue::decode(Bytes::copy_from_slice(value)).ok()?;
@@ -111,7 +112,7 @@ fn revision(key: &[u8]) -> Option<Revision> {
     Some(Revision { main: half(0)?, sub: half(9)? }).filter(|revision| revision.main > 0 && revision.sub >= 0)
 }
 
-/// With the granted seconds.
+/// Reads the leases with their granted time to live in seconds.
 pub(crate) fn read_leases(database: &mut Database) -> Result<Vec<(LeaseId, i64)>, SnapshotError> {
     let mut leases = Vec::new();
     database.visit_named("lease", "a lease is malformed", &mut |_, value| {
@@ -122,7 +123,7 @@ pub(crate) fn read_leases(database: &mut Database) -> Result<Vec<(LeaseId, i64)>
     Ok(leases)
 }
 
-/// An operator has to clear them, since the members that they name are no longer there.
+/// Reads the alarms. An operator has to clear them, because the members that they name no longer exist.
 fn read_alarms(database: &mut Database) -> Result<Option<Maintenance>, SnapshotError> {
     let mut all = Maintenance::default();
     database.visit_named("alarm", "an alarm is malformed", &mut |key, _| {
@@ -134,7 +135,7 @@ fn read_alarms(database: &mut Database) -> Result<Option<Maintenance>, SnapshotE
     Ok((!all.is_empty()).then_some(all))
 }
 
-/// The revisions of the last compaction and of the last one that has finished; -1 for none.
+/// Returns the revisions of the last compaction and of the last one that has finished; -1 for none.
 fn compactions(database: &mut Database) -> Result<(i64, i64), SnapshotError> {
     let (mut scheduled, mut finished) = (-1, -1);
     database.visit_named("meta", "a compaction is malformed", &mut |key, value| {

@@ -1,7 +1,9 @@
-//! etcd's snapshot files: what `etcdctl snapshot save` stores, and `etcdutl snapshot status` and `restore` read.
+//! etcd's snapshot files: what `etcdctl snapshot save` stores, and `etcdutl snapshot status` and `restore`
+//! read.
 //!
-//! A file is a database of bbolt, the library that keeps etcd's data, followed by its SHA-256. [`write()`] makes one of a
-//! state on disk, and [`read()`] makes a state of one, so a cluster can move from etcd and back.
+//! A file is a database of bbolt, the library that keeps etcd's data, followed by its SHA-256. [`write()`]
+//! creates such a file from a state on disk, and [`read()`] creates a state from a file, so a cluster can
+//! move from etcd and back.
 //!
 //! | module | content |
 //! |---|---|
@@ -9,18 +11,18 @@
 //! | [`tree`] | writes B+trees as a stream |
 //! | [`database`] | reads them |
 //! | [`export`], [`import`] | etcd's buckets, and the state that they stand for |
-//! | [`load`] | the same as commands, for a store that runs |
+//! | [`load`] | the same as commands, for a running store |
 //! | [`access`] | users and roles among them |
 //!
-//! Writing needs memory for a few pages only, and no file: pages come in the order of their numbers. The first pages name
-//! the last one, so the state is read twice, first to count. The crates for bbolt's format update a file in place through a
-//! memory map, which suits neither a stream nor a crate without `unsafe`.
+//! Writing needs memory for a few pages only, and no file: pages come in the order of their numbers. The
+//! first pages name the last one, so the state is read twice, first to count. The crates for bbolt's format
+//! update a file in place through a memory map, which suits neither a stream nor a crate without `unsafe`.
 //!
-//! Source: bbolt's `page.go`, `node.go` and `db.go`; etcd's `server/mvcc/buckets`, `server/mvcc/kvstore.go` and
-//! `etcdutl/snapshot/v3_snapshot.go`.
+//! Source: bbolt's `page.go`, `node.go` and `db.go`; etcd's `server/mvcc/buckets`, `server/mvcc/kvstore.go`
+//! and `etcdutl/snapshot/v3_snapshot.go`.
 //!
-//! Invariants: nothing that a file contains can cause a panic or an endless loop. A file that was written here and read
-//! again gives the same records, leases, users, roles, alarms and revisions.
+//! Invariants: nothing that a file contains can cause a panic or an endless loop. A file that was written
+//! here and read again gives the same records, leases, users, roles, alarms and revisions.
 #![forbid(unsafe_code)]
 
 pub mod access;
@@ -47,17 +49,17 @@ pub const HASH_BYTES: u64 = 32;
 pub enum SnapshotError {
     #[error(transparent)]
     State(#[from] StorageError),
-    /// Reading or writing a snapshot.
+    /// Reading or writing a snapshot failed.
     #[error("the snapshot: {0}")]
     Io(#[from] io::Error),
     #[error("{path} is no snapshot of etcd, or is damaged: {what}")]
     Damaged { path: PathBuf, what: &'static str },
-    /// It was copied from a data directory instead of being saved.
+    /// The file has no hash: it was copied from a data directory instead of being saved.
     #[error("{path} has no hash at its end: if it is a copy of a member's file `db`, use --skip-hash-check")]
     NoHash { path: PathBuf },
     #[error("{path} does not have the SHA-256 at its end: it is incomplete or damaged; save it again")]
     WrongHash { path: PathBuf },
-    /// Whoever takes the content takes no more of it.
+    /// The receiver of the content accepts no more of it.
     #[error("the content is not taken")]
     Refused,
 }

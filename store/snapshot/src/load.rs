@@ -1,4 +1,4 @@
-//! Reads a snapshot as commands, for a store that runs and has never been written.
+//! Reads a snapshot as commands, for a running store that has never been written.
 
 use std::fs::File;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::SnapshotError;
 use crate::database::open_file;
 use crate::import::{read_leases, read_meta, read_records};
 
-/// The content of a command, about, unless a single record has more.
+/// The approximate size of a command's content, unless a single record is larger.
 const SLICE_BYTES: usize = 256 << 10;
 
 /// Records that are yet to be sent.
@@ -21,7 +21,7 @@ struct Slice {
 }
 
 impl Slice {
-    /// Returns what is there as a command, and begins with the record after it.
+    /// Returns the collected records as a command, and starts the next slice after them.
     fn take(&mut self) -> Load {
         let last = self.records.last().map_or(self.after, |(revision, _)| *revision);
         let Slice { after, records, .. } = std::mem::replace(self, Slice { after: last, ..Slice::default() });
@@ -36,8 +36,8 @@ fn bytes(record: &Record) -> usize {
     }
 }
 
-/// Give the content of a snapshot to `send`, in commands of about a quarter of a megabyte. Alarms are left out: they name members of another
-/// cluster. Errors call the file `name`.
+/// Passes the content of a snapshot to `send`, in commands of about a quarter of a megabyte. Alarms are left
+/// out: they name members of another cluster. Errors refer to the file as `name`.
 ///
 /// # Errors
 /// The snapshot is damaged, or `send` fails.
@@ -48,7 +48,7 @@ pub fn commands(
 ) -> Result<(), SnapshotError> {
     let mut database = open_file(snapshot, name, false)?;
     let (mut slice, mut checksum) = (Slice::default(), Checksum::default());
-    // The first command discards an unfinished load, also if there are no records.
+    // The first command discards an unfinished load, even if there are no records.
     send(slice.take())?;
     let last = read_records(&mut database, &mut |revision, record| {
         let more = bytes(&record);

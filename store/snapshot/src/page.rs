@@ -8,10 +8,10 @@
 //! branch    header · elements: offset (4), key length (4), child page (8) · first keys of the children
 //! ```
 //!
-//! An offset counts from the element to its key. The root page belongs to a tree of *buckets*: their values are the root
-//! page (8) and a sequence (8) of another tree, or, with root page 0, end with its only page.
+//! An offset counts from the element to its key. The root page belongs to a tree of *buckets*: their values
+//! are the root page (8) and a sequence (8) of another tree, or, with root page 0, end with its only page.
 
-/// The size that is written. Files with another size are read.
+/// The page size of written files. Files with another page size can be read.
 pub const PAGE_BYTES: usize = 4096;
 
 pub const HEADER_BYTES: usize = 16;
@@ -28,7 +28,7 @@ pub const BUCKET: u32 = 0x01;
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
 
-/// There is no list of free pages: it is made when the file is opened.
+/// Marks a file without a free list. The list is then built when the file is opened.
 const NO_FREE_LIST: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +37,12 @@ pub struct Meta {
     pub root: u64,
     /// The number of pages.
     pub pages: u64,
-    /// The meta page with the larger one counts.
+    /// The transaction id. The meta page with the larger id is the current one.
     pub transaction: u64,
 }
 
 impl Meta {
-    /// Meta page `id`.
+    /// Encodes this value as meta page `id`.
     pub fn encode(&self, id: u64) -> [u8; META_BYTES] {
         let mut page = [0; META_BYTES];
         page[..HEADER_BYTES].copy_from_slice(&header(id, META, 0, 0));
@@ -56,7 +56,7 @@ impl Meta {
         page
     }
 
-    /// `None` if it is no valid meta page.
+    /// Decodes a meta page. Returns `None` if it is not valid.
     pub fn decode(page: &[u8]) -> Option<Meta> {
         let fields = page.get(HEADER_BYTES..META_BYTES - 8)?;
         let is_valid = u32_at(fields, 0)? == MAGIC
@@ -71,7 +71,7 @@ impl Meta {
     }
 }
 
-/// `more`: further pages that belong to this one.
+/// Encodes a page header. `more` is the number of overflow pages.
 pub fn header(id: u64, kind: u16, elements: u16, more: u32) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     header[..8].copy_from_slice(&id.to_le_bytes());
@@ -93,7 +93,7 @@ pub fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     bytes.get(at..)?.first_chunk().copied().map(u64::from_le_bytes)
 }
 
-/// FNV-1a with 64 bits.
+/// Computes the 64-bit FNV-1a hash.
 fn fnv(bytes: &[u8]) -> u64 {
     let step = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)

@@ -1,7 +1,7 @@
 //! Writes B+trees of ascending keys as a stream of pages.
 //!
-//! A page is written once it is full, and its first key then goes to the page above. So memory is needed for one page at
-//! each level, and the root comes last.
+//! A page is written once it is full, and its first key then goes to the page above. So memory is needed for
+//! one page at each level, and the root comes last.
 
 use std::io::{self, Write};
 
@@ -16,17 +16,17 @@ pub struct Pages<W> {
 }
 
 impl<W: Write> Pages<W> {
-    /// `first` is the number of the first page.
+    /// Creates a writer whose first page has the number `first`.
     pub fn new(out: W, first: u64) -> Self {
         Pages { out, next: first, buffer: Vec::new() }
     }
 
-    /// The number of the next page.
+    /// Returns the number of the next page.
     pub fn next(&self) -> u64 {
         self.next
     }
 
-    /// Write a node and empty it. Returns its number.
+    /// Writes a node and empties it. Returns its page number.
     fn write(&mut self, node: &mut Node, kind: u16) -> io::Result<u64> {
         let id = self.next;
         let pages = node.bytes().div_ceil(PAGE_BYTES);
@@ -81,7 +81,8 @@ impl Node {
         HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len()
     }
 
-    /// An element that is larger than a page has further pages for itself.
+    /// Returns true if another element fits. An element that is larger than a page gets overflow pages of its
+    /// own.
     fn has_room(&self, bytes: usize) -> bool {
         self.elements.is_empty() || self.bytes() + ELEMENT_BYTES + bytes <= PAGE_BYTES
     }
@@ -113,18 +114,18 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// Add a key, which must be greater than those before.
+    /// Adds a key, which must be greater than those before.
     pub fn push<W: Write>(&mut self, pages: &mut Pages<W>, key: &[u8], value: &[u8]) -> io::Result<()> {
         self.push_at(pages, 0, key, value, 0)
     }
 
-    /// Add a bucket: another tree, by its root.
+    /// Adds a bucket: another tree, by its root.
     pub fn push_bucket<W: Write>(&mut self, pages: &mut Pages<W>, name: &str, root: u64) -> io::Result<()> {
         let value = [root.to_le_bytes(), [0; 8]].concat();
         self.push_at(pages, 0, name.as_bytes(), &value, BUCKET.into())
     }
 
-    /// Write what is left. Returns the number of the root page.
+    /// Writes the remaining pages. Returns the number of the root page.
     pub fn finish<W: Write>(mut self, pages: &mut Pages<W>) -> io::Result<u64> {
         let mut level = 0;
         while level + 1 < self.levels.len() {
@@ -151,7 +152,7 @@ impl Tree {
         self.levels[level].push(key, value, tag)
     }
 
-    /// Write a level's page, and add it to the level above.
+    /// Writes a level's page, and adds it to the level above.
     fn flush<W: Write>(&mut self, pages: &mut Pages<W>, level: usize) -> io::Result<()> {
         let first = self.levels[level].first_key();
         let id = pages.write(&mut self.levels[level], kind(level))?;

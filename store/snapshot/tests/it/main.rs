@@ -1,4 +1,4 @@
-//! What is written is read back, whatever it is; and whatever is read, nothing panics.
+//! Tests that any state is read back as it was written, and that no input causes a panic.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +22,7 @@ fn store(directory: &TempDir, name: &str) -> Store {
     Store::open(&directory.path().join(name), &Options::default()).expect("a store")
 }
 
-/// Records with ascending revisions; a length of `None` is a deletion.
+/// Returns records with ascending revisions; a length of `None` is a deletion.
 fn records(values: &[Option<usize>]) -> Records {
     let record = |(at, length): (usize, &Option<usize>)| {
         let revision = Revision { main: 2 + at as i64 / 3, sub: at as i64 % 3 };
@@ -73,7 +73,7 @@ fn all(store: &Store) -> (Records, Vec<(i64, i64)>) {
     (records, store.leases())
 }
 
-/// As many users as given, with their roles, and an alarm of each kind.
+/// Returns this many users, with their roles, and an alarm of each kind.
 fn declared(users: usize, is_enabled: bool) -> (Arc<Auth>, Option<Arc<Maintenance>>) {
     let range = |at: usize| KeyRange { key: format!("{at:04}").into(), end: "\0".into() };
     let kinds = [PermissionKind::Read, PermissionKind::Write, PermissionKind::ReadWrite];
@@ -81,7 +81,7 @@ fn declared(users: usize, is_enabled: bool) -> (Arc<Auth>, Option<Arc<Maintenanc
     let role = |at: usize| (Arc::from(format!("role {at}")), (0..at % 5).map(permission).collect());
     let roles: BTreeMap<Arc<str>, Vec<Permission>> = (0..users).map(role).collect();
     let user = |at: usize| {
-        // None, an empty one, and one as long as a hash.
+        // No password, an empty one, and one as long as a hash.
         let password = [None, Some(0), Some(60)][at % 3].map(|length| Secret(vec![b'h'; length].into()));
         let held = roles.keys().take(at % 7).cloned().collect();
         (Arc::from(format!("user {at}")), User::new(password, 77, held))
@@ -144,7 +144,7 @@ proptest! {
         check(&records(&lengths), &leases, compact);
     }
 
-    /// Damage is refused, or hits nothing that counts; it never ends the process, and the hash always tells.
+    /// Damage is either refused or harmless. It never ends the process, and the hash always detects it.
     #[test]
     fn a_damaged_file_is_harmless(
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
