@@ -1,8 +1,8 @@
 //! The command line of `quorate`.
 //!
-//! `serve` is special: it takes etcd's flags in etcd's syntax ([`crate::flags`]). So does the whole binary if it is called
-//! `etcd`, for scripts that expect that name. All other commands are parsed by clap, to which [`habits`] teaches what
-//! etcdctl accepts.
+//! `serve` is special: it takes etcd's flags in etcd's syntax ([`crate::flags`]). So does the whole binary if
+//! it is called `etcd`, for scripts that expect that name. All other commands are parsed by clap, which
+//! [`habits`] adapts to the command lines that etcdctl accepts.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -99,7 +99,7 @@ pub(crate) fn main() -> ExitCode {
             if let Some(instead) = instead(&error) {
                 eprintln!("\n{instead}");
             }
-            // Help is no error.
+            // A request for help is not an error.
             ExitCode::from(error.exit_code() as u8)
         }
     }
@@ -120,7 +120,7 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
 /// Commands that connect to nothing.
 const LOCAL: [&str; 5] = ["completions", "dev", "manual", "serve", "version"];
 
-/// Leaves the flags that all commands share to the help of `quorate` itself.
+/// Hides the shared flags in the help of each command, so that only the help of `quorate` itself lists them.
 fn with_short_help(mut command: Command) -> Command {
     command.build();
     command.mut_subcommands(|verb| match LOCAL.contains(&verb.get_name()) {
@@ -164,7 +164,7 @@ fn run(Cli { options, output, verb }: Cli) -> u8 {
         Verb::Client(verb) => verbs::run(verb, &options, output),
         Verb::Follow(follow) => verbs::follow::main(&follow, &options),
         Verb::Bench(args) => {
-            // It may hold thousands of connections.
+            // The process may hold thousands of connections.
             quorate_server::raise_file_limit();
             quorate_bench::main(&args, &options)
         }

@@ -1,9 +1,11 @@
 //! `quorate dev`: a whole cluster in one process, for trying things out.
 //!
-//! The nodes are the same as with `quorate serve`: each has its own log and state on disk and talks to the others over
-//! TCP; only the process is shared. Member i (from 0) serves clients on the client port plus 10 i and peers on the port
-//! after that; and [`s3`] on a third. Without `--data-dir` the data lives in a new temporary directory that is removed at the end. With `--tls`,
-//! certificates are made there, and the nodes take no connection without one. With a [`command`], the cluster ends with it.
+//! The members are the same as with `quorate serve`: each has its own log and state on disk and talks to the
+//! others over TCP; only the process is shared. Member i (from 0) serves clients on the client port plus
+//! `10 * i`, peers on the port after that, and [`s3`] on a third port. Without `--data-dir` the data lives in
+//! a new temporary directory that is removed at the end. With `--tls`, certificates are created there, and
+//! the members accept no connection without one. With a [`command`], the cluster stops when the command
+//! exits.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -29,7 +31,7 @@ mod home;
 mod s3;
 mod tls;
 
-/// Distance between the client ports of two nodes.
+/// Distance between the client ports of two members.
 const PORT_STEP: u16 = 10;
 const HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 2379;
@@ -55,7 +57,8 @@ pub(crate) struct Dev {
     /// Client port of the first node; the others use steps of 10, peer ports are one higher
     #[arg(long, default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65_400))]
     client_port: u16,
-    /// S3 port of the first node; the others use steps of 10 [default: the client port plus 7, or any free one]
+    /// S3 port of the first node; the others use steps of 10 [default: the client port plus 7, or any free
+    /// one]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_400))]
     s3_port: Option<u16>,
     /// Make certificates, and ask clients and peers for them
@@ -110,7 +113,7 @@ pub(crate) fn main(dev: &Dev) -> u8 {
     }
 }
 
-/// Returns the exit code.
+/// Runs the cluster until it ends. Returns the exit code.
 fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     let endings = ExitReasons::listen().map_err(|error| format!("cannot listen to signals: {error}"))?;
     let found = home.nodes(dev.nodes)?;
@@ -162,8 +165,8 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     }
 }
 
-/// The members of a cluster that has run before may have had other ports, or other certificates: tell each node where all are
-/// now.
+/// Tells each member the current addresses of all members, because a cluster that has run before may have had
+/// other ports or other certificates.
 fn move_members(configs: &mut [Config]) -> Result<(), String> {
     let mut urls = BTreeMap::new();
     for config in &*configs {
@@ -177,7 +180,8 @@ fn move_members(configs: &mut [Config]) -> Result<(), String> {
 }
 
 impl Dev {
-    /// `found`: the nodes whose data is in `home`. Empty for a new cluster.
+    /// Returns the configuration of each member. `found` lists the members whose data is in `home`; it is
+    /// empty for a new cluster.
     fn configs(&self, home: &Path, found: &[u16]) -> Vec<Config> {
         let new: Vec<u16> = (0..self.nodes.unwrap_or(DEFAULT_NODES)).collect();
         let nodes = if found.is_empty() { &new } else { found };
@@ -201,7 +205,7 @@ impl Dev {
             initial_cluster_token: "quorate-dev".into(),
             protocol: self.protocol,
             write_quorum: self.write_quorum,
-            // Several nodes share a disk here and write little, so small segments are enough.
+            // Several members share a disk here and write little, so small segments are enough.
             wal_segment_bytes: 16 << 20,
             nodes_in_process: nodes.len(),
             first_client_port: Some(self.client_port),
@@ -233,7 +237,7 @@ impl Dev {
         variables
     }
 
-    /// Returns the text that is printed once all nodes serve.
+    /// Returns the text that is printed once all members serve.
     fn text(&self, home: &Home, nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> String {
         let rows: Vec<Row> = nodes
             .iter()
@@ -256,7 +260,7 @@ impl Dev {
         }
         let s3_endpoints: Vec<&str> = rows.iter().map(|row| row.s3_endpoint.as_str()).collect();
         let _ = write!(out, "\nS3: {}\n", s3_endpoints.join(" "));
-        // With certificates, a browser would need one.
+        // With `--tls`, a browser would need a client certificate.
         if let Some(row) = rows.first().filter(|_| !self.tls) {
             let _ = writeln!(out, "In a browser: {}/console/", row.endpoint);
         }
@@ -287,7 +291,7 @@ impl Dev {
     }
 }
 
-/// The announcement of one node.
+/// The line that announces one member.
 struct Row {
     name: String,
     endpoint: String,

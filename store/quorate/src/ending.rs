@@ -1,8 +1,8 @@
-//! How a process that runs nodes ends: by a signal, or because a node cannot continue.
+//! How a process that runs members ends: by a signal, or because a member cannot continue.
 //!
-//! SIGINT and SIGTERM request an orderly end, with exit code 0. A second signal ends the process at once. A node that
-//! cannot continue, for example after a disk failure, has already stopped acknowledging. The process then ends without an
-//! orderly stop, because its memory must not reach that disk.
+//! SIGINT and SIGTERM request a graceful stop, with exit code 0. A second signal ends the process at once. A
+//! member that cannot continue, for example after a disk failure, has already stopped acknowledging. The
+//! process then ends without a graceful stop, because its memory must not reach that disk.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -20,15 +20,15 @@ const INTERRUPTED: i32 = 130;
 /// Why the process ends.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The name of the signal.
+    /// A signal, with its name.
     Signal(&'static str),
-    /// A node cannot continue.
+    /// A member cannot continue.
     Fatal(String),
-    /// A node has been removed from its cluster.
+    /// A member has been removed from its cluster.
     Removed { member: String, why: String },
 }
 
-/// Collects reasons to end.
+/// Collects reasons to exit.
 pub(crate) struct ExitReasons {
     sender: Sender<End>,
     receiver: Receiver<End>,
@@ -62,11 +62,11 @@ impl ExitReasons {
         Ok(ExitReasons { sender, receiver })
     }
 
-    /// Watches a node for failure and removal.
+    /// Watches a member for failure and removal.
     pub(crate) fn watch(&self, name: &str, node: &Node) -> io::Result<()> {
         let (sender, fatal, name) = (self.sender.clone(), node.stop_reasons().clone(), name.to_owned());
         thread::Builder::new().name(format!("fatal {name}")).spawn(move || {
-            // An error means that the node was stopped in order.
+            // An error means that the member was stopped gracefully.
             let end = match fatal.recv() {
                 Ok(StopReason::Failed(why)) => End::Fatal(format!("member {name} cannot go on: {why}")),
                 // etcd's text, which scripts search for.
@@ -84,19 +84,20 @@ impl ExitReasons {
         Ok(())
     }
 
-    /// Returns a reason to end if one arrives within `patience`.
+    /// Returns a reason to exit if one arrives within `patience`.
     pub(crate) fn within(&self, patience: Duration) -> Option<End> {
         self.receiver.recv_timeout(patience).ok()
     }
 
-    /// Waits for a reason to end.
+    /// Waits for a reason to exit.
     pub(crate) fn wait(&self) -> End {
         let gone = || End::Fatal("the threads that watch for signals are gone".into());
         self.receiver.recv().unwrap_or_else(|_| gone())
     }
 }
 
-/// Returns the exit code of another program as a shell does: 128 and more for a signal.
+/// Returns the exit code of another program as a shell does: 128 plus the signal's number if a signal ended
+/// it.
 pub(crate) fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)

@@ -1,16 +1,18 @@
 //! The flags of `quorate serve`: etcd's names and syntax, in one table.
 //!
-//! Source: etcd's command line (`docs/etcd.md`, "Flags"), which follows Go's `flag` package. One or two dashes;
-//! `--flag=value` or `--flag value`; a boolean is `--flag` or `--flag=false`, never `--flag false`; the last of several
-//! wins. Every flag has an environment variable: `ETCD_` and its name in capitals with `_` for `-`. A flag on the command
-//! line takes precedence over it, and an empty variable counts as unset.
+//! Source: etcd's command line (`docs/etcd.md`, "Flags"), which follows Go's `flag` package. One or two
+//! dashes; `--flag=value` or `--flag value`; a boolean is `--flag` or `--flag=false`, never `--flag false`;
+//! the last of several wins. Every flag has an environment variable: `ETCD_` and its name in capitals with
+//! `_` for `-`. A flag on the command line takes precedence over it, and an empty variable counts as unset.
 //!
-//! [`Effect`] separates flags that are harmless to ignore from those that are not. Manifests written for etcd carry many
-//! flags that tune something that does not exist here; they are accepted with a warning. A flag that promises something
-//! (encryption, a place, another cluster) is refused, because a node that starts without keeping the promise is worse than
-//! one that does not start. A flag set to its default promises nothing and is always accepted.
+//! [`Effect`] separates flags that are harmless to ignore from those that are not. Manifests written for etcd
+//! carry many flags that tune something that does not exist here; they are accepted with a warning. A flag
+//! that promises something (encryption, a place, another cluster) is refused, because a member that starts
+//! without keeping the promise is worse than one that does not start. A flag set to its default promises
+//! nothing and is always accepted.
 //!
-//! A command line that cannot be parsed ends with exit code 2 and the usage, as in etcd; a refused one with exit code 1.
+//! A command line that cannot be parsed ends with exit code 2 and the usage, as in etcd; a refused one with
+//! exit code 1.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +53,7 @@ pub(crate) enum FlagError {
     Unknown(String),
     #[error("flag needs an argument: --{0}")]
     NoValue(String),
-    /// `---flag`, `--=value`.
+    /// A malformed flag, such as `---flag` or `--=value`.
     #[error("bad flag syntax: {0}")]
     Syntax(String),
     #[error("\"{0}\" is not a flag: values follow their flag, and booleans are written --flag=false")]
@@ -133,7 +135,7 @@ pub(crate) fn parse(
 /// Splits an argument into name and inline value.
 fn split(word: &str) -> Result<(&str, Option<&str>), FlagError> {
     let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
-    // As in Go, a single dash is no flag, and a lone `--` ends the flags.
+    // As in Go, a single dash is not a flag, and a lone `--` ends the flags.
     let body = body.filter(|body| !body.is_empty()).ok_or_else(|| FlagError::Positional(word.into()))?;
     if body.starts_with(['-', '=']) {
         return Err(FlagError::Syntax(word.into()));
@@ -159,7 +161,7 @@ fn canonical(name: &str, warnings: &mut Vec<String>) -> Option<&'static Flag> {
 }
 
 impl Values {
-    /// Reads `--config-file`, which is all that counts then.
+    /// Reads `--config-file`, whose settings replace all others.
     fn replaced_by_file(self) -> Result<Values, FlagError> {
         let mut values = file::read(self.get("config-file"))?;
         let ignored: Vec<String> =

@@ -1,7 +1,9 @@
-//! The log of a process that runs nodes: lines on standard error, on standard output or in files, as text or as JSON.
+//! The log of a process that runs members: lines on standard error, on standard output or in files, as text
+//! or as JSON.
 //!
-//! Nodes log through `tracing`. Libraries log at `warn` and above only, whatever `--log-level` says. Nobody who logs waits for an
-//! output: each has a [`queue`]. Call [`flush`] before the process ends.
+//! Members log through `tracing`. Libraries log at `warn` and above only, whatever `--log-level` says. A
+//! thread that logs never waits for an output, because each output has a [`queue`]. Call [`flush`] before the
+//! process ends.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
@@ -22,7 +24,7 @@ mod json;
 mod queue;
 mod rotation;
 
-/// Of the threads that write the log.
+/// The name of the threads that write the log.
 pub(crate) const THREAD_NAME: &str = "log";
 
 /// The outputs of this process.
@@ -31,7 +33,7 @@ static OUTPUTS: OnceLock<Vec<Queue>> = OnceLock::new();
 /// Sets up the log of this process. Call once.
 ///
 /// # Errors
-/// A file cannot be opened, or there is no thread; says which.
+/// A file cannot be opened, or a thread cannot be started; the error says which.
 pub(crate) fn start(level: LogLevel, format: LogFormat, targets: &[LogTarget]) -> Result<(), String> {
     let level = match level {
         LogLevel::Debug => LevelFilter::DEBUG,
@@ -41,7 +43,7 @@ pub(crate) fn start(level: LogLevel, format: LogFormat, targets: &[LogTarget]) -
     };
     // The names of all crates of this workspace begin with this.
     let filter = Targets::new().with_default(level.min(LevelFilter::WARN)).with_target("quorate", level);
-    // It reports every refused request as an error, with parts of its body.
+    // `s3s` reports every refused request as an error, with parts of its body.
     let filter = filter.with_target("s3s", LevelFilter::OFF);
     let outputs: Vec<Queue> = targets.iter().map(open).collect::<Result<_, _>>()?;
     let writers = outputs.iter().map(|output| BoxMakeWriter::new(output.clone()));
@@ -74,7 +76,7 @@ fn open(target: &LogTarget) -> Result<Queue, String> {
             let refuse = |error| format!("cannot log to {} (--log-outputs): {error}", path.display());
             match rotation {
                 Some(rotation) => Queue::start(Rotating::open(path, rotation.clone()).map_err(refuse)?),
-                // For appending, so that each line is one write, and other programs can cut the file off.
+                // Append mode makes each line one write, and lets other programs truncate the file.
                 None => Queue::start(File::options().create(true).append(true).open(path).map_err(refuse)?),
             }
         }
@@ -82,12 +84,13 @@ fn open(target: &LogTarget) -> Result<Queue, String> {
     queue.map_err(|error| format!("cannot start a thread for the log: {error}"))
 }
 
-/// Waits until the log is written, or nobody reads it.
+/// Waits until the log is written, or its outputs have stalled.
 pub(crate) fn flush() {
     OUTPUTS.get().into_iter().flatten().for_each(Queue::flush);
 }
 
-/// Prints why the process ends on standard error, after the log. Does not wait for ever if nobody reads it.
+/// Prints why the process ends on standard error, after the log. Does not block for ever if the output is not
+/// read.
 pub(crate) fn last_words(text: &str) {
     flush();
     if let Ok(mut stderr) = Queue::start(io::stderr()) {

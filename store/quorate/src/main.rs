@@ -1,4 +1,4 @@
-//! The quorate binary: a node, a cluster for trying things out, a client, and a load tool.
+//! The quorate binary: a member, a cluster for trying things out, a client, and a load tool.
 //!
 //! | command | module |
 //! |---|---|

@@ -1,7 +1,9 @@
-//! `quorate manual`: the man pages, and `docs/flags.md`, written from what parses the command line.
+//! `quorate manual`: the man pages, and `docs/flags.md`, generated from the definitions that parse the
+//! command line.
 //!
-//! Hidden: `cargo xtask package` and `cargo xtask flags` call it. It is in the binary, which it makes less than 1 % larger, because nothing
-//! else knows all commands: so a package describes the binary that it contains.
+//! The command is hidden: `cargo xtask package` and `cargo xtask flags` call it. It is in the binary, which
+//! it makes less than 1 % larger, because nothing else knows all commands. So a package describes the binary
+//! that it contains.
 
 use std::fs;
 use std::io::{self, Write};
@@ -20,7 +22,7 @@ pub(crate) struct Manual {
 }
 
 impl Manual {
-    /// `command`: the whole binary's. Returns the exit code.
+    /// Writes the manual of `command`, which describes the whole binary. Returns the exit code.
     pub(crate) fn run(&self, command: &Command) -> u8 {
         let result = match &self.directory {
             Some(directory) => fs::create_dir_all(directory).and_then(|()| write_page(command, directory)),

@@ -1,18 +1,18 @@
 //! A thread or a task that panics ends the process.
 //!
-//! Otherwise a member would live on without the part that has failed, and answer as if it were well. It ends as after a failure of its
-//! disk: at once, and without writing anything more.
+//! Otherwise a member would keep running without the part that has failed, and answer as if it were healthy.
+//! It ends as after a failure of its disk: at once, and without writing anything more.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::{panic, process, thread};
 
 use crate::logging;
 
-/// For a process that runs nodes, once its log is set up.
+/// Makes every panic end the process. Call it in a process that runs members, once its log is set up.
 pub(crate) fn end_process() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        // That one is reported as a damaged file, with the remedy.
+        // An expected panic is reported as a damaged file, with the remedy.
         if quorate_server::is_panic_expected() {
             return;
         }
@@ -41,7 +41,7 @@ pub(crate) fn end_process() {
 mod tests {
     use super::*;
 
-    /// Set for the process in which the test panics.
+    /// The environment variable that is set for the process in which the test panics.
     const PLACE: &str = "QUORATE_TEST_PANIC_IN";
 
     #[test]

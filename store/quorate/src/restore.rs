@@ -1,4 +1,5 @@
-//! `quorate snapshot restore`: a data directory from a snapshot of etcd or Quorate, with the flags of `etcdutl`.
+//! `quorate snapshot restore`: a data directory from a snapshot of etcd or Quorate, with the flags of
+//! `etcdutl`.
 
 use std::path::PathBuf;
 
@@ -63,7 +64,7 @@ impl Restore {
     }
 
     fn restore(&self, words: &[String]) -> Result<(), Box<dyn std::error::Error>> {
-        // The environment's settings are those of a member that runs.
+        // The environment is ignored, because its settings are meant for a running member.
         let Parsed::Values(values) = flags::parse(words, [])? else {
             return Err(FlagError::Syntax(words.join(" ")).into());
         };

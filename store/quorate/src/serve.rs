@@ -1,9 +1,9 @@
 //! `quorate serve`: one member of a cluster.
 //!
-//! The log goes to standard error. The line with `ready to serve client requests` appears once clients are served; if
-//! `NOTIFY_SOCKET` is set, systemd is notified at the same time. Exit codes: 0 after SIGINT or SIGTERM and for a member
-//! that was removed from its cluster (as in etcd), 1 if the node refuses to start or cannot continue, 2 for an invalid
-//! command line.
+//! The log goes to standard error. The line with `ready to serve client requests` appears once clients are
+//! served; if `NOTIFY_SOCKET` is set, systemd is notified at the same time. Exit codes: 0 after SIGINT or
+//! SIGTERM and for a member that was removed from its cluster (as in etcd), 1 if the member refuses to start
+//! or cannot continue, 2 for an invalid command line.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ use crate::ending::{End, ExitReasons};
 use crate::flags::{self, FlagError, Parsed, Serve};
 use crate::logging;
 
-/// Interval between checks whether the node is ready.
+/// Interval between checks whether the member is ready.
 const READY_POLL: Duration = Duration::from_millis(100);
 
 /// Runs `quorate serve` with these arguments. Returns the exit code.
@@ -38,7 +38,7 @@ fn print(text: &str) -> u8 {
     u8::from(io::stdout().lock().write_all(text.as_bytes()).is_err())
 }
 
-/// Prints why the node does not start, and where the flags are explained.
+/// Prints why the member does not start, and where the flags are explained.
 fn refuse(error: &FlagError) -> u8 {
     eprintln!("quorate serve: {error}");
     if error.exit_code() == 2 {
@@ -99,7 +99,7 @@ fn run(serve: Serve) -> u8 {
     }
 }
 
-/// Waits until the node serves. Returns a reason to end if there is one before that.
+/// Waits until the member serves. Returns a reason to exit if one arrives before that.
 fn until_ready(node: &Node, endings: &ExitReasons) -> Option<End> {
     loop {
         if node.wait_ready(READY_POLL) {

@@ -1,7 +1,7 @@
 //! The client commands. Names, flags and output are etcdctl's; `docs/client.md` lists what differs.
 //!
-//! Results go to standard output ([`output`]), messages to standard error. The exit codes are in [`quorate_client`]'s
-//! errors.
+//! Results go to standard output ([`output`]), messages to standard error. The exit codes are in
+//! [`quorate_client`]'s errors.
 
 use std::ffi::OsString;
 use std::io;
@@ -76,15 +76,15 @@ pub(crate) enum Verb {
 struct Context {
     client: Client,
     output: Output,
-    /// Endpoints were named, on the command line or in the environment.
+    /// True if endpoints were named, on the command line or in the environment.
     has_endpoints: bool,
 }
 
-/// Longest wait for what the members do by themselves, unless `--command-timeout` is given.
+/// The longest wait for a move that the members carry out by themselves, unless `--command-timeout` is given.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 impl Context {
-    /// Waits for what the members do by themselves, also if nobody waits.
+    /// Waits for a move, which the members carry out by themselves even if no client waits.
     async fn until_moved<T>(
         &self,
         done: impl Future<Output = Result<T, ClientError>>,
@@ -93,7 +93,7 @@ impl Context {
         tokio::time::timeout(time, done).await.unwrap_or_else(|_| Err(not_done(time)))
     }
 
-    /// Returns the same for a command that goes on: each answer has its own time.
+    /// Returns a context for a long-running command, in which each answer has its own timeout.
     fn without_end(&self) -> Context {
         Context { client: self.client.without_end(), ..*self }
     }
@@ -105,7 +105,7 @@ fn not_done(time: Duration) -> ClientError {
     ))
 }
 
-/// Runs a command and returns the exit code. A closed pipe (`| head`) is no error.
+/// Runs a command and returns the exit code. A closed pipe (`| head`) is not an error.
 pub(crate) fn run(verb: Verb, options: &Options, output: Output) -> u8 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result =
@@ -120,7 +120,7 @@ pub(crate) fn run(verb: Verb, options: &Options, output: Output) -> u8 {
     exit_code(result)
 }
 
-/// Says what went wrong. Returns the exit code.
+/// Prints the error, if there is one. Returns the exit code.
 fn exit_code(result: Result<(), ClientError>) -> u8 {
     match result {
         Ok(()) => 0,
@@ -179,7 +179,7 @@ struct Keys {
     from_key: bool,
 }
 
-/// As a key, the smallest; as the end of a range, none.
+/// The smallest key. As the end of a range, it means that the range is unbounded.
 const ZERO: Bytes = Bytes::from_static(&[0]);
 
 impl Keys {
@@ -199,7 +199,7 @@ impl Keys {
 }
 
 impl Keys {
-    /// Adds to the refusal of a prefix that a shorter range may be permitted.
+    /// Adds a hint to a denied request for a prefix: a narrower range may be permitted.
     fn explain(&self, error: ClientError) -> ClientError {
         let key = self.key.to_string_lossy();
         if !self.prefix || key.is_empty() || key.ends_with('/') || !error.says("permission denied") {
@@ -237,7 +237,7 @@ fn id(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Parses a time to live. The server makes the shortest one of 0 and less.
+/// Parses a time to live. For 0 and less, the server grants the minimum.
 fn seconds(text: &str) -> Result<i64, String> {
     text.parse().map_err(|_| match parse_duration(text) {
         Some(time) if time.as_secs() > 0 => format!("write the seconds without a unit: {}", time.as_secs()),

@@ -12,7 +12,7 @@ use std::ffi::{OsStr, OsString};
 use clap::{ArgAction, Command};
 use quorate_client::truth;
 
-/// Returns a command that accepts these habits, and the line as clap expects it.
+/// Returns a command that accepts these forms, and the command line as clap expects it.
 pub(super) fn apply(command: Command, line: Vec<OsString>) -> (Command, Vec<OsString>) {
     let mut flags = Flags::default();
     flags.collect(&command);
@@ -39,9 +39,9 @@ fn patched(command: Command, off: &BTreeSet<String>) -> Command {
 /// The names of flags, without dashes.
 #[derive(Default)]
 struct Flags {
-    /// Those without a value.
+    /// The flags that take no value.
     plain: BTreeSet<String>,
-    /// Those of all commands that take a value.
+    /// The flags that all commands share and that take a value.
     shared: BTreeSet<String>,
 }
 
@@ -59,7 +59,8 @@ impl Flags {
         command.get_subcommands().for_each(|command| self.collect(command));
     }
 
-    /// Translates the line up to `--`. Also returns the flags that it turns off, whose variables do not count.
+    /// Translates the line up to `--`. Also returns the flags that it turns off, whose environment variables
+    /// must be ignored.
     fn translate(&self, line: Vec<OsString>) -> (Vec<OsString>, BTreeSet<String>) {
         let (mut out, mut off) = (Vec::new(), BTreeSet::new());
         let mut rest = line.into_iter().peekable();
@@ -123,7 +124,7 @@ mod tests {
         assert_eq!(translated("x get --prefix=maybe").0, "x get --prefix=maybe");
     }
 
-    /// An empty key or value is one.
+    /// An empty key or value is a real argument, and is kept.
     #[test]
     fn empty_values_are_left_out_where_all_commands_have_the_flag() {
         assert_eq!(translated("x --cacert= get  --user  --prefix").0, "x get  --prefix");

@@ -1,4 +1,5 @@
-//! Every command is parsed, its mistakes are refused, and the table of etcdctl's commands is right.
+//! Tests that every command is parsed, that invalid uses are refused, and that the table of etcdctl's
+//! commands is correct.
 
 use std::process::Command as Process;
 
@@ -132,7 +133,7 @@ fn the_help_of_a_command_is_about_it() {
     assert!(help("quorate --help").contains("--cacert"));
 }
 
-/// The rows of the table in `docs/client.md`: a command of etcdctl, and ours.
+/// Returns the rows of the table in `docs/client.md`: a command of etcdctl, and ours.
 fn table() -> Vec<(&'static str, &'static str)> {
     let page = include_str!("../../../../docs/client.md");
     let rows = page.lines().skip_while(|line| !line.starts_with("| etcdctl |")).skip(2);
@@ -166,8 +167,9 @@ fn the_table_of_etcdctls_commands_is_right() {
     table.iter().for_each(|(theirs, ours)| drop(counterpart(theirs, ours)));
 }
 
-/// Runs a test with every etcdctl on this machine: those that `$ETCDCTL_BIN` names, separated by colons, or the one on PATH,
-/// and those beside `$ETCD_BIN`. It gets a function that returns the help of a command.
+/// Runs a test with every etcdctl on this machine: those that `$ETCDCTL_BIN` names, separated by colons, or
+/// the one on PATH, and those beside `$ETCD_BIN`. The test gets a function that returns the help of a
+/// command.
 fn with_each_etcdctl(test: impl Fn(&dyn Fn(&[&str]) -> String)) {
     let named = std::env::var_os("ETCDCTL_BIN").unwrap_or_else(|| "etcdctl".into());
     let etcds = std::env::var_os("ETCD_BIN").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The nodes of `quorate dev`, from their start to their end.
+//! Starts, watches and stops the members of `quorate dev`.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ pub(super) struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     /// # Errors
-    /// A node does not start; says why. None runs then.
+    /// A member does not start; the error says why. No member is left running then.
     pub(super) fn start(
         home: &'a Home,
         endings: &'a ExitReasons,
@@ -44,7 +44,7 @@ impl<'a> Cluster<'a> {
         Ok(cluster)
     }
 
-    /// Waits until every node serves. Returns a reason to end if there is one before that.
+    /// Waits until every member serves. Returns a reason to exit if one arrives before that.
     pub(super) fn until_ready(&mut self) -> Option<End> {
         let begun = Instant::now();
         let mut said = false;
@@ -62,7 +62,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Waits for a reason to end.
+    /// Waits for a reason to exit.
     pub(super) fn wait(&mut self) -> End {
         loop {
             let end = self.endings.wait();
@@ -72,12 +72,13 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Returns a reason to end if there is one within this time.
+    /// Returns a reason to exit if one arrives within this time.
     pub(super) fn ended_within(&mut self, time: Duration) -> Option<End> {
         self.endings.within(time).and_then(|end| self.resume_after(end))
     }
 
-    /// A node that was removed from the cluster ends alone. Returns any other reason.
+    /// Stops a member that was removed from the cluster, while the others continue. Returns `end` if it is
+    /// any other reason, or if no member is left.
     fn resume_after(&mut self, end: End) -> Option<End> {
         let End::Removed { member, .. } = &end else { return Some(end) };
         let removed = self.nodes.iter().position(|(config, _)| config.name == *member);
@@ -93,7 +94,7 @@ impl<'a> Cluster<'a> {
         None
     }
 
-    /// Stops all nodes at once. Stopped one after another, the last would wait for a quorum.
+    /// Stops all members at once. If they were stopped one after another, the last would wait for a quorum.
     pub(super) fn stop(self) {
         std::thread::scope(|scope| {
             for (_, node) in self.nodes {
@@ -102,17 +103,18 @@ impl<'a> Cluster<'a> {
         });
     }
 
-    /// No orderly stop: nothing more may be written. The threads end with the process.
+    /// Abandons the members without a graceful stop, because nothing more may be written. The threads end
+    /// with the process.
     pub(super) fn abandon(self) {
         self.nodes.into_iter().for_each(|(_, node)| std::mem::forget(node));
     }
 }
 
-/// Looks at all ports before the first node writes anything.
+/// Checks all ports before the first member writes anything.
 fn check_ports(configs: &[Config]) -> Result<(), String> {
     let clients = configs.iter().flat_map(|config| [&config.listen_client_urls, &config.listen_peer_urls]);
     let s3 = configs.iter().flat_map(|config| &config.files.listen_s3_urls);
-    // Kept open, since the ports of two nodes can meet, too.
+    // The listeners are kept open, because the ports of two members can collide too.
     let mut open = Vec::new();
     for (url, flag) in clients.flatten().map(|url| (url, "client-port")).chain(s3.map(|url| (url, "s3-port")))
     {

@@ -1,6 +1,7 @@
 //! `quorate dev -- COMMAND`: a cluster for as long as a command runs, such as a test suite.
 //!
-//! The command finds the cluster through etcdctl's variables, and `quorate` on its path. Its exit code is that of the whole.
+//! The command finds the cluster through etcdctl's variables, and `quorate` on its path. Its exit code
+//! becomes that of `quorate dev`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Changes to a command's environment. `None` removes a variable.
 pub(super) type Variables = Vec<(&'static str, Option<OsString>)>;
 
-/// Runs a command to its end, or until the cluster cannot go on. `variables`: how it reaches the cluster.
+/// Runs a command until it exits, or until the cluster cannot continue. `variables` tell the command how to
+/// reach the cluster.
 pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluster<'_>) -> Result<u8, End> {
     let Some((program, arguments)) = words.split_first() else { return Ok(0) };
     let mut command = Command::new(program);
@@ -33,7 +35,7 @@ pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluste
     }
     let failed = |error| {
         eprintln!("quorate dev: cannot run {}: {error}", program.display());
-        // As a shell does it.
+        // The exit code that a shell would use.
         Ok(127)
     };
     let mut child = match command.spawn() {
@@ -54,7 +56,7 @@ pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluste
     }
 }
 
-/// Asks a command to end, and ends it if it does not. Ctrl-C has reached it already.
+/// Asks a command to exit, and kills it if it does not. Ctrl-C has reached it already.
 fn stop(child: &mut Child) -> u8 {
     let _ = kill_process(Pid::from_child(child), Signal::TERM);
     let begun = Instant::now();
@@ -68,7 +70,7 @@ fn stop(child: &mut Child) -> u8 {
     child.wait().map_or(1, exit_code)
 }
 
-/// The folder of this binary, and then those of `PATH`.
+/// Returns a search path with the folder of this binary, followed by the folders of `PATH`.
 fn path() -> OsString {
     let own = std::env::current_exe().ok().and_then(|binary| binary.parent().map(Path::to_owned));
     let path = std::env::var_os("PATH").unwrap_or_default();

@@ -1,8 +1,8 @@
-//! The directory of a cluster: a data directory for each node, named like the node.
+//! The directory of a cluster: a data directory for each member, named after the member.
 
 use std::path::{Path, PathBuf};
 
-/// The suffix of the name of a node that was removed from its cluster.
+/// The suffix of the name of a member that was removed from its cluster.
 const REMOVED: &str = ".removed";
 
 pub(super) enum Home {
@@ -12,7 +12,7 @@ pub(super) enum Home {
 
 impl Home {
     /// # Errors
-    /// There is no temporary directory; says what to do.
+    /// A temporary directory cannot be created; the error says what to do.
     pub(super) fn new(given: Option<&PathBuf>) -> Result<Home, String> {
         let temporary = || tempfile::Builder::new().prefix("quorate-dev-").tempdir().map(Home::Temporary);
         let home = given.map_or_else(temporary, |path| Ok(Home::Given(path.clone())));
@@ -26,7 +26,7 @@ impl Home {
         }
     }
 
-    /// Its fate at the end.
+    /// Returns the text that says whether the directory is kept or removed at the end.
     pub(super) fn fate(&self) -> &'static str {
         match self {
             Home::Given(_) => "kept",
@@ -34,10 +34,10 @@ impl Home {
         }
     }
 
-    /// The nodes whose data is here, by number. Empty for a new cluster.
+    /// Returns the numbers of the members whose data is here; none for a new cluster.
     ///
     /// # Errors
-    /// `asked`, the number of nodes on the command line, is not that of the cluster.
+    /// `asked`, the number of members on the command line, is not that of the cluster.
     pub(super) fn nodes(&self, asked: Option<u16>) -> Result<Vec<u16>, String> {
         let is_there = |at: &u16| self.path().join(name(*at)).join("wal").exists();
         let found: Vec<u16> = (0..super::MAX_NODES).filter(is_there).collect();
@@ -53,7 +53,8 @@ impl Home {
         }
     }
 
-    /// Sets the data of a node aside that was removed from its cluster, so that it is not started again.
+    /// Sets aside the data of a member that was removed from its cluster, so that the member is not started
+    /// again.
     pub(super) fn set_aside(&self, node: &str) {
         let directory = self.path().join(node);
         if let Err(error) = std::fs::rename(&directory, self.path().join(format!("{node}{REMOVED}"))) {
@@ -62,7 +63,7 @@ impl Home {
     }
 }
 
-/// The name of a node. `at`: from 0.
+/// Returns the name of member number `at`, counted from 0.
 pub(super) fn name(at: u16) -> String {
     format!("n{}", at + 1)
 }

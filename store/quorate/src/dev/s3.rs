@@ -1,9 +1,10 @@
 //! S3 in `quorate dev`: its ports, its key, and how clients reach it.
 //!
-//! The key is a setting of the nodes and is stored nowhere, so a cluster whose S3 is not used stays as it is without.
+//! The key is a setting of the members and is stored nowhere, so a cluster whose S3 is not used is the same
+//! as one without S3.
 //!
-//! A command gets AWS's variables only with `--aws-env`. It may have credentials that nothing here can see, such as the role of its
-//! machine, and the variables would replace them and redirect its requests.
+//! A command gets AWS's variables only with `--aws-env`. It may have credentials that nothing here can see,
+//! such as the role of its machine, and the variables would replace them and redirect its requests.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -16,12 +17,13 @@ use super::command::Variables;
 pub(super) const KEY_ID: &str = "quorate";
 pub(super) const SECRET: &str = "quorate-dev-secret";
 
-/// From a node's client port to its port for S3. Those between are left for keyspaces and proxies.
+/// The distance from a member's client port to its S3 port. The ports in between are left for keyspaces and
+/// proxies.
 pub(super) const PORT_DISTANCE: u16 = 7;
 
 /// Replaces the ports for S3 that are in use by free ones.
 pub(super) fn avoid_taken_ports(configs: &mut [Config]) -> Result<(), String> {
-    // Kept open, so that no two nodes get the same.
+    // The listeners are kept open, so that no two members get the same port.
     let mut reserved = Vec::new();
     for url in configs.iter_mut().flat_map(|config| &mut config.files.listen_s3_urls) {
         let listener = TcpListener::bind((HOST, url.port())).or_else(|_| TcpListener::bind((HOST, 0)));
@@ -33,25 +35,26 @@ pub(super) fn avoid_taken_ports(configs: &mut [Config]) -> Result<(), String> {
     Ok(())
 }
 
-/// The variables of AWS's clients. `authority`: that of the nodes' certificates.
+/// Returns the environment variables for AWS's clients. `authority` is the certificate authority of the
+/// members.
 pub(super) fn variables(endpoint: &Url, authority: Option<&Path>) -> Variables {
     let endpoint = endpoint.to_string();
     let values = [
         ("AWS_ENDPOINT_URL_S3", endpoint.as_str()),
-        // For clients that know only this one.
+        // Some clients know only this variable.
         ("AWS_ENDPOINT_URL", &endpoint),
         ("AWS_ACCESS_KEY_ID", KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET),
         ("AWS_REGION", "us-east-1"),
     ];
     let mut variables: Vec<_> = values.into_iter().map(|(name, value)| (name, Some(value.into()))).collect();
-    // They belong to other credentials.
+    // These variables belong to other credentials.
     variables.extend([("AWS_SESSION_TOKEN", None), ("AWS_PROFILE", None)]);
     variables.extend(authority.map(|file| ("AWS_CA_BUNDLE", Some(file.into()))));
     variables
 }
 
-/// Commands to try. Each names the endpoint, so that none reaches Amazon if it is copied alone.
+/// Returns example commands. Each names the endpoint, so that none reaches Amazon if it is copied alone.
 pub(super) fn examples(endpoint: &str, authority: Option<&Path>) -> String {
     let [aws, python, rclone] = authority.map(Path::display).map_or_else(Default::default, |file| {
         [format!(" --ca-bundle {file}"), format!(", verify=\"{file}\""), format!(" --ca-cert {file}")]

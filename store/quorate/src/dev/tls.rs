@@ -1,6 +1,6 @@
 //! Certificates for `quorate dev --tls`: an authority, one certificate for all members, and one for clients.
 //!
-//! They are written anew only if the authority's is known not to exist.
+//! They are rewritten only if the authority's certificate is known not to exist.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use quorate_tls::{KeyPair, TlsError};
 
 use super::command::Variables;
 
-/// The common name of the client's certificate. Once authentication is on, it may do everything.
+/// The common name of the client's certificate. Once authentication is on, this user may do everything.
 const CLIENT_NAME: &str = "root";
 
 pub(super) struct Certificates {
@@ -21,7 +21,7 @@ pub(super) struct Certificates {
 }
 
 impl Certificates {
-    /// Makes them in `directory`. Those that are there are kept, because clients may have copies.
+    /// Creates the certificates in `directory`. Existing ones are kept, because clients may have copies.
     pub(super) fn make(directory: &Path) -> Result<Certificates, TlsError> {
         let pair = |name: &str| KeyPair {
             cert_file: directory.join(format!("{name}.pem")),
@@ -47,7 +47,7 @@ impl Certificates {
         let authority = Authority::new("quorate dev")?;
         authority.issue(&Subject::new("member", &[super::HOST, "localhost"]))?.write(&made.member)?;
         authority.issue(&Subject::new(CLIENT_NAME, &[]))?.write(&made.client)?;
-        // The last one: it says that the others are there.
+        // The authority's certificate is written last, because its existence shows that the others are there.
         authority.write_certificate(&made.authority)?;
         Ok(made)
     }
@@ -71,12 +71,12 @@ impl Certificates {
         config.initial_cluster.iter_mut().for_each(|(_, urls)| secure(urls));
     }
 
-    /// The file of the authority's certificate.
+    /// Returns the file of the authority's certificate.
     pub(super) fn authority(&self) -> &Path {
         &self.authority
     }
 
-    /// The variables for clients, `etcdctl` as well as `quorate`.
+    /// Returns the environment variables for clients, `etcdctl` as well as `quorate`.
     pub(super) fn variables(&self) -> Variables {
         let (ca, KeyPair { cert_file, key_file }) = (&self.authority, &self.client);
         [("ETCDCTL_CACERT", ca), ("ETCDCTL_CERT", cert_file), ("ETCDCTL_KEY", key_file)]
@@ -84,7 +84,7 @@ impl Certificates {
             .into()
     }
 
-    /// The same as flags.
+    /// Returns the clients' TLS settings as flags.
     pub(super) fn flags(&self) -> String {
         let (ca, KeyPair { cert_file, key_file }) = (&self.authority, &self.client);
         format!(" --cacert {} --cert {} --key {}", ca.display(), cert_file.display(), key_file.display())

@@ -1,7 +1,8 @@
-//! `--config-file`: the same settings in YAML or JSON, which is a part of YAML.
+//! `--config-file`: the same settings in YAML or JSON, which is a subset of YAML.
 //!
-//! As in etcd, the file stands alone: flags and variables beside it are ignored. Keys are the flags' names; only the TLS files
-//! and the socket's options stand in sections of their own. Durations are numbers of nanoseconds, lists may be lists.
+//! As in etcd, the file stands alone: flags and variables beside it are ignored. Keys are the flags' names;
+//! only the TLS files and the socket's options have sections of their own. Durations are numbers of
+//! nanoseconds, and lists may be written as YAML lists.
 //!
 //! Source: `server/embed/config.go`, the tags of `Config`, `configYAML` and `securityConfig`.
 
@@ -78,7 +79,7 @@ impl Values {
         Ok(())
     }
 
-    /// `written`: as it stands in the file.
+    /// Sets the flag `name` from the file. `written` is the key as it appears in the file.
     fn set_key(&mut self, name: &str, written: &str, value: &Yaml) -> Result<(), FlagError> {
         let Some(flag) = canonical(name, &mut self.warnings) else {
             self.warnings.push(format!("\"{written}\" in --config-file means nothing here: it is ignored"));
@@ -105,7 +106,7 @@ impl Values {
     }
 }
 
-/// A whole number. Helm writes large ones with an exponent, as `8.589934592e+09`.
+/// Reads an integer. Helm writes large ones with an exponent, as `8.589934592e+09`.
 fn whole(value: &Yaml) -> Option<i64> {
     match value {
         Yaml::Integer(number) => Some(*number),
@@ -117,10 +118,10 @@ fn whole(value: &Yaml) -> Option<i64> {
     }
 }
 
-/// Up to here, `f64` has every whole number.
+/// The bound up to which `f64` represents every integer exactly.
 const EXACT: f64 = (1_u64 << 53) as f64;
 
-/// The booleans that only YAML 1.1 has, which etcd reads.
+/// Converts the booleans that only YAML 1.1 has, which etcd accepts, to `true` and `false`.
 fn truth(text: String) -> String {
     match text.as_str() {
         "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => "true".into(),

@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-/// The address of the interface with the default route, as in etcd; of IPv4 if it has one. `None` without such a route.
+/// Returns the address of the interface with the default route, as etcd does, and prefers IPv4. Returns
+/// `None` if there is no such route.
 pub(super) fn default_address() -> Option<IpAddr> {
     let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
     let routes_v6 = std::fs::read_to_string("/proc/net/ipv6_route").unwrap_or_default();
@@ -16,7 +17,8 @@ pub(super) fn default_address() -> Option<IpAddr> {
     v4.or_else(|| address(default_interface_v6(&routes_v6)?, IpAddr::is_ipv6))
 }
 
-/// The interface with the route to 0.0.0.0/0. Lines are `interface destination gateway flags …`, with a heading.
+/// Returns the interface with the route to 0.0.0.0/0. Lines are `interface destination gateway flags …`, with
+/// a heading.
 fn default_interface(routes: &str) -> Option<&str> {
     routes.lines().skip(1).find_map(|route| {
         let mut fields = route.split_ascii_whitespace();
@@ -25,7 +27,8 @@ fn default_interface(routes: &str) -> Option<&str> {
     })
 }
 
-/// The interface with the route to ::/0. Lines are `destination prefix-length … interface`; one without a way out is `lo`'s.
+/// Returns the interface with the route to ::/0. Lines are `destination prefix-length … interface`; a route
+/// through `lo` does not leave the machine, and is ignored.
 fn default_interface_v6(routes: &str) -> Option<&str> {
     routes.lines().find_map(|route| {
         let fields: Vec<&str> = route.split_ascii_whitespace().collect();

@@ -1,6 +1,7 @@
-//! Whole numbers as Go reads them (`strconv.ParseInt` with base 0): `0x40000000`, `0b11`, `0o17` or `017`, `8_589_934_592`.
+//! Integers as Go reads them (`strconv.ParseInt` with base 0): `0x40000000`, `0b11`, `0o17` or `017`,
+//! `8_589_934_592`.
 
-/// `None` for what is not a number, or not one of 64 bits.
+/// Parses an integer. Returns `None` if the text is not a number, or does not fit into 64 bits.
 pub(super) fn whole(text: &str) -> Option<i128> {
     let (sign, digits) = match text.as_bytes().first()? {
         b'-' => (-1, &text[1..]),
@@ -15,12 +16,12 @@ pub(super) fn whole(text: &str) -> Option<i128> {
         [b'0', _, ..] => (8, &lower[1..]),
         _ => (10, lower.as_str()),
     };
-    // An underscore stands between digits, and a prefix counts as one.
+    // An underscore must be between digits, and a base prefix counts as a digit.
     let follows_digit = base != 10;
     let is_separated =
         !digits.ends_with('_') && !digits.contains("__") && (follows_digit || !digits.starts_with('_'));
     let number = u64::from_str_radix(&digits.replace('_', ""), base).ok().filter(|_| is_separated)?;
-    // `from_str_radix` takes another sign.
+    // `from_str_radix` would accept a second sign.
     (!digits.starts_with('+')).then_some(sign * i128::from(number))
 }
 

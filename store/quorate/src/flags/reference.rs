@@ -166,7 +166,8 @@ pub(crate) fn help() -> String {
     out
 }
 
-/// Returns `quorate serve` as clap describes commands, for its man page. What parses the flags is [`super::parse`].
+/// Returns `quorate serve` as clap describes commands, for its man page. The flags themselves are parsed by
+/// [`super::parse`].
 pub(crate) fn command() -> clap::Command {
     let described = |title: &'static str, flag: &'static Flag| {
         let arg = clap::Arg::new(flag.name).long(flag.name).help(flag.help).help_heading(title);
@@ -192,7 +193,7 @@ pub(crate) fn command() -> clap::Command {
         )
 }
 
-/// The placeholder of a value in the man page.
+/// Returns the placeholder of a value in the man page.
 fn value(kind: Kind) -> &'static str {
     match kind {
         Kind::Text => "TEXT",
@@ -216,7 +217,7 @@ pub(crate) fn markdown() -> String {
     for (title, flags) in sections() {
         let _ = write!(out, "\n## {title}\n\n| flag | default | |\n|---|---|---|\n");
         for flag in flags {
-            // A default that is no value is part of the help.
+            // A default that is not a literal value is part of the help text.
             let described = flag.help.strip_suffix(']').and_then(|help| help.split_once(" [default: "));
             let (help, default) = match described {
                 Some((help, default)) => (help, cell(default)),
@@ -259,14 +260,15 @@ pub(crate) fn markdown() -> String {
     out
 }
 
-/// Names of flags with commas, some on each line.
+/// Formats flag names, separated by commas, several on each line.
 fn rows<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let names: Vec<String> = names.map(|name| format!("`--{name}`")).collect();
     let rows: Vec<String> = names.chunks(4).map(|row| row.join(", ")).collect();
     rows.join(",\n") + "\n"
 }
 
-/// A text as Markdown, also in a table: flags as code, and nothing that ends a cell or begins a tag.
+/// Formats a text as Markdown that is also safe in a table: flags become code, and nothing ends a cell or
+/// begins a tag.
 fn cell(text: &str) -> String {
     let flag = |word: &str| {
         let end = word.find(|c: char| !c.is_ascii_alphanumeric() && c != '-').unwrap_or(word.len());

@@ -1,4 +1,4 @@
-//! From flags to a node's configuration.
+//! Converts flags to a member's configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,14 +24,14 @@ pub(crate) enum LogTarget {
 
 #[derive(Debug)]
 pub(crate) struct Serve {
-    /// Validated.
+    /// The validated configuration.
     pub(crate) config: Config,
     pub(crate) log: Vec<LogTarget>,
     /// Warnings, logged once the log is set up.
     pub(crate) warnings: Vec<String>,
 }
 
-/// The gate with an effect.
+/// The only feature gate that has an effect.
 const INITIAL_CORRUPT_CHECK: &str = "InitialCorruptCheck";
 
 /// Feature gates of etcd's releases.
@@ -124,7 +124,8 @@ impl Values {
         })
     }
 
-    /// How members are changed, compared and replaced; and, below it, [`http`](Self::http).
+    /// Returns the settings for changing, comparing and replacing members, on top of those of
+    /// [`http`](Self::http).
     fn membership(&self) -> Result<Config, FlagError> {
         Ok(Config {
             corrupt_check_time: self.duration("corrupt-check-time")?,
@@ -142,7 +143,7 @@ impl Values {
         })
     }
 
-    /// Of HTTP and metrics only.
+    /// Returns a configuration with only the settings of HTTP and metrics.
     fn http(&self) -> Result<Config, FlagError> {
         Ok(Config {
             listen_client_http_urls: self.optional_urls("listen-client-http-urls")?,
@@ -176,13 +177,15 @@ impl Values {
     }
 
     fn advertise_client_urls(&self) -> Result<Vec<Url>, FlagError> {
-        // Stays empty, so that validation rejects it: the default would advertise a URL without a listener.
+        // The list stays empty, so that validation rejects it: the default would advertise a URL without a
+        // listener.
         let is_missing = self.is_set("listen-client-urls") && !self.is_set("advertise-client-urls");
         if is_missing { Ok(Vec::new()) } else { self.urls("advertise-client-urls") }
     }
 
-    /// The default leads nowhere for others if this member listens on all addresses: then it is the machine's own. `listed`: the
-    /// members of `--initial-cluster`.
+    /// Returns the peer URLs to advertise. If this member listens on all addresses, others cannot reach it at
+    /// the default URL, so the machine's own address is used. `listed` has the members of
+    /// `--initial-cluster`.
     fn advertise_peer_urls(&self, listed: Option<&[(String, Vec<Url>)]>) -> Result<Vec<Url>, FlagError> {
         let urls = self.urls("initial-advertise-peer-urls")?;
         let listening = self.urls("listen-peer-urls")?;
@@ -195,7 +198,7 @@ impl Values {
         Ok(host::default_address().map_or(urls, |address| vec![first.with_host(&address.to_string())]))
     }
 
-    /// 0 is the default, as in etcd.
+    /// Returns the interval of progress notifications. As in etcd, 0 selects the default.
     fn progress_interval(&self) -> Result<Duration, FlagError> {
         let interval = self.duration("watch-progress-notify-interval")?;
         Ok(match interval.is_zero() {
@@ -247,7 +250,7 @@ impl Values {
         }
     }
 
-    /// Reads a list that is empty if it allows everything.
+    /// Reads an allow list. The result is empty if the list allows everything.
     fn whitelist(&self, name: &'static str) -> Vec<String> {
         let allowed = self.list(name);
         if allowed.iter().any(|item| item == "*") { Vec::new() } else { allowed }

@@ -1,4 +1,4 @@
-//! When a file of the log is full, and which old ones are kept: `--log-rotation-config-json`.
+//! The settings for when a log file is rotated, and which old files are kept: `--log-rotation-config-json`.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Rotation {
     pub(crate) max_bytes: u64,
-    /// Older files are removed. Zero: none is.
+    /// Files older than this are removed. Zero means no limit.
     pub(crate) max_age: Duration,
-    /// More files are removed. 0: none is.
+    /// The maximum number of old files to keep. 0 means no limit.
     pub(crate) max_backups: usize,
 }
 
 impl Rotation {
-    /// Reads the value of `--log-rotation-config-json`. `None` if it is not an object with numbers.
+    /// Reads the value of `--log-rotation-config-json`. Returns `None` if it is not an object with numbers.
     pub(crate) fn parse(json: &str) -> Option<Rotation> {
         let settings = if json.is_empty() {
             Value::Object(Default::default())

@@ -11,7 +11,7 @@ pub(super) enum Kind {
     Text,
     /// `--flag` or `--flag=false`.
     Bool,
-    /// An integer from 0.
+    /// A non-negative integer.
     Number,
     /// An integer.
     Signed,
@@ -46,7 +46,8 @@ impl Kind {
         Err(taken)
     }
 
-    /// The value as the rest of the program reads it: numbers have other spellings in Go.
+    /// Returns the value in the form that the rest of the program reads, because Go has other spellings of
+    /// numbers.
     pub(super) fn normal(self, value: String) -> String {
         match self {
             Kind::Number | Kind::Signed => whole(&value).map_or(value, |number| number.to_string()),
@@ -74,9 +75,9 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     Honoured,
-    /// None, which is harmless: a warning is logged.
+    /// No effect, which is harmless: a warning is logged.
     None,
-    /// The node refuses to start, for this reason.
+    /// The member refuses to start, for this reason.
     Refused(&'static str),
 }
 
@@ -86,7 +87,7 @@ pub(super) struct Flag {
     pub(super) kind: Kind,
     pub(super) default: &'static str,
     pub(super) effect: Effect,
-    /// Only for honoured flags; the help lists the others by name.
+    /// The help text. Only honoured flags have one; the help lists the others by name.
     pub(super) help: &'static str,
 }
 
@@ -107,7 +108,7 @@ const DISCOVERY: &str = "list the members in --initial-cluster instead";
 use Kind::{Bool, Duration, Number, OneOf, Signed, Text, Urls};
 use quorate_api::duration::parse_duration;
 
-/// Honoured flags first, each group in etcd's order.
+/// All flags: the honoured ones first, and each group in etcd's order.
 pub(super) const FLAGS: &[Flag] = &[
     honoured("name", Text, "default", "name of this member, as in --initial-cluster"),
     honoured(

@@ -1,4 +1,4 @@
-//! Command lines and environments, good and bad.
+//! Tests of valid and invalid command lines and environments.
 
 use quorate_server::config::{Allowed, TlsVersion};
 
@@ -99,7 +99,7 @@ fn unknown_variables_only_warn() {
     assert_eq!(serve.warnings.len(), 2, "{:?}", serve.warnings);
 }
 
-/// Each is taken by etcd 3.5.
+/// etcd 3.5 accepts each of these values.
 #[test]
 fn values_are_written_as_for_etcd() {
     let line = "--snapshot-count=0 --experimental-watch-progress-notify-interval=0 --quota-backend-bytes=0x40000000 \
@@ -134,7 +134,7 @@ fn a_member_that_listens_everywhere_advertises_the_machine() {
         }
         None => assert_eq!(peers(open), "http://localhost:2380"),
     }
-    // What is said counts.
+    // An explicit setting takes precedence.
     for said in
         ["--initial-advertise-peer-urls http://localhost:2380", "--initial-cluster a=http://localhost:2380"]
     {
@@ -143,7 +143,7 @@ fn a_member_that_listens_everywhere_advertises_the_machine() {
     assert_eq!(peers("--listen-peer-urls http://127.0.0.1:1234"), "http://localhost:2380");
 }
 
-/// Line, exit code, and what must be said.
+/// Refused command lines, each with its exit code and a text that the error must contain.
 const REFUSALS: &[(&str, u8, &str)] = &[
     ("--foo", 2, "not defined: --foo"),
     ("--foo=1", 2, "not defined: --foo"),

@@ -1,5 +1,6 @@
 //! Lines as etcd writes them with `--log-format=json`, for which log shippers have rules:
-//! `{"level":"info","ts":"2026-01-31T12:00:00.000Z","caller":"start/publish.rs:41","msg":"…"}`, and then the event's fields.
+//! `{"level":"info","ts":"2026-01-31T12:00:00.000Z","caller":"start/publish.rs:41","msg":"…"}`, and then the
+//! event's fields.
 
 use std::fmt::{self, Debug};
 
@@ -29,14 +30,14 @@ where
         line.insert("level".into(), metadata.level().as_str().to_ascii_lowercase().into());
         line.insert("ts".into(), time.into());
         line.insert("caller".into(), caller(metadata).into());
-        // Its place is before the fields.
+        // The placeholder puts the message before the fields.
         line.insert("msg".into(), Value::Null);
         event.record(&mut Fields(&mut line));
         writeln!(out, "{}", Value::Object(line))
     }
 }
 
-/// The file with its folder, and the line.
+/// Returns the source file with its folder, and the line.
 fn caller(metadata: &Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or_default();
     let short = file.rmatch_indices('/').nth(1).map_or(file, |(at, _)| &file[at + 1..]);

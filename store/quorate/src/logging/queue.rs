@@ -1,8 +1,8 @@
-//! Lines on their way to an output. A thread writes them, so that those who log never wait: a pipe that nobody reads would
-//! otherwise stop the whole node.
+//! The queue of log lines for an output. A separate thread writes them, so that logging never blocks: a pipe
+//! that is not read would otherwise stop the whole member.
 //!
-//! While the output takes nothing, [`CAPACITY`] lines wait, and later ones are dropped and counted. Once it has taken those that
-//! waited, the log says how many are missing.
+//! While the output is blocked, [`CAPACITY`] lines are queued, and later ones are dropped and counted. Once
+//! the queue has drained, the log says how many are missing.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tracing_subscriber::fmt::MakeWriter;
 
 const CAPACITY: usize = 10_000;
 
-/// An output that has taken nothing for this long is given up when the process ends.
+/// An output that has accepted nothing for this long is abandoned when the process ends.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub(super) struct Queue {
     counts: Arc<Counts>,
 }
 
-/// Numbers of lines.
+/// Counters of lines.
 #[derive(Default)]
 struct Counts {
     accepted: AtomicU64,
@@ -33,7 +33,7 @@ struct Counts {
 
 impl Queue {
     /// # Errors
-    /// There is no thread.
+    /// The writer thread cannot be started.
     pub(super) fn start(output: impl Write + Send + 'static) -> io::Result<Queue> {
         let (lines, waiting) = sync_channel(CAPACITY);
         let counts = Arc::new(Counts::default());
@@ -45,7 +45,7 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, line: Vec<u8>) {
-        // Counted before it can be written.
+        // The line is counted before it can be written.
         self.counts.accepted.fetch_add(1, Ordering::SeqCst);
         if self.lines.try_send(line).is_err() {
             self.counts.accepted.fetch_sub(1, Ordering::SeqCst);
@@ -53,7 +53,7 @@ impl Queue {
         }
     }
 
-    /// Waits until everything is written, or the output takes nothing any more.
+    /// Waits until everything is written, or the output has stalled.
     pub(super) fn flush(&self) {
         let (mut written, mut since) = (0, Instant::now());
         while !self.counts.is_all_written() && since.elapsed() < STALL_TIMEOUT {
@@ -72,7 +72,7 @@ impl Counts {
     }
 }
 
-/// The thread of an output.
+/// Writes queued lines to an output. Runs on the output's thread.
 fn write(mut output: impl Write, waiting: &Receiver<Vec<u8>>, counts: &Counts) {
     let mut reported = 0;
     for line in waiting {
@@ -90,7 +90,7 @@ fn write(mut output: impl Write, waiting: &Receiver<Vec<u8>>, counts: &Counts) {
     }
 }
 
-/// A line is one write.
+/// Each write is one line.
 impl Write for Queue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.push(line.to_vec());
@@ -116,7 +116,7 @@ mod tests {
 
     use super::*;
 
-    /// Each write waits until the test takes it.
+    /// An output whose writes block until the test receives them.
     struct Slow(mpsc::SyncSender<Vec<u8>>);
 
     impl Write for Slow {
@@ -139,7 +139,7 @@ mod tests {
             queue.push(line.to_string().into_bytes());
         }
         let dropped = queue.counts.dropped.load(Ordering::SeqCst);
-        // The thread holds one.
+        // The writer thread holds one line.
         assert!((99..=100).contains(&dropped), "{dropped}");
         queue.flush();
         assert!(begun.elapsed() >= STALL_TIMEOUT);

@@ -1,9 +1,9 @@
-//! `--enable-log-rotation`: a file that has grown too large is renamed, and another one begun.
+//! `--enable-log-rotation`: a file that has grown too large is renamed, and a new one is started.
 //!
-//! Names, settings and defaults are etcd's, which has them of the package `lumberjack`: `etcd.log` becomes
-//! `etcd-2026-01-31T12-00-00.000.log`.
+//! Names, settings and defaults are etcd's, which takes them from the package `lumberjack`: `etcd.log`
+//! becomes `etcd-2026-01-31T12-00-00.000.log`.
 //!
-//! Only files with such a name are deleted, and only those that the settings call too many or too old.
+//! Only files with such a name are deleted, and only those that exceed the configured number or age.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -34,7 +34,7 @@ impl Rotating {
     fn rotate(&mut self) -> io::Result<()> {
         let mut time = String::new();
         SystemTime.format_time(&mut Writer::new(&mut time)).map_err(io::Error::other)?;
-        // Without microseconds and the zone.
+        // Drop the microseconds and the time zone.
         time.truncate("2026-01-31T12:00:00.000".len());
         let (prefix, suffix) = self.name();
         std::fs::rename(
@@ -46,7 +46,7 @@ impl Rotating {
         self.remove_old()
     }
 
-    /// The text before and after the time in the names of former files.
+    /// Returns the text before and after the time in the names of rotated files.
     fn name(&self) -> (String, String) {
         let text = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
         let suffix = self.path.extension().map(|extension| format!(".{}", extension.to_string_lossy()));
@@ -65,7 +65,7 @@ impl Rotating {
                 former.push((name, entry));
             }
         }
-        // The latest first.
+        // Sort the newest first.
         former.sort_by(|(a, _), (b, _)| b.cmp(a));
         let Rotation { max_age, max_backups, .. } = self.rotation;
         for (number, (_, entry)) in former.iter().enumerate() {
@@ -82,7 +82,7 @@ fn append(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }
 
-/// Returns true for the time in the name of a former file.
+/// Returns true if the text has the form of the time in a rotated file's name.
 fn is_time(text: &str) -> bool {
     let is_fitting =
         |(byte, pattern): (u8, u8)| if pattern == b'0' { byte.is_ascii_digit() } else { byte == pattern };
@@ -93,7 +93,7 @@ fn is_time(text: &str) -> bool {
 impl Write for Rotating {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if self.bytes > 0 && self.bytes + line.len() as u64 > self.rotation.max_bytes {
-            // Better a file that is too large than no log.
+            // An error is ignored: a file that is too large is better than no log.
             let _ = self.rotate();
         }
         let written = self.file.write(line)?;
@@ -131,7 +131,7 @@ mod tests {
         let mut log = Rotating::open(&path, rotation.clone()).expect("a file");
         for line in ["first\n", "abc\n", "second\n", "third\n", "a line that is too long for any file\n"] {
             log.write_all(line.as_bytes()).expect("written");
-            // Each has a name of its own.
+            // Wait, so that each rotated file gets a name of its own.
             std::thread::sleep(Duration::from_millis(2));
         }
         let found = names();

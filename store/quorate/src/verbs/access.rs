@@ -53,7 +53,7 @@ impl Auth {
     }
 }
 
-/// Gives the user root the role root, which is made if it does not exist.
+/// Gives the user root the role root, which is created if it does not exist.
 async fn make_root(context: &Context) -> Result<(), ClientError> {
     let root = || "root".to_owned();
     match context.client.write(&pb::AuthRoleAddRequest { name: root() }).await {

@@ -1,4 +1,5 @@
-//! Results as `--write-out` json, fields and protobuf want them. The text of `simple` is the command's own.
+//! Results in the formats json, fields and protobuf of `--write-out`. Each command writes its own text for
+//! `simple`.
 
 use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
@@ -25,7 +26,7 @@ impl Printable for Value {
     }
 }
 
-/// JSON, and fields that it does not have.
+/// JSON, with a separate text for the format `fields`.
 impl Printable for (Value, String) {
     fn json(&self) -> Value {
         self.0.clone()
@@ -47,7 +48,7 @@ impl<M: Message> Printable for (&M, Value) {
     }
 }
 
-/// A message with its JSON, and fields that the JSON does not have.
+/// A message with its JSON, and a separate text for the format `fields`.
 impl<M: Message> Printable for (M, Value, String) {
     fn json(&self) -> Value {
         self.1.clone()

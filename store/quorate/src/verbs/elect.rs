@@ -60,7 +60,7 @@ fn show(context: &Context, leader: &pb::RangeResponse) -> Result<(), ClientError
     context.output.show(leader, text)
 }
 
-/// Prints the leader, what it proclaims later, and its successors.
+/// Prints the leader, the values that it proclaims later, and its successors.
 async fn observe(context: &Context, name: &str) -> Result<(), ClientError> {
     let client = &context.client.without_end();
     let oldest = session::oldest(name);

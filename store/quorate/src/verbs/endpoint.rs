@@ -57,7 +57,7 @@ pub(super) async fn targets(context: &Context, all_members: bool) -> Result<Clie
     if !all_members {
         return Ok(context.client.clone());
     }
-    // Not linearizable, so that it works without a quorum.
+    // The request is not linearizable, so that it works without a quorum.
     let request = pb::MemberListRequest { linearizable: false };
     let answer = context.client.read(&request).await?;
     let urls = answer.members.iter().flat_map(|member| &member.client_ur_ls);
@@ -140,7 +140,7 @@ fn row(endpoint: &str, status: &pb::StatusResponse) -> Vec<String> {
     ]
 }
 
-/// etcdctl has two columns for the role, and none for what is Quorate's own.
+/// Formats a row as etcdctl's line, which has two columns for the role and none for Quorate's own fields.
 fn etcdctls_line(row: &[String]) -> String {
     let mut row = row.to_vec();
     row.drain(8..10);
@@ -155,7 +155,7 @@ async fn health(context: &Context, client: &Client) -> Result<(), ClientError> {
         Err(error) if !error.says("permission denied") => error.to_string(),
         _ => String::new(),
     };
-    // The others are unhealthy already, and would take their time to answer.
+    // The other endpoints are known to be unhealthy, and would be slow to answer.
     let healthy = reads.iter().filter(|read| error_of(read).is_empty()).map(|read| read.endpoint.clone());
     let healthy = client.with_endpoints(healthy.collect());
     let mut alarms = healthy.each(&pb::AlarmRequest::default()).await.into_iter();
@@ -206,7 +206,7 @@ async fn hash(context: &Context, client: &Client, revision: i64) -> Result<(), C
 mod tests {
     use super::*;
 
-    /// The output of etcdctl 3.5.1 for the same answer.
+    /// The expected text is the output of etcdctl 3.5.1 for the same answer.
     #[test]
     fn a_status_has_etcdctls_line() {
         let header = pb::ResponseHeader { member_id: 0x5e1, ..pb::ResponseHeader::default() };

@@ -84,7 +84,7 @@ pub(super) fn watch(answer: &pb::WatchResponse) -> String {
     out
 }
 
-/// A lease with its time to live, and what else is known about it.
+/// Formats a lease with its time to live. The caller may append further fields.
 pub(super) fn lease(at: Option<pb::ResponseHeader>, id: i64, ttl: i64) -> String {
     let mut out = header(at);
     lines!(out, "ID" => id, "TTL" => ttl);
@@ -151,11 +151,11 @@ pub(super) fn hash(endpoint: &str, answer: &pb::HashKvResponse) -> String {
     out
 }
 
-/// The permissions of a role.
+/// Formats the permissions of a role.
 pub(super) fn permissions(permissions: &[Permission]) -> String {
     let mut out = String::new();
     for permission in permissions {
-        // With two spaces, as etcdctl has it.
+        // etcdctl writes two spaces here.
         lines!(out,
             "PermType" => format_args!(" {}", permission.perm_type().as_str_name()),
             "Key" => quoted(&permission.key),
@@ -165,13 +165,13 @@ pub(super) fn permissions(permissions: &[Permission]) -> String {
     out
 }
 
-/// A list of names under a title.
+/// Formats a list of names under a title.
 pub(super) fn names(title: &str, names: &[String]) -> String {
     let names: String = names.iter().map(|name| format!(" {}", quoted(name.as_bytes()))).collect();
     format!("\"{title}\" :{names}\n")
 }
 
-/// The answer of an endpoint about its health: the error is empty if there is none.
+/// Formats an endpoint's health. `error` is empty if there is none.
 pub(super) fn health(endpoint: &str, took: &str, error: &str) -> String {
     let mut out = String::new();
     lines!(out,
@@ -184,7 +184,8 @@ pub(super) fn health(endpoint: &str, took: &str, error: &str) -> String {
     out
 }
 
-/// Formats what etcdctl has no fields for: those of the JSON, objects in lists apart from each other.
+/// Formats a result for which etcdctl has no fields, from its JSON. Objects in lists are separated by blank
+/// lines.
 pub(super) fn of(json: &Value) -> String {
     let mut out = String::new();
     append(&mut out, "", json);
@@ -212,7 +213,7 @@ fn scalar(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), |text| quoted(text.as_bytes()))
 }
 
-/// Writes a name of the JSON as the fields are written: `raft_term` is `RaftTerm`.
+/// Converts a JSON name to a field name: `raft_term` becomes `RaftTerm`.
 fn title(name: &str) -> String {
     let word = |word: &str| match word {
         "id" => "ID".to_owned(),

@@ -33,12 +33,13 @@ enum Action {
     Bucket(buckets::Action),
     /// Show what each member stores, what is being repaired or moved, and the buckets
     Status,
-    /// Verify all blocks on all members, repair those that are damaged or missing, and wait until that is done
+    /// Verify all blocks on all members, repair those that are damaged or missing, and wait until that is
+    /// done
     Scrub,
     /// Free the space of deleted objects now, and wait until that is done
     ///
-    /// What was deleted before one sweep is gone after the next. Uploads and downloads that are under way during both may fail, and
-    /// must be repeated.
+    /// What was deleted before one sweep is gone after the next. Uploads and downloads that are under way
+    /// during both may fail, and must be repeated.
     Sweep,
     /// Rename an object, or a folder with all that is in it, in one step
     Rename {
@@ -71,7 +72,7 @@ impl Files {
     }
 }
 
-/// `1 block`, `2 blocks`.
+/// Formats a count with its noun: `1 block`, `2 blocks`.
 pub(super) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
@@ -80,7 +81,8 @@ pub(super) fn bytes(count: u64) -> String {
     size(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// The day of a time since 1970, in UTC, as `2025-12-31`. `-` for 0, which means that it is not known.
+/// Formats milliseconds since 1970 as a date in UTC, such as `2025-12-31`. Returns `-` for 0, which means
+/// unknown.
 fn date(ms: u64) -> String {
     // The Gregorian calendar repeats after 400 years.
     const CYCLE_DAYS: u64 = 146_097;

@@ -1,10 +1,12 @@
-//! `quorate follow`: keeps a cluster level with another one, and moves the clients.
+//! `quorate follow`: keeps a cluster in sync with another one, and moves the clients to it.
 //!
-//! Everything goes through the API, so either side may be etcd or Quorate. A target that has never been written is filled from a
-//! snapshot ([`fill`]). From then on each revision of the source becomes the same revision of the target ([`change`], [`copy`]),
-//! with the same leases ([`leases`]). With `--switch` the source is closed once the target is level ([`switch`]).
+//! Everything goes through the API, so either side may be etcd or Quorate. A target that has never been
+//! written is filled from a snapshot ([`fill`]). From then on each revision of the source becomes the same
+//! revision of the target ([`change`], [`copy`]), with the same leases ([`leases`]). With `--switch` the
+//! source is closed once the target has caught up ([`switch`]).
 //!
-//! There is no state besides the two clusters: a command that is started again goes on from the target's revision.
+//! There is no state besides the two clusters: a command that is started again continues from the target's
+//! revision.
 
 use std::cell::Cell;
 use std::io::IsTerminal;
@@ -34,32 +36,33 @@ use leases::Leases;
 
 /// Copy a cluster into another one while clients write, and move them: from etcd, into a keyspace, and back
 ///
-/// The target gets the same revisions, versions and leases, and nobody else may write to it before the move. An empty Quorate is
-/// filled from a snapshot; an etcd must have been restored from one.
+/// The target gets the same revisions, versions and leases, and nobody else may write to it before the move.
+/// An empty Quorate is filled from a snapshot; an etcd must have been restored from one.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Follow {
     #[command(flatten)]
     from: From,
     #[command(flatten)]
     to: To,
-    /// Once the target is level, refuse all writes at the source, bring over what it has acknowledged, and end
+    /// Once the target is level, refuse all writes at the source, bring over what it has acknowledged, and
+    /// end
     #[arg(long)]
     switch: bool,
 }
 
-/// Between two looks at the source's revision.
+/// The interval between checks of the source's revision.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Between two lines about the progress where there is no terminal.
+/// The interval between progress lines if there is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Until a lost server is tried again.
+/// The delay before a lost server is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Revisions that the target may lack when the source is closed.
+/// The number of revisions that the target may lack when the source is closed.
 const MAX_BEHIND: i64 = 64;
 
-/// Changes that are read ahead.
+/// The maximum number of changes that are read ahead.
 const MAX_READ: usize = 256;
 
 type Changes = Receiver<Result<Change, ClientError>>;
@@ -80,13 +83,13 @@ fn revision_of(header: Option<&pb::ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// The last revision, as a majority has it.
+/// Returns the latest revision, as confirmed by a majority.
 async fn revision(client: &Client) -> Result<i64, ClientError> {
     let request = pb::RangeRequest { key: ZERO, limit: 1, keys_only: true, ..Default::default() };
     Ok(revision_of(client.read(&request).await?.header.as_ref()))
 }
 
-/// Returns true if an error may be gone in a moment.
+/// Returns true if an error may be transient.
 fn may_pass(error: &ClientError) -> bool {
     use Code::{Cancelled, DeadlineExceeded, Internal, Unauthenticated, Unavailable, Unknown};
     match error {
@@ -102,7 +105,7 @@ fn endpoints(client: &Client) -> String {
     client.endpoints().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// How far the move has come.
+/// The progress of the move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
     NotBegun,
@@ -127,7 +130,7 @@ impl Follow {
         if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {
             fill::load(&source, &target).await?;
         }
-        // From now on no lease may expire there.
+        // From now on no lease may expire at the target.
         let leases = Leases::take_over(&source, &target).await?;
         if switch::open(&target).await? {
             say("the target was closed by an earlier move, and is open again");
@@ -173,7 +176,7 @@ impl Following {
             };
             match ended {
                 Err(error) if may_pass(&error) => {
-                    // Once, unless something was copied since.
+                    // Report the error once, and again only after something was copied.
                     let at = Some(*applied.borrow());
                     if std::mem::replace(&mut lost_at, at) != at {
                         say(&format!("{error}; trying until it works"));
@@ -186,8 +189,8 @@ impl Following {
         }
     }
 
-    /// Ends with this result, unless the clients have moved already. In the middle of the move they stay at the source, which
-    /// takes writes again.
+    /// Returns this result, or success if the clients have moved already. If the move is in progress, the
+    /// source is reopened for writes and the clients stay there.
     async fn break_off(&self, result: Result<(), ClientError>) -> Result<(), ClientError> {
         match self.moving.replace(Move::NotBegun) {
             Move::NotBegun => result,
@@ -209,7 +212,7 @@ impl Following {
         let ended = self.copy(&mut copier, &mut changes).await;
         reading.abort();
         match (copier.end().await, ended) {
-            // The clients are where they were, and whoever moves them decides whether to try again.
+            // The clients are still at the source, and the operator decides whether to try again.
             (Err(cause), Err(error @ ClientError::Explained(..))) => {
                 say(&cause.to_string());
                 Err(error)
@@ -226,7 +229,7 @@ impl Following {
                 change = changes.recv() => copier.copy(next(change)?).await?,
                 _ = check.tick() => {
                     copier.check()?;
-                    // Whoever reads the changes says if the source is lost.
+                    // The task that reads the changes reports the loss of the source.
                     let Ok(newest) = revision(&self.source).await else { continue };
                     let behind = newest - copier.applied();
                     progress.show(copier.applied(), newest);
@@ -248,7 +251,7 @@ impl Following {
     }
 }
 
-/// Takes what [`read`] has sent.
+/// Unwraps a change that [`read`] has sent.
 fn next(change: Option<Result<Change, ClientError>>) -> Result<Change, ClientError> {
     change.unwrap_or_else(|| Err(ClientError::Input("the source's changes have ended".into())))
 }
@@ -275,7 +278,7 @@ async fn read(source: Client, start_revision: i64, changes_to: mpsc::Sender<Resu
     }
 }
 
-/// One line of a terminal; elsewhere a line now and then, as long as the target is behind.
+/// The progress display: one line on a terminal, and elsewhere an occasional line while the target is behind.
 struct Progress {
     shown: Instant,
     revision: i64,
@@ -306,7 +309,7 @@ impl Progress {
     }
 }
 
-/// The first key after this one.
+/// Returns the first key after this one.
 fn after(key: &Bytes) -> Bytes {
     [&key[..], b"\0"].concat().into()
 }

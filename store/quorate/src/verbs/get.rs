@@ -26,8 +26,8 @@ pub(crate) struct Get {
     /// What the results are ordered by
     #[arg(long, value_enum, ignore_case = true)]
     sort_by: Option<SortBy>,
-    /// l: linearizable, the latest; s: serializable, from the member's own state, without a quorum. Or bounded=MILLISECONDS,
-    /// session=REVISION, lease, any
+    /// l: linearizable, the latest; s: serializable, from the member's own state, without a quorum. Or
+    /// bounded=MILLISECONDS, session=REVISION, lease, any
     #[arg(long, default_value = "l")]
     consistency: AsciiMetadataValue,
     /// Leave out what was changed before this revision
@@ -76,7 +76,7 @@ impl Get {
         };
         let answer = client.read(&self.request()).await;
         let answer = answer.map_err(|error| self.keys.explain(error))?;
-        // The text is made only if it is printed: there may be many keys.
+        // The text is built only if it is printed: there may be many keys.
         match context.output.write_out {
             None | Some(Format::Simple | Format::Table) => print(&self.text(&answer, context.output))?,
             _ => context.output.show(&answer, "")?,

@@ -1,6 +1,7 @@
 //! Answers as JSON, in the shape of etcdctl's `--write-out json`, so that scripts for it keep working.
 //!
-//! Names are the API's; numbers are numbers; keys and values are base64. A field with an empty value is left out.
+//! Names are the API's; numbers are numbers; keys and values are base64. A field with an empty value is left
+//! out.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -47,7 +48,7 @@ fn header(header: Option<&pb::ResponseHeader>) -> Value {
     })
 }
 
-/// An answer with its header and some fields.
+/// Builds an answer from its header and some fields.
 pub(super) fn with<const N: usize>(at: Option<&pb::ResponseHeader>, fields: [(&str, Value); N]) -> Value {
     let mut answer = Map::new();
     if at.is_some() {
@@ -59,7 +60,7 @@ pub(super) fn with<const N: usize>(at: Option<&pb::ResponseHeader>, fields: [(&s
     Value::Object(answer)
 }
 
-/// An answer about a lease: etcdctl writes the header's fields beside the others, and leaves none out.
+/// Builds an answer about a lease. etcdctl writes the header's fields beside the others, and leaves none out.
 pub(super) fn lease<const N: usize>(at: Option<&pb::ResponseHeader>, fields: [(&str, Value); N]) -> Value {
     let mut answer = match header(at) {
         Value::Object(fields) => fields,
@@ -141,7 +142,7 @@ fn member(member: &pb::Member) -> Value {
     ])
 }
 
-/// The answer to every request about members; `added` is the new one.
+/// Builds the answer to any request about members; `added` is the new member.
 pub(super) fn members(
     at: Option<&pb::ResponseHeader>,
     added: Option<&pb::Member>,
@@ -202,7 +203,7 @@ mod tests {
     const HEADER: pb::ResponseHeader =
         pb::ResponseHeader { cluster_id: 4, member_id: u64::MAX, revision: 15, raft_term: 2 };
 
-    /// The output of etcdctl 3.5.1 for the same answers, with shorter ids.
+    /// The expected text is the output of etcdctl 3.5.1 for the same answers, with shorter ids.
     #[test]
     fn answers_are_written_as_etcdctl_writes_them() {
         let record = KeyValue {

@@ -1,4 +1,4 @@
-//! `quorate keyspace`: creates, lists and deletes the etcds of a cluster.
+//! `quorate keyspace`: creates, lists and deletes the keyspaces of a cluster, each an independent etcd.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::endpoint::targets;
 use super::output::{size, with_commas};
 use super::{Context, id, incomplete, load};
 
-/// Between two looks whether a keyspace has moved.
+/// The interval between checks whether a keyspace has moved.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Create, list and delete keyspaces: etcds of their own in one cluster
@@ -49,7 +49,8 @@ enum Action {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Move the replicas of a keyspace, and wait until that is done, or for --command-timeout [default: an hour]
+    /// Move the replicas of a keyspace, and wait until that is done, or for --command-timeout [default: an
+    /// hour]
     Move {
         name: String,
         /// Ids of members, as many as the keyspace has replicas
@@ -79,7 +80,7 @@ struct Settings {
 }
 
 impl Settings {
-    /// A setting that is not given stays as it is.
+    /// Returns `before` with the given settings applied. A setting that is not given stays as it is.
     fn over(&self, before: Option<pb::KeyspaceSettings>) -> Option<pb::KeyspaceSettings> {
         let before = before.unwrap_or_default();
         Some(pb::KeyspaceSettings {
@@ -137,7 +138,7 @@ impl Keyspaces {
     }
 }
 
-/// Say what is still to be done, whenever that changes.
+/// Waits until a keyspace has moved, and prints the remaining work whenever it changes.
 async fn wait_until_moved(context: &Context, mut keyspace: pb::Keyspace) -> Result<(), ClientError> {
     let context = &context.without_end();
     let mut shown = String::new();
@@ -158,7 +159,7 @@ pub(super) async fn list(context: &Context) -> Result<Vec<pb::Keyspace>, ClientE
     Ok(context.client.read(&pb::KeyspaceListRequest {}).await?.keyspaces)
 }
 
-/// Each member knows those of the keyspaces that it has.
+/// Lists the transactions in doubt. It asks every member, because each knows only those of its own keyspaces.
 async fn in_doubt(context: &Context) -> Result<(), ClientError> {
     let members = targets(context, true).await?;
     let mut waiting: Vec<pb::TransactionInDoubt> = Vec::new();

@@ -1,4 +1,4 @@
-//! Sends a snapshot to a keyspace that has never been written: from a file, or from another cluster as it comes.
+//! Sends a snapshot to a keyspace that has never been written: from a file, or streamed from another cluster.
 
 use std::fs::File;
 use std::io::{IsTerminal, Read};
@@ -11,13 +11,13 @@ use quorate_client::{Client, ClientError, Connection, Responses};
 
 use super::output::size;
 
-/// The content of one message.
+/// The number of snapshot bytes in one message.
 const BLOB_BYTES: usize = 64 << 10;
 
-/// Between two reports on a terminal.
+/// The interval between progress reports on a terminal.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A snapshot under way.
+/// A load of a snapshot that is in progress.
 pub(super) struct Load {
     connection: Connection,
     responses: Responses<pb::KeyspaceLoadResponse>,
@@ -39,7 +39,7 @@ pub(super) fn open(path: &Path) -> Result<Snapshot, ClientError> {
     Ok(Snapshot { file, path: path.to_owned() })
 }
 
-/// Loads a file into the client's keyspace. Returns the keyspace's revision then.
+/// Loads a file into the client's keyspace. Returns the keyspace's resulting revision.
 pub(super) async fn file(client: &Client, snapshot: Snapshot) -> Result<i64, ClientError> {
     let Snapshot { mut file, path } = snapshot;
     let mut load = Load::begin(client).await?;
@@ -61,7 +61,7 @@ impl Load {
         Ok(Load { connection, responses, sent: 0, reported: Instant::now(), is_refused: false })
     }
 
-    /// Sends the next part. Returns false if the server takes no more; [`Load::finish`] says why.
+    /// Sends the next part. Returns false if the server accepts no more; [`Load::finish`] says why.
     pub(super) async fn send(&mut self, blob: Bytes) -> bool {
         self.sent += blob.len() as u64;
         self.is_refused = !self.responses.send(&pb::KeyspaceLoadRequest { blob }).await;

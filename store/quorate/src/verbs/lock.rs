@@ -13,9 +13,9 @@ use crate::ending::exit_code;
 
 /// Take a lock, and hold it until interrupted or while a command runs
 ///
-/// Prints the lock's key, and the revision at which the lock was taken. It rises from holder to holder: a resource that
-/// remembers the highest one can refuse an earlier holder that has not noticed its end (a fencing token). A command finds
-/// them in ETCD_LOCK_KEY and ETCD_LOCK_REV; its exit code is that of quorate.
+/// Prints the lock's key, and the revision at which the lock was taken. It rises from holder to holder: a
+/// resource that remembers the highest one can refuse an earlier holder that has not noticed its end (a
+/// fencing token). A command finds them in ETCD_LOCK_KEY and ETCD_LOCK_REV; its exit code is that of quorate.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Lock {
     /// Name of the lock: a prefix of keys
@@ -66,7 +66,8 @@ impl Lock {
     }
 }
 
-/// Runs a command to its end. Signals are its business: a terminal sends them to both processes.
+/// Runs a command until it exits. The command handles signals itself, because a terminal sends them to both
+/// processes.
 async fn execute(mut command: Command, session: &mut Session) -> Result<(), ClientError> {
     let what = command.get_program().display().to_string();
     let mut running = tokio::task::spawn_blocking(move || command.status());

@@ -79,7 +79,7 @@ pub(crate) struct Defrag {
 }
 
 impl Defrag {
-    /// One at a time, because some servers do not answer meanwhile.
+    /// Defragments the servers one at a time, because some servers do not answer meanwhile.
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         if let Some(directory) = self.data_dir {
             return Err(ClientError::Input(format!(

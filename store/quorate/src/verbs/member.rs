@@ -1,7 +1,7 @@
 //! `quorate member` and `quorate move-leader`: lists and changes the members, and transfers the leadership.
 //!
-//! Ids are hexadecimal. A change is sent to one endpoint only. If its answer is lost, `member list` shows whether it
-//! happened.
+//! Ids are hexadecimal. A change is sent to one endpoint only. If its answer is lost, `member list` shows
+//! whether it happened.
 
 use std::fmt::Write;
 
@@ -99,7 +99,7 @@ impl Members {
     }
 }
 
-/// The removal of a member that did not answer can leave blocks of objects without a copy.
+/// Warns of blocks of objects that the removal of a member that did not answer may have left without a copy.
 fn warn_of_blocks(answer: &pb::MemberRemoveResponse) {
     let advice = "Keep the member's disk, start all other members, and see `quorate files status`.";
     if answer.blocks_uncounted {
@@ -120,7 +120,7 @@ async fn list(context: &Context, linearizable: bool) -> Result<(), ClientError> 
     context.output.show_rows(&self::answer(answer.header, answer.members), &columns, &rows, with_commas)
 }
 
-/// The answer to every request about members but an addition.
+/// Builds the answer to any request about members except an addition.
 fn answer(header: Option<pb::ResponseHeader>, members: Vec<pb::Member>) -> impl Printable {
     let (json, fields) = (json::members(header.as_ref(), None, &members), fields::members(header, &members));
     (pb::MemberListResponse { header, members }, json, fields)
@@ -169,7 +169,7 @@ fn how_to_start(name: &str, new: &pb::Member, all: &[pb::Member], cluster: u64) 
 }
 
 impl MoveLeader {
-    /// Only the leader accepts this request.
+    /// Sends the request to the leader, because only the leader accepts it.
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = targets(context, !context.has_endpoints).await?;
         let nobody = "none of the endpoints leads; name that of the leader (see `quorate status`)";
@@ -185,7 +185,7 @@ impl MoveLeader {
 mod tests {
     use super::*;
 
-    /// The output of etcdctl 3.5.1 for the same answer.
+    /// The expected text is the output of etcdctl 3.5.1 for the same answer.
     #[test]
     fn a_new_member_is_told_how_to_start_in_etcdctls_words() {
         let member = |id, name: &str, port: u16| pb::Member {

@@ -10,7 +10,7 @@ use super::output::with_commas;
 use super::progress::Progress;
 use super::{Context, MOVE_TIMEOUT, files, id, incomplete, keyspace, not_done};
 
-/// Between two looks at a node that is being drained.
+/// The interval between checks of a member that is being drained.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Show where the replicas of keyspaces, buckets and volumes are, and take them away from a member
@@ -95,7 +95,8 @@ async fn set(
     context.client.write(&request).await?.node.ok_or_else(|| incomplete("node"))
 }
 
-/// Waits for as long as replicas or blocks move. That is as long as the member has data, so only a standstill ends it.
+/// Waits until all replicas and blocks have left a member. That takes longer the more data the member has, so
+/// it gives up only if the move stalls.
 async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, ClientError> {
     let context = &context.without_end();
     let (mut progress, mut last, mut changed) = (Progress::default(), String::new(), Instant::now());
@@ -118,7 +119,8 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
     }
 }
 
-/// What a member has of the object store, and what the others lack. Empty if that is nothing, or not known.
+/// Describes the object data left on a member, and the blocks that the others lack. The text is empty if
+/// there are none, or if they are unknown.
 async fn blocks_left(context: &Context, id: u64) -> String {
     let status = context.client.read(&pb::FilesStatusRequest {}).await.unwrap_or_default();
     let own = status.members.iter().find(|member| member.id == id).and_then(|member| member.report);

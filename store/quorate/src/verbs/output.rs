@@ -61,7 +61,8 @@ impl Output {
         }
     }
 
-    /// Prints rows as a table, unless something else was asked for. `simple` takes one row to etcdctl's line.
+    /// Prints rows as a table, unless something else was asked for. `simple` converts one row to etcdctl's
+    /// line.
     pub(super) fn show_rows(
         self,
         answer: &impl Printable,
@@ -130,7 +131,7 @@ pub(super) fn size(bytes: i64) -> String {
     if value < 10.0 { format!("{value:.1} {unit}") } else { format!("{value:.0} {unit}") }
 }
 
-/// Formats bytes as a quoted string of Go's syntax, as etcdctl hands them to commands.
+/// Formats bytes as a quoted string of Go's syntax, as etcdctl passes them to commands.
 pub(super) fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.utf8_chunks() {

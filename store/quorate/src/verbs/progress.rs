@@ -1,9 +1,10 @@
-//! The progress of long work, on standard error: one line that is rewritten on a terminal, and elsewhere a line now and then.
+//! The progress of long work, on standard error: one line that is rewritten on a terminal, and elsewhere an
+//! occasional line.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-/// Between two lines that do not replace each other, at least.
+/// The minimum interval between two lines that do not overwrite each other.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -13,7 +14,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// `text` should fit into a line of a terminal.
+    /// Shows the progress. `text` should fit into a line of a terminal.
     pub(super) fn show(&mut self, text: String) {
         let is_terminal = std::io::stderr().is_terminal();
         let is_due = |(shown, at): &(String, Instant)| {

@@ -31,7 +31,7 @@ pub(crate) struct Put {
     ignore_lease: bool,
 }
 
-/// Accepts 0, for no lease, as etcdctl does.
+/// Parses a lease id. Like etcdctl, it accepts 0 for no lease.
 fn lease(text: &str) -> Result<i64, String> {
     if text == "0" { Ok(0) } else { lease_id(text) }
 }

@@ -139,7 +139,7 @@ pub(super) fn text(name: &str, answer: &pb::AuthRoleGetResponse) -> String {
 mod tests {
     use super::*;
 
-    /// The output of etcdctl 3.5.1 for the same answer.
+    /// The expected text is the output of etcdctl 3.5.1 for the same answer.
     #[test]
     fn permissions_are_listed_as_etcdctl_lists_them() {
         let perm = |perm_type, key: &'static str, range_end: &'static str| Permission {

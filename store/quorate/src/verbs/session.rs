@@ -1,11 +1,13 @@
-//! Locks and elections, made of leases and keys as etcd's clients do it, so that all of them exclude each other.
+//! Locks and elections, made of leases and keys as etcd's clients do it, so that all of them exclude each
+//! other.
 //!
-//! Source: the package `concurrency` of etcd's Go client. A candidate for NAME puts the key `NAME/<lease, hexadecimal>`
-//! with its lease. The candidate with the smallest create revision has the lock; each other one waits for the deletion of
-//! the key before its own. When a session ends or stops renewing its lease, its key is gone.
+//! Source: the package `concurrency` of etcd's Go client. A candidate for NAME puts the key
+//! `NAME/<lease, hexadecimal>` with its lease. The candidate with the smallest create revision has the lock;
+//! each other one waits for the deletion of the key before its own. When a session ends or stops renewing its
+//! lease, its key is gone.
 //!
-//! The revision of an acquisition is the store's revision when the lock was seen to be free. It rises from holder to
-//! holder, so it can be used as a fencing token, also among different clients.
+//! The revision of an acquisition is the store's revision when the lock was seen to be free. It rises from
+//! holder to holder, so it can be used as a fencing token, also among different clients.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(300);
 pub(super) struct Session {
     client: Client,
     lease: i64,
-    /// Ends when the lease is lost.
+    /// The renewal task, which ends when the lease is lost.
     renewal: JoinHandle<()>,
 }
 
@@ -45,7 +47,7 @@ impl Session {
         let _ = (&mut self.renewal).await;
     }
 
-    /// Gives everything up at once.
+    /// Ends the session by revoking its lease, which releases all its keys at once.
     pub(super) async fn end(self) -> Result<(), ClientError> {
         self.renewal.abort();
         match lease::revoke(&self.client, self.lease).await {
@@ -54,7 +56,8 @@ impl Session {
         }
     }
 
-    /// Waits until this session has the lock. Returns its record; the header has the revision of the acquisition.
+    /// Waits until this session has the lock. Returns its record; the header has the revision of the
+    /// acquisition.
     pub(super) async fn acquire(
         &mut self,
         name: &str,
@@ -121,7 +124,7 @@ impl Candidate<'_> {
         }
     }
 
-    /// Returns the transaction that makes the candidate's key and reads the first of all.
+    /// Returns the transaction that creates the candidate's key and reads the oldest candidate.
     fn entry(&self, key: &Bytes) -> pb::TxnRequest {
         let is_new = pb::Compare {
             target: CompareTarget::Create as i32,
@@ -156,7 +159,7 @@ impl Candidate<'_> {
     }
 }
 
-/// Reads the candidate with the smallest create revision.
+/// Returns the request that reads the candidate with the smallest create revision.
 pub(super) fn oldest(name: &str) -> pb::RangeRequest {
     let prefix = format!("{name}/");
     pb::RangeRequest {
@@ -175,7 +178,7 @@ pub(super) fn watch(client: &Client, key: Bytes, range_end: Bytes, start_revisio
     Watcher::new(client, request)
 }
 
-/// Returns what the next events put; `None` stands for a deletion.
+/// Returns the records that the next events put; `None` stands for a deletion.
 pub(super) async fn next(watcher: &mut Watcher) -> Result<Vec<Option<KeyValue>>, ClientError> {
     let events = watcher.next().await?.events;
     Ok(events

@@ -1,9 +1,10 @@
 //! `quorate snapshot`: copies of the store in a file.
 //!
-//! `save` receives a database file that is followed by its SHA-256. It is written beside its destination and gets its name
-//! only after the sum was checked and the file is on the disk, so a file with that name is whole.
+//! `save` receives a database file that is followed by its SHA-256. It is written beside its destination and
+//! gets its name only after the checksum was verified and the file is on the disk, so a file with that name
+//! is complete.
 //!
-//! So an earlier file of that name is replaced only by a whole one. Nothing is deleted but `<file>.part`.
+//! So an earlier file of that name is replaced only by a complete one. Nothing is deleted but `<file>.part`.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -33,8 +34,8 @@ pub(crate) struct Snapshot {
 enum Action {
     /// Save the store of one member to a file, readable by its owner only
     ///
-    /// This ends with an error if nothing arrives for a minute, or if it takes longer than --command-timeout, if that is
-    /// given.
+    /// This ends with an error if nothing arrives for a minute, or if it takes longer than --command-timeout,
+    /// if that is given.
     Save {
         /// The file; it is replaced if it exists
         file: PathBuf,
@@ -42,11 +43,11 @@ enum Action {
     Restore(Restore),
 }
 
-/// Longest wait for the next part. The whole may take any time, unless `--command-timeout` is given.
+/// Longest wait for the next part. The whole transfer may take any time, unless `--command-timeout` is given.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for the list of buckets, which serves only a warning.
 const BUCKETS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Length of the sum at the end.
+/// The length of the checksum at the end of the file.
 const SUM_BYTES: usize = 32;
 
 impl Snapshot {
@@ -75,7 +76,8 @@ impl Snapshot {
     }
 }
 
-/// Says nothing if the member cannot tell, as etcd, or one without a majority.
+/// Warns if the cluster has buckets, which a snapshot does not contain. Prints nothing if the server cannot
+/// list them, such as etcd or a member without a majority.
 async fn warn_of_buckets(connection: &Connection) {
     let listed = tokio::time::timeout(BUCKETS_TIMEOUT, connection.call(&BucketListRequest {})).await;
     if matches!(listed, Ok(Ok(answer)) if !answer.buckets.is_empty()) {
@@ -94,9 +96,9 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
     move |error| ClientError::Io { what, error }
 }
 
-/// Writes what the server sends to a file. Returns its size.
+/// Writes the server's snapshot to a file. Returns its size.
 async fn save(connection: &Connection, path: &Path) -> Result<u64, ClientError> {
-    // What an interrupted run has left may be open to others, or a link to another file.
+    // A file left by an interrupted run may be accessible to other users, or be a link to another file.
     let _ = std::fs::remove_file(path);
     let options = File::options().write(true).create_new(true).mode(0o600).open(path);
     let mut file = options.map_err(failed(path))?;
@@ -121,7 +123,8 @@ async fn in_time<T>(part: impl Future<Output = T>) -> Result<T, ClientError> {
     tokio::time::timeout(PART_TIMEOUT, part).await.map_err(|_| late(PART_TIMEOUT, "has not gone on"))
 }
 
-/// Adds to a sum what is certainly not part of the last [`SUM_BYTES`], which are kept in `tail`.
+/// Adds to the checksum all bytes that are certainly not among the last [`SUM_BYTES`], which are kept in
+/// `tail`.
 fn digest(sum: &mut Sha256, tail: &mut Vec<u8>, blob: &Bytes) {
     tail.extend_from_slice(blob);
     let body = tail.len().saturating_sub(SUM_BYTES);

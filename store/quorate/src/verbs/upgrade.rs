@@ -1,4 +1,5 @@
-//! `quorate upgrade`: which releases the members run, and whether the cluster may leave the one before behind.
+//! `quorate upgrade`: shows which releases the members run, and controls whether the cluster may give up
+//! compatibility with the previous release.
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::downgrade_request::DowngradeAction;
@@ -34,7 +35,7 @@ impl Upgrade {
     }
 }
 
-/// To etcd's clients this is a downgrade that has begun.
+/// Keeps the cluster at its level. To etcd's clients this looks like a downgrade in progress.
 async fn hold(context: &Context) -> Result<(), ClientError> {
     let status = context.client.read(&pb::StatusRequest {}).await?;
     let numbers: Vec<u64> = status.version.split('.').map_while(|part| part.parse().ok()).collect();
@@ -83,14 +84,14 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     result
 }
 
-/// The level of releases that do not say theirs.
+/// The level of releases that do not report their level.
 const FIRST: u32 = 3;
 
 fn release(status: &pb::StatusResponse) -> String {
     if status.release.is_empty() { "before 0.2".to_owned() } else { status.release.clone() }
 }
 
-/// The meaning of the levels for the operator.
+/// Explains to the operator what the members' levels mean.
 fn meaning(members: &[&pb::StatusResponse], held: bool) -> String {
     let level = members.iter().map(|status| status.level).max().unwrap_or(0).max(FIRST);
     let highest = members.iter().map(|status| status.max_level).max().unwrap_or(0).max(FIRST);

@@ -1,4 +1,5 @@
-//! `quorate watch`: prints every change to a key, or to a range of keys, until interrupted, or runs a command for each.
+//! `quorate watch`: prints every change to a key, or to a range of keys, until interrupted, or runs a command
+//! for each.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -67,7 +68,7 @@ impl Watch {
         Keys { key, range_end, prefix: self.prefix, from_key: self.from_key }
     }
 
-    /// Prints events. A notification of `progress` asks the server how far it is.
+    /// Prints events. A notification of `progress` sends a progress request to the server.
     async fn follow(&self, context: &Context, progress: Arc<Notify>) -> Result<(), ClientError> {
         let keys = self.keys();
         let (key, range_end) = keys.interval();
@@ -94,7 +95,8 @@ fn kind(event: &Event) -> &'static str {
     if event.r#type == EventType::Delete as i32 { "DELETE" } else { "PUT" }
 }
 
-/// Formats events as etcdctl does: the kind on a line, then the previous record if requested, then the record.
+/// Formats events as etcdctl does: the kind on a line, then the previous record if requested, then the
+/// record.
 fn text(response: &WatchResponse, output: Output) -> Vec<u8> {
     if response.events.is_empty() {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);

@@ -15,8 +15,8 @@ async fn token(raw: &Raw) -> String {
     raw.call(request).await.expect("a token").token
 }
 
-/// A token is good at every member at once, also at one that has yet to hear of it. Users, and whether they matter, are part
-/// of the state: they survive a restart and come with a snapshot.
+/// A token is valid at every member at once, even at one that has not learnt of it yet. Users, and whether
+/// authentication is on, are part of the state: they survive a restart and are included in a snapshot.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_knows_the_users() {
     let setup = setup(3).flag("--bcrypt-cost=4").flag("--snapshot-count=10");
@@ -29,7 +29,8 @@ async fn every_member_knows_the_users() {
     let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
     auth.call(grant).await.expect("a role");
     auth.call(pb::AuthEnableRequest {}).await.expect("enabled");
-    // A member ignores tokens until it has applied `AuthEnable`. A linearizable read waits for that, whatever it answers.
+    // A member ignores tokens until it has applied `AuthEnable`. A linearizable read waits for that, whatever
+    // it answers.
     for member in &members {
         let _ = member.call(raw::range("k", "l")).await;
     }

@@ -1,11 +1,11 @@
-//! The same random requests about users, roles and permissions to a genuine etcd and to Quorate, and the same attempts to use
-//! them: the same answers.
+//! Sends the same random requests about users, roles and permissions to a genuine etcd and to Quorate, with
+//! the same attempts to use them, and expects the same answers.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Every sequence is named by
-//! its seed.
+//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Every
+//! sequence is named by its seed.
 //!
-//! Differences to later releases of etcd, which are followed, are kept out of the requests: permissions that cover no key, what
-//! the role `root` permits, and what a caller without a token may ask.
+//! The requests avoid the cases in which Quorate follows later releases of etcd: permissions that cover no
+//! key, what the role `root` permits, and what a caller without a token may ask.
 
 use std::path::Path;
 
@@ -37,7 +37,7 @@ const USED: [(&str, &str); 10] = [
     ("\0", "\0"),
 ];
 
-/// Who asks. `root` and `u` have passwords, `u` has whatever roles it was given.
+/// The callers. `root` and `u` have passwords, and `u` has whatever roles it was given.
 const CALLERS: [&str; 3] = ["root", "u", ""];
 
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ enum Op {
 
 struct Side {
     raw: Raw,
-    /// Of the callers; empty while authentication is off.
+    /// The callers' tokens; empty while authentication is off.
     tokens: [String; 3],
 }
 
@@ -113,7 +113,7 @@ fn put(at: usize) -> pb::PutRequest {
     raw::put(kv(at).0, "")
 }
 
-/// The revision in an answer's header, and the rest.
+/// Describes an answer by the revision in its header and its content.
 fn told<T>(
     answer: Result<T, Status>,
     describe: impl FnOnce(T) -> (Option<pb::ResponseHeader>, String),
@@ -127,7 +127,7 @@ fn told<T>(
     }
 }
 
-/// An answer with nothing but a header.
+/// Describes an answer that has nothing but a header.
 macro_rules! plain {
     ($call:expr) => {
         told($call.await, |answer| (answer.header, String::new()))
@@ -144,7 +144,7 @@ impl Side {
         }
         let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
         side.raw.call(grant).await.expect("a role");
-        // Something for `u` to begin with.
+        // Give `u` an initial role.
         side.raw.call(pb::AuthRoleAddRequest { name: "r".into() }).await.expect("a role");
         let permit = Op::GrantPermission("r", 2, 1);
         assert!(side.carry_out(&permit, 0).await.starts_with("r="));

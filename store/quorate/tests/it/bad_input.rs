@@ -1,6 +1,6 @@
-//! Abuse of a node: oversized and senseless requests, garbage on both ports, clients
-//! that hang up or dawdle, full disks, wrong directories, wrong neighbours. Every time a clear error, and the
-//! node and its data unharmed.
+//! Abuse of a member: oversized and invalid requests, garbage on both ports, clients that hang up or send
+//! slowly, full disks, wrong directories and wrong peers. Each case must give a clear error, and leave the
+//! member and its data unharmed.
 
 mod connections;
 mod directories;
@@ -8,7 +8,8 @@ mod requests;
 
 use quorate_harness::Cluster;
 
-/// Every member takes writes, every member reads them at once, and all hold the same.
+/// Checks that every member accepts writes, that every member reads them at once, and that all hold the same
+/// data.
 async fn unharmed(cluster: &Cluster, after: &str) {
     for at in 0..cluster.len() {
         let key = format!("unharmed/{after}/{at}");

@@ -7,7 +7,7 @@ use quorate_harness::{Cluster, chaos, records};
 
 use crate::common::setup;
 
-/// Enough for a load that lasts through every kill, few enough for a test.
+/// The number of records: enough for a load that lasts through every kill, and few enough for a test.
 const RECORDS: usize = 4_000;
 
 quorate_harness::under_each_protocol!(records_survive_the_loss_of_the_leader_of_each_follower_and_of_all);

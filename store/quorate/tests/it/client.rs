@@ -1,7 +1,8 @@
-//! The client's commands beside etcdctl's: equal servers, the same requests, the same output.
+//! Compares the client's commands with etcdctl's: on equal servers, the same requests must give the same
+//! output.
 //!
-//! etcdctl is looked for in `$ETCDCTL_BIN` (paths separated by colons) and on PATH, etcd as for the other tests; what is
-//! missing is said and left out. Ids, ports and times are masked.
+//! etcdctl is looked for in `$ETCDCTL_BIN` (paths separated by colons) and on PATH, etcd as for the other
+//! tests; a missing program is reported, and its part is skipped. Ids, ports and times are masked.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -42,7 +43,7 @@ const DATA: &[Step] = &[
     ("del k1 --prev-kv", ""),
     ("del k --prefix", ""),
     ("del none", ""),
-    // Before there are leases, whose ids are random.
+    // This comes before any lease exists, because lease ids are random.
     ("endpoint hashkv", ""),
     ("lease grant 100", ""),
     ("put kl x --lease=LEASE", ""),
@@ -116,7 +117,7 @@ struct Side {
 }
 
 impl Side {
-    /// Returns standard output, or what was said about a failure.
+    /// Runs a step. Returns standard output, or the error message of a failure.
     fn step(&mut self, (line, input): Step, format: &str) -> Result<String, String> {
         let mut command = bare(&self.program);
         command.env("ETCDCTL_API", "3").args(["--endpoints", self.endpoint.trim_start_matches("http://")]);
@@ -124,13 +125,13 @@ impl Side {
             command.env("ETCDCTL_CACERT", authority);
         }
         command.args(line.split(' ').map(|word| word.replace("LEASE", &self.lease).replace("''", "")));
-        // Before a command of `lock`, since everything after it belongs to it.
+        // `lock` is left out, because everything after its command belongs to that command.
         if !line.starts_with("lock") {
             command.args(["-w", format]);
         }
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut child = child.expect("the client starts");
-        // Who reads no input may have ended already.
+        // A command that reads no input may have exited already.
         let _ = child.stdin.take().expect("a pipe").write_all(input.as_bytes());
         let output = child.wait_with_output().expect("the client runs");
         let text = |bytes| String::from_utf8(bytes).expect("text");
@@ -138,7 +139,7 @@ impl Side {
             return Err(text(output.stderr));
         }
         let mut out = text(output.stdout);
-        // 3.4 says this elsewhere.
+        // etcdctl 3.4 prints this on standard error.
         if out.is_empty() && line == "endpoint health" {
             out = text(output.stderr);
         }
@@ -155,7 +156,7 @@ impl Side {
         Ok(self.mask(&out))
     }
 
-    /// Replaces what differs between two equal servers: ids, ports and times.
+    /// Masks the values that differ between two equal servers: ids, ports and times.
     fn mask(&self, text: &str) -> String {
         let port = self.endpoint.rsplit(':').next().expect("a port");
         let peer = (port.parse::<u16>().expect("a port") + 1).to_string();
@@ -177,9 +178,9 @@ impl Side {
             });
             rest = after;
         }
-        // Names of the single members, and the term of their first leader.
+        // Mask the names of the single members, and the term of their first leader.
         let out = out.replace("default", "m0").replace("\"raft_term\":2", "\"raft_term\":1");
-        // The rest of a lease of 100 seconds, also on a busy machine.
+        // Mask the remaining time of a lease of 100 seconds, with a margin for a busy machine.
         (60..100).fold(out, |out, left| {
             let out = out.replace(&format!("remaining({left}s)"), "remaining(100s)");
             let out = out.replace(&format!("\"TTL\" : {left}\n"), "\"TTL\" : 100\n");
@@ -216,10 +217,10 @@ fn compare(
 
 fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &str) -> bool {
     match (due, got) {
-        // An older one prints its help for a command that it does not have, and an older etcd says so.
+        // An older etcdctl prints its help for a command that it does not have, and an older etcd says so.
         (Ok(due), _) if due.starts_with("NAME:\n") => true,
         (Err(due), Ok(_)) if due.contains("unknown method") => true,
-        // Some commands of etcdctl know no fields, and one of them crashes.
+        // Some commands of etcdctl lack the format `fields`, and one of them crashes.
         (Err(due), Ok(_))
             if due.contains("not supported as output format") || due.contains("nil pointer") =>
         {
@@ -228,7 +229,7 @@ fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &
         (Ok(due), Ok(_)) if format == "fields" && !due.starts_with('"') => true,
         (Ok(due), Ok(got)) if due == got => true,
         (Ok(due), Ok(got)) => {
-            // What 3.4 calls the parts of a transaction.
+            // The names that 3.4 has for the parts of a transaction.
             let names = [("ResponseRange", "response_range"), ("ResponsePut", "response_put")];
             let due = names.iter().fold(due.clone(), |due, (old, new)| due.replace(old, new));
             let due = due.replace("ResponseDeleteRange", "response_delete_range");
@@ -237,7 +238,7 @@ fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &
                 Some((known, _)) => format!("{known}}}}}]\n"),
                 None => got.clone(),
             };
-            // Some commands of etcdctl know no JSON.
+            // Some commands of etcdctl lack JSON output.
             due == got || (format == "json" && !due.starts_with(['{', '[']) && got.starts_with('{'))
         }
         (Err(due), Err(got)) => {
@@ -286,7 +287,7 @@ fn every_command_prints_the_same_at_a_genuine_etcd() {
     }
 }
 
-/// Every etcdctl, every command, both servers.
+/// Runs every command with every etcdctl against both servers.
 #[test]
 fn etcdctl_sees_the_same_at_etcd_and_here() {
     for etcdctl in etcdctls() {
@@ -304,7 +305,7 @@ fn etcdctl_sees_the_same_at_etcd_and_here() {
     }
 }
 
-/// The same over TLS, where certificates are checked by every command.
+/// Repeats the comparison over TLS, where certificates are checked by every command.
 #[test]
 fn etcdctl_sees_the_same_over_tls() {
     let office = Office::new();
@@ -359,7 +360,7 @@ fn a_lock_passes_from_holder_to_holder_with_a_rising_revision() {
     assert!(first.0.starts_with("backup/") && first.0 != second.0, "{first:?} {second:?}");
     assert!(first.1 < second.1 && second.1 < last.1, "{first:?} {second:?} {last:?}");
 
-    // A holder that does not say goodbye loses the lock with its lease.
+    // A holder that does not release the lock loses it with its lease.
     third.signal(Signal::KILL);
     begin(&one, &["lock", "backup", "--ttl", "2", "true"]).ends_with(0, &[]);
     assert_eq!(one.ok(0, &["get", "backup/", "--prefix"]), "");
@@ -437,7 +438,7 @@ fn exit_codes_tell_scripts_what_to_do() {
     assert!(refused(&["put", "a", "b", "--endpoints", &nobody], 3).contains(&nobody));
 }
 
-/// A user's requests carry a token; what a user may not do is refused.
+/// A user's requests carry a token; requests that the user is not permitted are refused.
 #[test]
 fn passwords_come_from_files_and_variables() {
     let Some(binary) = etcd::find().pop() else { return };

@@ -36,7 +36,7 @@ fn no_command_waits_beyond_its_deadline() {
         let flags = ["--endpoints", &endpoints, "--command-timeout=2s"];
         let begun = Instant::now();
         let output = run(&[&line.split(' ').collect::<Vec<_>>()[..], &flags].concat());
-        // Two seconds for the answers, and time for a busy machine.
+        // Allow two seconds for the answers, and a margin for a busy machine.
         assert!(begun.elapsed() < Duration::from_millis(3500), "{line}: {:?}, {output:?}", begun.elapsed());
     }
     cluster.hang(0, false);
@@ -72,7 +72,7 @@ fn waiting_for_a_move_ends_in_time() {
     };
     let (index, id) = nodes.lines().find_map(without_replica).expect(&nodes);
     cluster.hang(index, true);
-    // It may have led the cluster.
+    // The hanging member may have been the leader.
     assert!((0..10).any(|_| run(&[&["put", "a", "b"][..], &at].concat()).status.success()), "no new leader");
     let said = refused(&[&["keyspace", "move", "shop", &id, "--command-timeout=2s"][..], &at].concat(), 1);
     cluster.hang(index, false);
@@ -80,7 +80,7 @@ fn waiting_for_a_move_ends_in_time() {
     ok(&[&["keyspace", "move", "shop", &id][..], &at].concat());
 }
 
-/// Repeated, because a refusal races with the request that is already on its way.
+/// The cases are repeated, because a refusal races with the request that is already on its way.
 #[test]
 fn tls_errors_name_the_flag_that_helps() {
     let (office, other) = (Office::new(), Office::new());
@@ -113,7 +113,7 @@ fn a_lost_server_is_reported_once_and_once_when_it_is_back() {
     let mut command = quorate();
     command.args(["watch", "a", "--endpoints", &one.endpoint(0)]);
     let mut watch = Process::start(&mut command);
-    // The watch is there once it has printed something.
+    // The watch is established once it has printed something.
     while !watch.output().contains("PUT") {
         one.ok(0, &["put", "a", "b"]);
     }

@@ -1,4 +1,5 @@
-//! Scripts and runbooks call the client by etcdctl's habits: addresses, empty variables, flags, and what they look for.
+//! Scripts and runbooks call the client as they call etcdctl: with its addresses, empty variables and flags,
+//! and they search for its output.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -46,12 +47,12 @@ fn an_address_may_be_in_brackets() {
     }
 }
 
-/// Compose files and scripts set what they have no value for.
+/// Compose files and scripts set variables and flags even when they have no value for them.
 #[test]
 fn empty_variables_and_flags_count_as_unset() {
     let one = start(1);
     let endpoint = one.endpoint(0);
-    // Its lines are wrapped anywhere.
+    // The help's lines may be wrapped anywhere.
     let help = ok(&["--help"]).split_whitespace().collect::<Vec<_>>().join(" ");
     let mut variables: Vec<&str> =
         help.split("[env: ").skip(1).filter_map(|rest| rest.split(['=', ']']).next()).collect();
@@ -66,7 +67,7 @@ fn empty_variables_and_flags_count_as_unset() {
         [("ETCDCTL_INSECURE_SKIP_TLS_VERIFY", "1"), ("ETCDCTL_ENDPOINTS", &endpoint), ("ETCDCTL_HEX", "0")];
     let output = quorate().args(["get", "a"]).envs(skips).output().expect("it runs");
     assert_eq!(output.stdout, b"a\nb\n", "{output:?}");
-    // Set for all clusters, also for those in the clear.
+    // Scripts set this for all clusters, even for those without TLS.
     let bare = endpoint.trim_start_matches("http://");
     assert_eq!(ok(&["get", "a", "--endpoints", bare, "--insecure-skip-tls-verify"]), "a\nb\n");
 }
@@ -163,7 +164,7 @@ fn completions_exist_for_every_shell() {
         let script = ok(&["completions", shell]);
         assert!(script.contains("keep-alive") && script.contains("endpoints"), "{shell}");
     }
-    // What bash says about a script with a mistake.
+    // `bash -n` reports any syntax error in the script.
     let binary = PROGRAM;
     let bash = Command::new("bash").args(["-c", "\"$0\" completions bash | bash -n", binary]).output();
     assert!(
@@ -172,7 +173,7 @@ fn completions_exist_for_every_shell() {
     );
 }
 
-/// In a terminal of 80 columns, and a screen for what a command is about.
+/// The help fits into 80 columns, and the description of a command into one screen.
 #[test]
 fn help_fits_a_terminal() {
     let help = |words: &[&str]| {

@@ -13,31 +13,31 @@ pub fn setup(members: usize) -> Setup {
     Setup::new(PROGRAM, members)
 }
 
-/// A cluster that serves.
+/// Starts a cluster, and waits until it serves.
 pub fn start(members: usize) -> Cluster {
     Cluster::start(setup(members))
 }
 
-/// The binary under test, without the environment's settings.
+/// Returns a command for the binary under test, without the environment's settings.
 pub fn quorate() -> Command {
     let mut command = quorate_harness::cluster::bare(PROGRAM.as_ref());
     command.stdin(Stdio::null());
     command
 }
 
-/// Runs the binary to its end, which must come soon.
+/// Runs the binary until it exits, which must happen soon.
 pub fn run(words: &[&str]) -> Output {
     quorate_harness::process::output(quorate().args(words))
 }
 
-/// Runs the binary and demands success; what it printed.
+/// Runs the binary and asserts success. Returns its output.
 pub fn ok(words: &[&str]) -> String {
     let output = run(words);
     assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Runs the binary and demands this exit code; what it said about it.
+/// Runs the binary and asserts this exit code. Returns its error message.
 pub fn refused(words: &[&str], code: i32) -> String {
     let output = run(words);
     assert_eq!(output.status.code(), Some(code), "{words:?}: {output:?}");

@@ -1,4 +1,5 @@
-//! A member's answers at each consistency while there is a majority, and without one: the choice of the CAP theorem.
+//! A member's answers at each consistency while there is a majority, and without one: the choice of the CAP
+//! theorem.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,8 @@ async fn read(endpoint: &str, consistency: &str) -> Result<Response<pb::RangeRes
     Ok(answer.map(|message| Message::decode(message).expect("an answer")))
 }
 
-/// The consistency that the answer names, and since when the state is known to have been current.
+/// Returns the consistency that the answer names, and the milliseconds since the state was last known to be
+/// current.
 async fn served(endpoint: &str, consistency: &str) -> (String, Option<u64>) {
     let answer = read(endpoint, consistency).await.unwrap_or_else(|error| panic!("{consistency}: {error}"));
     assert_eq!(answer.get_ref().kvs[0].value, "v".as_bytes(), "{consistency}");
@@ -44,7 +46,7 @@ async fn a_minority_answers_what_it_can() {
     let begun = Instant::now();
     for level in ["linearizable", "lease", "bounded=0", "session=1000"] {
         let error = read(&endpoint, level).await.expect_err(level);
-        // The client's own clock may be faster.
+        // The client's own deadline may expire first.
         let is_late = matches!(error.code(), Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable);
         assert!(is_late, "{level}: {error}");
     }

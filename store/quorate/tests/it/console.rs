@@ -1,5 +1,5 @@
-//! The console's files: types, caching, the policy for browsers, and how it is switched off. What the page does is tested in a
-//! browser, by `web/tests/console.test.mjs`.
+//! The console's files: types, caching, the policy for browsers, and how it is switched off. What the page
+//! does is tested in a browser, by `web/tests/console.test.mjs`.
 
 use quorate_harness::Cluster;
 

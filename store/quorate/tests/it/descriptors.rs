@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 const LIMIT: usize = 100;
 const IDLE: usize = 150;
 
-/// A command that runs another with this limit of open files.
+/// Returns a command that runs another with this limit of open files.
 fn limited(command: &Command, limit: usize) -> Command {
     let mut limited = Command::new("sh");
     limited.args(["-c", &format!("ulimit -n {limit}; exec \"$0\" \"$@\"")]);
@@ -17,8 +17,8 @@ fn limited(command: &Command, limit: usize) -> Command {
     limited
 }
 
-/// The nodes of `quorate dev` share a limit. If each counted it as its own, they would take more connections than there are
-/// descriptors.
+/// The members of `quorate dev` share a limit. If each counted it as its own, they would take more
+/// connections than there are descriptors.
 #[test]
 fn nodes_of_a_process_share_its_limit() {
     const LIMIT: usize = 450;

@@ -131,7 +131,7 @@ fn a_taken_port_is_named() {
     drop(taken);
 }
 
-/// The endpoints of the cluster at this port.
+/// Returns the endpoints of the cluster at this port.
 fn endpoints(port: u16, nodes: u16) -> String {
     (0..nodes).map(|at| format!("127.0.0.1:{}", port + at * 10)).collect::<Vec<_>>().join(",")
 }
@@ -208,18 +208,18 @@ fn the_others_go_on_when_a_node_is_removed() {
     cluster.stop(Signal::INT);
 }
 
-/// The id of a member.
+/// Returns the id of a member.
 fn id(name: &str, endpoints: &str) -> String {
     let members = ok(&["member", "list", "-w", "simple", "--endpoints", endpoints]);
     let member = members.lines().find(|member| member.contains(&format!(", {name},"))).expect("it is listed");
     member.split(',').next().expect("an id").to_owned()
 }
 
-/// Remove a node, as docs/keyspaces.md says.
+/// Removes a member, as docs/keyspaces.md says.
 fn remove(name: &str, endpoints: &str) {
     let id = id(name, endpoints);
     ok(&["node", "drain", &id, "--endpoints", endpoints]);
-    // It waits until the voters have been connected for a while.
+    // The removal waits until the voters have been connected for a while.
     ok(&["member", "remove", &id, "--endpoints", endpoints]);
 }
 

@@ -1,8 +1,9 @@
-//! The same random requests to a genuine etcd and to Quorate: the same answers, the same hash, the same
+//! Sends the same random requests to a genuine etcd and to Quorate, and expects the same answers, hash and
 //! history.
 //!
 //! Genuine etcds are looked for in `$ETCD_BIN` (paths separated by colons) and on PATH; without one the test
-//! says so and passes. Every sequence is named by its seed. `QUORATE_DIFFERENTIAL_SEEDS=100` runs more of them.
+//! says so and passes. Every sequence is named by its seed. `QUORATE_DIFFERENTIAL_SEEDS=100` runs more of
+//! them.
 //!
 //! Known and deliberate differences, kept out of the requests or of the comparison:
 //!
@@ -10,7 +11,7 @@
 //! - a lease's remaining seconds depend on when one asks;
 //! - where a sort order leaves ties open, etcd's order among them is unspecified; only the sorted field and
 //!   the set are compared;
-//! - sort orders and targets that mean nothing are refused by newer versions (as by Quorate), not by 3.4 and 3.5;
+//! - unknown sort orders and targets are refused by newer versions (as by Quorate), not by 3.4 and 3.5;
 //! - a tombstone exactly at the compacted revision is kept by versions from 3.4.34 and 3.5.16 on (as by
 //!   Quorate): histories are compared from the revision after the compacted one.
 
@@ -31,7 +32,7 @@ use tonic::Status;
 
 use crate::common::start;
 
-/// Requests of one sequence.
+/// The number of requests in one sequence.
 const LENGTH: usize = 400;
 
 #[test]
@@ -79,7 +80,7 @@ async fn compare(binary: &Path, seed: u64) {
     assert_eq!(due.len(), got.len(), "seed {seed}: events of etcd {} and ours", etcd.version);
 }
 
-/// A sequence is worth something if much was done and much was refused, for many reasons.
+/// Checks that a sequence is meaningful: many requests succeeded, and many were refused, for various reasons.
 fn varied(seed: u64, trail: &[(Op, Observation)]) {
     let refusals: Vec<&str> = trail
         .iter()
@@ -111,7 +112,7 @@ fn difference(
     )
 }
 
-/// All events from a revision up to another.
+/// Returns all events between two revisions.
 async fn history(raw: &Raw, from: i64, to: i64) -> Result<Vec<mvccpb::Event>, Status> {
     let mut events: Vec<mvccpb::Event> = Vec::new();
     if from > to {

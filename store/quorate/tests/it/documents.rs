@@ -1,7 +1,7 @@
-//! The commands and the programs of the pages for users, run as they stand there.
+//! Runs the commands and programs of the user documentation exactly as they are written there.
 //!
-//! Each page runs in a network of its own, so that ports and addresses are those of the text. What a reader does in other
-//! terminals is done by [`TERMINAL`], and what a page takes for granted by a few lines before it.
+//! Each page runs in a network of its own, so that ports and addresses are those of the text. [`TERMINAL`]
+//! stands in for the reader's other terminals, and a few lines before a page set up its prerequisites.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -10,8 +10,9 @@ use std::process::{Command, Stdio};
 
 use crate::common::PROGRAM;
 
-/// `quorate` on the reader's path. A server gets a terminal of its own, and the next command waits until it serves; so does a
-/// watch, for which nothing waits. Passwords are typed where they are asked for.
+/// The wrapper that is `quorate` on the reader's path. A server gets a terminal of its own, and the next
+/// command waits until it serves. A watch also gets a terminal, but nothing waits for it. Passwords are typed
+/// where they are asked for.
 const TERMINAL: &str = r#"#!/bin/bash
 case "$*" in
     dev*' -- '*) exec "$QUORATE" "$@" ;;
@@ -33,7 +34,7 @@ cat "$output" >&2
 exit 1
 "#;
 
-/// Before each page. Everything ends with the shell.
+/// The script that runs before each page. All processes end with the shell.
 const BEGINNING: &str = r#"
 set -euo pipefail
 ip link set lo up
@@ -51,7 +52,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The fenced blocks of a page.
+/// Returns the fenced blocks of a page.
 fn blocks(page: &str) -> Vec<Block> {
     let text = fs::read_to_string(root().join(page)).expect(page);
     let mut blocks: Vec<Block> = Vec::new();
@@ -74,7 +75,8 @@ fn blocks(page: &str) -> Vec<Block> {
     blocks
 }
 
-/// A command in a network and a process tree of its own. `None`, with a reason on the output, where the system refuses.
+/// Returns a command that runs in a network and a process tree of its own. If the system refuses that, prints
+/// the reason and returns `None`.
 fn isolated() -> Option<Command> {
     let unshare = |flags: &[&str]| {
         let mut command = Command::new("unshare");
@@ -116,7 +118,8 @@ fn read_along(script: &str) -> Option<String> {
     Some(printed)
 }
 
-/// Runs all shell commands of a page. `meanwhile`: what its reader does before the block that has this text.
+/// Runs all shell commands of a page. `meanwhile` has the commands that the reader runs before the block that
+/// contains a given text.
 fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
     let blocks = blocks(page);
     let mut script = String::new();
@@ -129,7 +132,7 @@ fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
         // Cargo's other commands build this workspace.
         let text = text.replace("cargo run --release -- ", "quorate ");
         let text: Vec<&str> = text.lines().filter(|line| !line.starts_with("cargo ")).collect();
-        // What runs in the background is ready before a reader goes on.
+        // Background commands finish before the reader continues.
         script += &format!("\n: {page}:{line}\n{}\nwait\n", text.join("\n"));
     }
     assert_eq!(done, meanwhile.len(), "{page} has other commands now");
@@ -141,7 +144,7 @@ fn readme() {
     run_page("README.md", &[]);
 }
 
-/// The settings of the first machine, as they are for all three.
+/// The page gives the settings of the first machine; they are applied to all three.
 #[test]
 fn install() {
     let blocks = blocks("docs/install.md");
@@ -244,7 +247,8 @@ const LANGUAGES: &[[&str; 3]] = &[
 #[test]
 fn first_programs() {
     let blocks = blocks("docs/client.md");
-    // Cargo puts the example beside the tests: `cargo test` builds both, `cargo test --test it` the tests alone.
+    // Cargo puts the example beside the tests: `cargo test` builds both, `cargo test --test it` the tests
+    // alone.
     let tests = std::env::current_exe().expect("a path");
     let example = tests.ancestors().nth(2).expect("a build folder").join("examples/first");
     for [language, is_installed, run] in LANGUAGES {

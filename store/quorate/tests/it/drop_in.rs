@@ -10,7 +10,7 @@ use crate::common::{PROGRAM, Process, free_ports, ok, quorate};
 use crate::http::get;
 use crate::tls::office::{Office, connect, refused};
 
-/// The binary under the name that everybody calls.
+/// Returns a command for the binary under the name `etcd`, which scripts call.
 fn etcd(directory: &Path) -> Command {
     let link = directory.join("etcd");
     std::os::unix::fs::symlink(PROGRAM, &link).expect("a link");
@@ -36,7 +36,8 @@ fn every_flag_that_genuine_etcd_explains_is_known() {
     }
 }
 
-/// The command that kubeadm writes into `/etc/kubernetes/manifests/etcd.yaml`. `more`: what differs between its releases.
+/// Returns the command that kubeadm writes into `/etc/kubernetes/manifests/etcd.yaml`. `more` has the flags
+/// that differ between its releases.
 fn kubeadm(office: &Office, port: u16, more: &[&str]) -> Command {
     let (client, peer, metrics) = (port, port + 1, port + 2);
     let path = |name: &str| office.path(name).display().to_string();
@@ -92,8 +93,8 @@ fn kubeadms_static_pod_starts_and_answers_the_kubelet() {
     }
 }
 
-/// `/etc/default/etcd` of Debian and `/etc/etcd/etcd.conf` of Red Hat with every line of theirs switched on, and what Bitnami's
-/// image adds.
+/// `/etc/default/etcd` of Debian and `/etc/etcd/etcd.conf` of Red Hat with every line of theirs switched on,
+/// and what Bitnami's image adds.
 #[test]
 fn a_service_that_is_configured_by_variables_starts() {
     let (directory, port) = (tempfile::tempdir().expect("a directory"), free_ports(1));
@@ -120,7 +121,7 @@ fn a_service_that_is_configured_by_variables_starts() {
     assert_eq!(get(&client, "/health").status, 200);
     drop(member);
 
-    // The member keeps its place if its variables are given as flags later.
+    // The member keeps its identity if its variables are given as flags later.
     let words = [
         format!("--data-dir={data}"),
         format!("--listen-client-urls={client}"),

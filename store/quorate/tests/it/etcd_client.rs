@@ -29,7 +29,7 @@ quorate_harness::under_each_protocol!(async every_call_at_every_member);
 async fn every_call_at_every_member(protocol: &str) {
     let cluster = Cluster::start(setup(3).protocol(protocol).flag("--watch-progress-notify-interval=300ms"));
     let leader = cluster.leader().await;
-    // The leader's comes first.
+    // The leader's client comes first.
     let mut clients = Vec::new();
     for at in leader..leader + 3 {
         clients.push(cluster.client(at % 3).await);
@@ -47,7 +47,7 @@ async fn every_call_at_every_member(protocol: &str) {
     assert_eq!(leader, cluster.leader().await, "nobody had a reason to replace the leader");
 }
 
-/// The checks that need no more than clients of three members.
+/// Runs the checks that need only clients of three members.
 pub async fn every_call_on_data(clients: &mut [Client]) {
     for at in 0..3 {
         keys(clients, at).await;
@@ -150,7 +150,7 @@ async fn transactions(client: &mut Client, at: usize) {
     assert_eq!(whole.header().expect("header").revision(), revision + 2);
 }
 
-/// The next response with events.
+/// Returns the next response with events.
 async fn events(watch: &mut WatchStream) -> Vec<(EventType, Vec<u8>, Vec<u8>, Option<Vec<u8>>)> {
     let deadline = Instant::now() + Duration::from_secs(20);
     while Instant::now() < deadline {
@@ -168,13 +168,14 @@ async fn events(watch: &mut WatchStream) -> Vec<(EventType, Vec<u8>, Vec<u8>, Op
     panic!("no events came");
 }
 
-/// Watches at one member see what is written at all of them.
+/// Watches at one member see the writes at all of them.
 async fn watches(clients: &mut [Client], at: usize) {
     let prefix = format!("watch/{at}/");
     let key = |name: &str| format!("{prefix}{name}").into_bytes();
     let put = clients[0].put(key("old"), "1", None).await.expect("put");
     let start = put.header().expect("header").revision();
-    // A watch "from now" begins at what its member has applied: a linearizable read makes that no less than the put.
+    // A watch "from now" begins at what its member has applied: a linearizable read makes that no less than
+    // the put.
     clients[at].get(key("old"), None).await.expect("get");
     let options = || WatchOptions::new().with_prefix().with_prev_key();
     let mut live = clients[at].watch(prefix.as_str(), Some(options())).await.expect("watch");
@@ -248,7 +249,7 @@ async fn leases(clients: &mut [Client], at: usize) {
         let all = client.leases().await.expect("leases");
         assert!(all.leases().iter().any(|lease| lease.id() == id));
     }
-    // Kept alive at one member for longer than it was granted, then left alone.
+    // The lease is kept alive at one member for longer than it was granted, and then no longer renewed.
     let (mut keeper, mut answers) = clients[at].lease_keep_alive(chosen.id()).await.expect("keep-alive");
     for _ in 0..6 {
         keeper.keep_alive().await.expect("asked");
@@ -289,7 +290,8 @@ async fn maintenance(cluster: &Cluster, client: &mut Client) {
             if there.is_some_and(|(hash, ..)| hash == here.hash()) {
                 break;
             }
-            // A follower may not have heard yet; a future revision is refused until then.
+            // A follower may not have applied the revision yet, and refuses it as a future revision until
+            // then.
             assert!(begun.elapsed() < Duration::from_secs(10) && there.is_none(), "{there:?} and {here:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -307,7 +309,7 @@ async fn compaction(clients: &mut [Client]) {
     clients[1].compact(revision + 1, Some(physical)).await.expect("compact");
     refused(clients[2].compact(revision + 1, None).await, Code::OutOfRange, COMPACTED);
     for client in clients.iter_mut() {
-        // A linearizable read first: then this member knows as well.
+        // A linearizable read comes first, so that this member has caught up as well.
         assert_eq!(client.get("compacted", None).await.expect("get").kvs()[0].value(), b"3");
         let at = |revision| Some(GetOptions::new().with_revision(revision));
         refused(client.get("compacted", at(revision)).await, Code::OutOfRange, COMPACTED);

@@ -21,7 +21,7 @@ fn every_promise_is_kept_through_a_storm(protocol: &str) {
     let options = storm::Options {
         binary: PROGRAM.into(),
         duration: Duration::from_secs(20),
-        // Its faults include a full disk, and killing all members.
+        // This seed's faults include a full disk, and killing all members.
         seed: 2,
         clients: 8,
         disk_bytes: 512 << 20,

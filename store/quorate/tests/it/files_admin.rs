@@ -1,4 +1,5 @@
-//! The object store as its operator sees it: `quorate files`, its JSON paths and metrics, and S3 in `quorate dev`.
+//! The object store as its operator sees it: `quorate files`, its JSON paths and metrics, and S3 in
+//! `quorate dev`.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -12,10 +13,10 @@ use serde_json::{Value, json};
 use crate::common::{Process, free_ports, ok, quorate, refused, setup};
 use crate::http::{get, post};
 
-/// Of an object that takes one block.
+/// The size of an object that takes one block.
 const OBJECT_BYTES: usize = 100_000;
 
-/// A cluster with the tests' key, and the bucket `data` with so many objects.
+/// Starts a cluster with the tests' key, and the bucket `data` with this many objects.
 fn filled(members: usize, objects: usize) -> Cluster {
     let cluster = Cluster::start(setup(members).with_s3());
     cluster.create_s3_key(0);
@@ -33,7 +34,7 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-/// What `quorate files` prints.
+/// Runs `quorate files` and returns its output.
 fn files(cluster: &Cluster, line: &str) -> String {
     cluster.ok(0, &words(&format!("files {line}")))
 }
@@ -42,7 +43,7 @@ fn files_json(cluster: &Cluster, line: &str) -> Value {
     serde_json::from_str(&files(cluster, &format!("{line} -w json"))).expect("JSON")
 }
 
-/// `quorate files` must fail, and say this. Returns what it has printed.
+/// Asserts that `quorate files` fails with this text. Returns its output.
 fn fails(cluster: &Cluster, line: &str, text: &str) -> String {
     let output = cluster.run(&[0], &words(&format!("files {line}")));
     let said = String::from_utf8_lossy(&output.stderr);
@@ -50,13 +51,14 @@ fn fails(cluster: &Cluster, line: &str, text: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// The sum of a figure of `files status` over the members that answer.
+/// Returns the sum of a figure of `files status` over the members that answer.
 fn total(cluster: &Cluster, figure: &str) -> u64 {
     let status = files_json(cluster, "status");
     status["members"].as_array().expect("members").iter().filter_map(|member| member[figure].as_u64()).sum()
 }
 
-/// After any change the members count their missing blocks anew, and say that they do not know meanwhile.
+/// Waits until the status contains this summary. After any change the members recount their missing blocks,
+/// and report them as unknown meanwhile.
 fn await_summary(cluster: &Cluster, summary: &str) {
     wait_until!(files(cluster, "status").contains(summary), TIMEOUT, "{}", files(cluster, "status"));
 }
@@ -191,7 +193,7 @@ fn scrub_and_sweep_say_what_they_did_and_who_was_missing() {
     let mut cluster = filled(3, 5);
     await_summary(&cluster, "64 volumes: nothing is known to be missing.\n");
     assert_eq!(total(&cluster, "bytes"), 15 * OBJECT_BYTES as u64);
-    // Far less than it takes.
+    // The timeout is far shorter than a scrub takes.
     let scrubbed = files(&cluster, "scrub --command-timeout 1ms");
     assert_eq!(scrubbed, "15 blocks verified, 0 damaged, 0 fetched, 0 missing\n");
 
@@ -247,7 +249,7 @@ fn dev(port: u16, more: &[&str]) -> Command {
     command
 }
 
-/// Starts a cluster. Returns it with the ports for S3 that it has printed.
+/// Starts a cluster. Returns its process and the S3 ports that it has printed.
 fn start_dev(port: u16, more: &[&str]) -> (Process, Vec<u16>) {
     let mut process = Process::start(&mut dev(port, more));
     process.prints("Ctrl-C ends it.");
@@ -291,7 +293,7 @@ fn a_command_keeps_its_credentials_unless_it_asks_for_those_of_dev() {
     assert_eq!(variables(&["--aws-env"]), format!("quorate//http://127.0.0.1:{}\n", port + 3));
 }
 
-/// A shell without the settings of this machine's AWS clients.
+/// Runs a script in a shell without the settings of this machine's AWS clients.
 fn shell(script: &str) -> std::process::Output {
     let home = tempfile::tempdir().expect("a directory");
     let mut command = Command::new("sh");

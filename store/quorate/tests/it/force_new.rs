@@ -1,4 +1,4 @@
-//! `--force-new-cluster`: what one member has left goes on without the others.
+//! `--force-new-cluster`: one member continues with its data, without the others.
 
 use etcd_client::{GetOptions, PutOptions};
 use quorate_harness::{Cluster, raw};
@@ -21,7 +21,7 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
     }
     client.user_add("root", "secret", None).await.expect("a user");
     let before = cluster.agree().await;
-    // All at once, so that the end of the data is in the log only.
+    // Kill all at once, so that the newest data is only in the log.
     (0..3).for_each(|at| cluster.kill(at));
 
     cluster.launch_with(2, &["--force-new-cluster"]);
@@ -36,12 +36,12 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
         client.put("more", "1", None).await.expect("it needs nobody for a write");
         let all = client.get("k", Some(GetOptions::new().with_prefix())).await.expect("get");
         assert_eq!(all.count(), 100);
-        // The second time without the flag.
+        // The second start is without the flag.
         cluster.kill(2);
         cluster.restart(2);
     }
 
-    // A former member hears that it is none, and the new cluster does not hear from it.
+    // A former member learns that it was removed, and does not disturb the new cluster.
     cluster.launch(0);
     assert_eq!(cluster.member_mut(0).ends().code(), Some(0), "{}", cluster.post_mortem());
     assert!(cluster.log(0).contains("removed"), "{}", cluster.post_mortem());

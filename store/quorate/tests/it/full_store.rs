@@ -22,7 +22,7 @@ fn the_alarm_stays_while_writers_are_refused() {
         wait_until!(is_healthy() == healthy, TIMEOUT, "its health does not change");
     };
     wait_for(false);
-    // Longer than the member takes to look for room.
+    // Wait longer than the member takes to check for free space.
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_millis(1500) {
         assert!(!is_healthy() && put(5) != 200);

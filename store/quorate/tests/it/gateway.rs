@@ -12,18 +12,19 @@ use crate::http::{Exchange, Response, ask, get, post};
 /// Recorded answers of etcd 3.5.1: a request, then the body, status and content type.
 const RECORDED: &str = include_str!("gateway/recorded.txt");
 
-/// Where this differs from etcd 3.5.1 on purpose (`docs/etcd.md`, JSON over HTTP): request, status, and a part of the body.
+/// Where this differs from etcd 3.5.1 on purpose (`docs/etcd.md`, JSON over HTTP): request, status, and a
+/// part of the body.
 const DIFFERENCES: &[(&str, u16, &str)] = &[
     // Newer releases have more fields.
     ("/v3/maintenance/status {}", 200, r#""storageVersion":"3."#),
-    // It also tells the program's own version.
+    // The answer also has the program's own version.
     ("GET /version", 200, r#""etcdcluster":"3."#),
-    // Releases from 3.5.2 on have it.
+    // Releases from 3.5.2 on have this path.
     ("/v3/maintenance/hashkv {}", 200, r#""hash":"#),
-    // The JSON library words its errors, and names the field.
+    // The JSON library has its own error texts, which name the field.
     (r#"/v3/kv/range {"key":"!!"}"#, 400, "expected a string in base64 for `key`"),
     ("/v3/kv/range {bad", 400, "key must be a string at line 1 column 2"),
-    // Releases from 3.6 on take every form of base64.
+    // Releases from 3.6 on accept every form of base64.
     (r#"/v3/kv/range {"key":"Zm8_"}"#, 200, r#""revision":"3""#),
     (r#"/v3/kv/range {"key":"Zm8"}"#, 200, r#""revision":"3""#),
 ];
@@ -57,7 +58,8 @@ fn recorded_answers_are_those_of_etcd() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// Without what differs between two clusters, or with the time, and without the field that newer releases add to errors.
+/// Returns a body without the values that differ between clusters or over time, and without the field that
+/// newer releases add to errors.
 fn masked(body: &str) -> String {
     const BEFORE: [&str; 14] = [
         "\"cluster_id\":\"",
@@ -89,7 +91,8 @@ fn masked(body: &str) -> String {
     text
 }
 
-/// In lines, as recorded: the file, and then its hash. How many there are depends on its size.
+/// As in the recording, a snapshot arrives in lines: the file, and then its hash. The number of lines depends
+/// on its size.
 #[test]
 fn a_snapshot_comes_in_lines() {
     let cluster = start(1);
@@ -205,7 +208,8 @@ fn hostile_requests_get_clear_errors_and_harm_nobody() {
     assert!(!cluster.log(0).contains("panicked"), "{}", cluster.post_mortem());
 }
 
-/// As Patroni does it: a watch whose request ends, leases renewed by single requests, errors told apart by code and text.
+/// Uses the gateway as Patroni does: a watch whose request ends, leases renewed by single requests, errors
+/// told apart by code and text.
 #[test]
 fn patroni_keeps_its_leader_key() {
     let cluster = start(1);
@@ -219,7 +223,7 @@ fn patroni_keeps_its_leader_key() {
     assert!(get(&endpoint, "/version").body.starts_with(r#"{"etcdserver":"3."#));
     assert!(ok("/v3/cluster/member/list", "{}").contains(r#""clientURLs":["http://127.0.0.1:"#));
     assert!(ok("/v3/lease/grant", r#"{"TTL":30,"ID":7587}"#).contains(r#""ID":"7587","TTL":"30""#));
-    // The body ends, the watch does not.
+    // The request body ends, but the watch does not.
     let json = r#"{"create_request":{"key":"L3NlcnZpY2Uv","range_end":"L3NlcnZpY2Uw","start_revision":"2"}}"#;
     let mut watch = Exchange::begin(&endpoint, "POST /v3/watch", "", json.as_bytes());
     assert!(watch.lines(1).body.contains(r#""created":true"#));
@@ -277,7 +281,8 @@ fn probes_and_browsers_get_what_they_expect() {
     assert!(preflight.status == 200 && preflight.head.to_lowercase().contains(allowed), "{preflight:?}");
 }
 
-/// A member without a leader lives, and is not ready. Until it has found one, it answers only on the ports for metrics.
+/// A member without a leader is live but not ready. Until it has found a leader, it answers only on the ports
+/// for metrics.
 #[test]
 fn probes_say_what_is_wrong() {
     let endpoint = format!("http://127.0.0.1:{}", free_ports(1));

@@ -1,4 +1,4 @@
-//! gRPC's own services: health checks and reflection. And those that do not exist.
+//! gRPC's own services: health checks and reflection. Also calls to services that do not exist.
 
 use quorate_api::proto::health::HealthCheckRequest;
 use quorate_api::proto::health::health_check_response::ServingStatus;

@@ -1,7 +1,7 @@
 //! Sloppy and hostile HTTP/2: a client's misbehaviour costs its own streams at most.
 //!
-//! Every scenario is also run against genuine etcd, if there is one (see [`etcd::find`]): what survives there must survive
-//! here.
+//! Every scenario is also run against genuine etcd, if there is one (see [`etcd::find`]): what survives there
+//! must survive here.
 
 mod connection;
 
@@ -25,8 +25,8 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The environment variable that makes [`watches_survive_cancelled_calls_beside_them`] cancel 1,000 calls a second for so many
-/// seconds. Without it, the test is done as soon as it can be.
+/// The environment variable that makes [`watches_survive_cancelled_calls_beside_them`] cancel 1,000 calls a
+/// second for that many seconds. Without it, the test is done as soon as it can be.
 const CANCEL_SECONDS: &str = "QUORATE_CANCEL_SECONDS";
 
 /// A client's use of its connection. An error means that the server has ended it.
@@ -105,7 +105,8 @@ fn not_half_closed(connection: &mut Connection) -> io::Result<()> {
 fn keep_alives(connection: &mut Connection) -> io::Result<()> {
     const COUNT: usize = 40_000;
     let stream = connection.new_stream();
-    // The smallest there is: the server reads thousands of them at a time, more than it can answer meanwhile.
+    // This is the smallest possible request: the server reads thousands of them at a time, more than it can
+    // answer meanwhile.
     let request = message(&pb::LeaseKeepAliveRequest { id: 1 });
     connection.send(&headers(stream, KEEP_ALIVE, "h", &[]))?;
     connection.pour(stream, &request, 1)?;
@@ -153,7 +154,7 @@ fn unknown_frames(connection: &mut Connection) -> io::Result<()> {
     connection.send(&frame(0x77, 0xff, 0, b"what is this?").repeat(1000))
 }
 
-/// An error unless the stream is answered.
+/// Returns an error unless the stream is answered.
 fn answered(connection: &mut Connection, stream: u32) -> io::Result<()> {
     match connection.outcome(stream) {
         StreamEnd::Answered => Ok(()),
@@ -172,7 +173,8 @@ fn damage(endpoint: &str, scenario: Scenario) -> Option<String> {
     }
 }
 
-/// Calls on another connection while `act` is repeated on one: the slowest of them.
+/// Makes calls on another connection while `act` is repeated on one. Returns the duration of the slowest
+/// call.
 fn slowest_beside(endpoint: &str, mut act: impl FnMut() + Send) -> Duration {
     let is_over = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -280,7 +282,7 @@ fn misbehaviour_costs_no_more_than_on_genuine_etcd() {
     for binary in etcd::find() {
         let etcd = Etcd::start(&binary);
         for (name, scenario) in SCENARIOS {
-            // All of them survive here, so a difference can only be that etcd is stricter.
+            // Quorate survives all scenarios, so a difference can only be that etcd is stricter.
             println!("etcd {}, {name}: {:?}", etcd.version, damage(&etcd.endpoint(), *scenario));
         }
     }

@@ -1,5 +1,5 @@
-//! Automatic maintenance: history compacted after its retention, growth refused at the quota and allowed again once
-//! there is room. And what operators declare: alarms and downgrades.
+//! Automatic maintenance: history compacted after its retention, growth refused at the quota and allowed
+//! again once there is room. Also the declarations of operators: alarms and downgrades.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::common::{setup, start};
 const QUOTA_BYTES: usize = 3_000_000;
 const VALUE_BYTES: usize = 900_000;
 
-/// Whether the history at `revision` is gone.
+/// Returns true if the history at `revision` is compacted.
 async fn is_compacted(client: &mut Client, revision: i64) -> bool {
     let answer = client.get("key", Some(GetOptions::new().with_revision(revision))).await;
     answer.is_err_and(|error| error.to_string().contains("required revision has been compacted"))
@@ -58,7 +58,7 @@ async fn history_is_compacted_and_growth_is_bounded_without_being_asked() {
     assert!(raw::status(&cluster.endpoint(0)).await.expect("a status").errors.is_empty());
 }
 
-/// Clients that write at once, through all members, as fast as they can.
+/// Clients write at once, through all members, as fast as they can.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_quota_is_kept_within_a_tenth() {
     const QUOTA: usize = 16_000_000;
@@ -83,7 +83,7 @@ async fn the_quota_is_kept_within_a_tenth() {
     assert!(stored.abs_diff(QUOTA) <= QUOTA / 10, "{stored} bytes were stored");
 }
 
-/// The alarms in an answer.
+/// Returns the alarms in an answer.
 async fn alarms(raw: &Raw, action: AlarmAction, alarm: AlarmType) -> Vec<AlarmType> {
     let request = pb::AlarmRequest { action: action.into(), member_id: 7, alarm: alarm.into() };
     let answer = raw.call(request).await.expect("an answer");
@@ -101,7 +101,7 @@ async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
     {
         assert_eq!(alarms(&raws[0], AlarmAction::Deactivate, alarm).await, []);
         assert_eq!(alarms(&raws[0], AlarmAction::Activate, alarm).await, [alarm]);
-        // Longer than a member looks at its own.
+        // Wait longer than the interval at which a member checks its own alarms.
         tokio::time::sleep(Duration::from_millis(1200)).await;
         for (at, raw) in raws.iter().enumerate() {
             assert_eq!(alarms(raw, AlarmAction::Get, AlarmType::None).await, [alarm], "member {at}");

@@ -1,4 +1,4 @@
-//! An HTTP client of which every byte is known.
+//! A minimal HTTP client that gives tests control over every byte.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,12 +11,12 @@ pub struct Response {
     pub status: u16,
     /// The status line and the headers.
     pub head: String,
-    /// Without the framing of chunks.
+    /// The body, without the framing of chunks.
     pub body: String,
 }
 
 impl Response {
-    /// The value of a header, whose name is given in lower case; empty if it is not there.
+    /// Returns the value of a header, whose name is given in lower case; empty if it is not there.
     pub fn header(&self, name: &str) -> &str {
         let fields = self.head.lines().filter_map(|line| line.split_once(": "));
         fields.filter(|(field, _)| field.to_lowercase() == name).map(|(_, value)| value).next().unwrap_or("")
@@ -61,12 +61,13 @@ impl Exchange {
         exchange
     }
 
-    /// A server may answer, and close the connection, before it has read everything.
+    /// Sends a part of the request. A server may answer, and close the connection, before it has read
+    /// everything.
     pub fn send(&mut self, part: &[u8]) {
         let _ = self.socket.write_all(part);
     }
 
-    /// The answer as soon as it has this many lines.
+    /// Returns the answer as soon as it has this many lines.
     pub fn lines(&mut self, count: usize) -> Response {
         loop {
             let answer = parse(&self.received);
@@ -83,13 +84,13 @@ impl Exchange {
             .unwrap_or_else(|| panic!("no answer: {:?}", String::from_utf8_lossy(&self.received)))
     }
 
-    /// Returns false at the end.
+    /// Reads more of the answer. Returns false at its end.
     fn read(&mut self) -> bool {
         assert!(self.begun.elapsed() < TIMEOUT, "no end after {}", String::from_utf8_lossy(&self.received));
         let mut chunk = [0; 4096];
         let read = match self.socket.read(&mut chunk) {
             Ok(read) => read,
-            // What the server did not read makes the end a reset.
+            // If the server has not read everything, its close arrives as a reset.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => 0,
             Err(error) => panic!("{error} after {}", String::from_utf8_lossy(&self.received)),
         };
@@ -107,7 +108,7 @@ fn parse(received: &[u8]) -> Option<Response> {
     Some(Response { status, head: head.to_owned(), body })
 }
 
-/// The received part of a chunked body. The last chunk is empty; trailers may follow it.
+/// Returns the received part of a chunked body. The last chunk is empty; trailers may follow it.
 fn chunks(mut text: &str) -> String {
     let mut body = String::new();
     while let Some((length, rest)) = text.split_once("\r\n") {

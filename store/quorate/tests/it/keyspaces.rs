@@ -1,4 +1,4 @@
-//! Keyspaces: etcds of their own in one cluster, with real processes.
+//! Keyspaces, which are independent etcds in one cluster, tested with real processes.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ quorate_harness::under_each_protocol!(
 
 const DOMAIN: &str = "keyspaces.test";
 
-/// A client that asks for a host name.
+/// Returns a client that asks for a host name.
 async fn client_of(endpoint: &str, host: &str) -> Client {
     let origin = format!("http://{host}").parse().expect("a URL");
     let endpoint =
@@ -25,7 +25,8 @@ async fn client_of(endpoint: &str, host: &str) -> Client {
     Client::from_channel(etcd_client::Channel::Tonic(channel), None).await.expect("a client")
 }
 
-/// By host name, at each member; the default keyspace sees nothing of it.
+/// Makes every call in a keyspace that is selected by host name, at each member. The default keyspace is not
+/// affected.
 async fn every_call_in_a_keyspace(protocol: &str) {
     let domain = format!("--keyspace-domain={DOMAIN}");
     let setup = setup(3).protocol(protocol).flag(&domain);
@@ -41,7 +42,7 @@ async fn every_call_in_a_keyspace(protocol: &str) {
         }
         every_call_on_data(&mut clients).await;
     }
-    // Whoever follows the list of members stays in the keyspace.
+    // A client that follows the list of members stays in the keyspace.
     let members = clients[0].member_list().await.expect("members");
     for member in members.members() {
         assert!(member.client_urls()[0].starts_with(&format!("http://tenant.{DOMAIN}:")), "{member:?}");
@@ -53,12 +54,12 @@ async fn every_call_in_a_keyspace(protocol: &str) {
     assert!(unknown.contains("quorate: keyspace not found"), "{unknown}");
 }
 
-/// Run a command in a keyspace until it succeeds.
+/// Runs a command in a keyspace until it succeeds.
 fn ok_in(cluster: &Cluster, keyspace: &str, members: &[usize], words: &[&str]) -> String {
     cluster.retry(members, &[words, &["--keyspace", keyspace]].concat(), Duration::from_secs(40))
 }
 
-/// Wait until a keyspace has this many complete replicas.
+/// Waits until a keyspace has this many complete replicas.
 fn has_replicas(count: usize, keyspace: &str, endpoint: &str) {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -73,7 +74,7 @@ fn has_replicas(count: usize, keyspace: &str, endpoint: &str) {
     }
 }
 
-/// The place of the member that leads a keyspace.
+/// Returns the index of the member that leads a keyspace.
 fn leader(cluster: &Cluster, keyspace: &str, of: &[usize]) -> usize {
     let asked = cluster.endpoints_of(of);
     let deadline = Instant::now() + Duration::from_secs(20);
@@ -98,7 +99,7 @@ async fn a_keyspace_survives_its_leader_and_follows_the_members(protocol: &str) 
     ok_in(&cluster, "t", &[2], &["put", "second", "2"]);
     has_replicas(3, "t", &cluster.endpoint(0));
 
-    // Without its leader, and without the one founder.
+    // The keyspace keeps working without its leader, and then without its only founder.
     let led = leader(&cluster, "t", &[0, 1, 2]);
     cluster.kill(led);
     let others: Vec<usize> = (0..3).filter(|at| *at != led).collect();
@@ -112,7 +113,7 @@ async fn a_keyspace_survives_its_leader_and_follows_the_members(protocol: &str) 
     ok_in(&cluster, "t", &[1], &["put", "fourth", "4"]);
     cluster.ok(2, &["member", "remove", &cluster.id(1, 2)]);
     cluster.ends_as_removed(1);
-    // The last one has a majority of its own.
+    // The last member is a majority by itself.
     let all = ok_in(&cluster, "t", &[2], &["get", "", "--prefix", "--print-value-only"]);
     assert_eq!(all, "1\n4\n2\n3\n");
 }
@@ -128,13 +129,13 @@ fn a_port_of_its_own() {
     assert_eq!(ok(&["get", "k", "--keyspace", "t", "--endpoints", &endpoint]), "k\nv\n");
     assert!(ok(&["member", "list", "-w", "simple", "--endpoints", &own]).contains(&own));
 
-    // What concerns the cluster is not for its users.
+    // The keyspace's users may not make requests that concern the whole cluster.
     for words in [&["keyspace", "list"][..], &["member", "add", "x", "--peer-urls", "http://127.0.0.1:1"]] {
         let error = refused(&[words, &["--endpoints", &own]].concat(), 1);
         assert!(error.contains("quorate: only the default keyspace serves this"), "{words:?}: {error}");
     }
 
-    // The quota holds for it alone.
+    // The quota applies only to this keyspace.
     ok(&["keyspace", "set", "t", "--quota", "100", "--endpoints", &endpoint]);
     let full = refused(&["put", "k", &"x".repeat(200), "--endpoints", &own], 1);
     assert!(full.contains("database space exceeded"), "{full}");
@@ -171,11 +172,11 @@ fn users_of_a_keyspace_are_nobody_elsewhere() {
     ok(&["put", "k", "v", "--endpoints", &endpoint]);
 }
 
-/// One member hears of everything late, and a majority has a leader before it knows the keyspace.
+/// One member receives everything late, and a majority has a leader before it knows the keyspace.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_keyspace_is_served_by_a_slow_member_too() {
     let mut cluster = Cluster::prepare(setup(3).proxied());
-    // They have a runtime of their own.
+    // The proxies have a runtime of their own.
     let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
     cluster.start_all();
     let leader = cluster.leader().await;

@@ -1,5 +1,4 @@
-//! Changes of the leader, with real processes: reads by lease after a leader was stopped in its tracks, and clean
-//! ends.
+//! Changes of the leader, with real processes: lease reads after a leader was suspended, and graceful stops.
 
 use std::time::Duration;
 
@@ -38,7 +37,8 @@ pub fn stopped(process: u32) {
     }
 }
 
-/// A leader that slept through the end of its lease must notice before it answers what came meanwhile.
+/// A leader that was suspended beyond the end of its lease must notice that before it answers the reads that
+/// arrived meanwhile.
 async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(protocol: &str) {
     let cluster = Cluster::start(setup(3).protocol(protocol).flag("--read-lease-drift-percent=5"));
     for round in 0..3 {
@@ -50,7 +50,7 @@ async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(pro
             client.call(range()).await.expect("a read, and a connection");
         }
         cluster.member(old).signal(Signal::STOP);
-        // One of its threads takes note for all; until then the others may still answer.
+        // One thread handles the signal for the whole process; until then the other threads may still answer.
         stopped(cluster.member(old).id());
         let reads: Vec<_> = clients.into_iter().map(|client| tokio::spawn(client.call(range()))).collect();
         let new = cluster.leader_among(&others).await;
@@ -85,7 +85,8 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
     assert_eq!(error.message(), "etcdserver: server stopped", "{error:?}");
 }
 
-/// What was passed to a leader that is gone is answered once another leads, not when its time is up.
+/// A request that was forwarded to a lost leader is answered once another member leads, not when it times
+/// out.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     let cluster = start(3);

@@ -14,7 +14,7 @@ fn serve(port: u16, directory: &std::path::Path, words: &[String]) -> Process {
     member
 }
 
-/// As in Go. Some programs take `localhost` for `::1`.
+/// A wildcard address includes IPv6, as in Go. Some programs resolve `localhost` to `::1`.
 #[test]
 fn all_addresses_are_those_of_ipv6_too() {
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
@@ -41,7 +41,7 @@ fn all_addresses_are_those_of_ipv6_too() {
     assert!(!members.contains("localhost"), "others would find themselves there: {members}");
     drop(member);
 
-    // An address of its own for IPv6 still goes with that.
+    // A separate IPv6 address can still be combined with the wildcard address.
     let urls = format!("--listen-client-urls=http://0.0.0.0:{port},http://[::1]:{port}");
     let member =
         serve(port, directory.path(), &[urls, format!("--listen-peer-urls=http://127.0.0.1:{}", port + 1)]);

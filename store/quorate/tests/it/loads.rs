@@ -8,7 +8,8 @@ use quorate_harness::raw;
 
 use crate::common::{PROGRAM, free_ports, ok, refused, start};
 
-/// History, deletions, a compaction, a lease, and a user; several megabytes, so that it takes several commands.
+/// Writes history, deletions, a compaction, a lease, and a user: several megabytes, so that the load takes
+/// several commands.
 async fn fill(client: &mut Client) -> i64 {
     client.lease_grant(600, Some(etcd_client::LeaseGrantOptions::new().with_id(77))).await.expect("a lease");
     client.put("leased", "x", Some(PutOptions::new().with_lease(77))).await.expect("put");
@@ -69,7 +70,7 @@ async fn a_snapshot_becomes_a_keyspace() {
     let again = refused(&["keyspace", "load", "t", saved, "--endpoints", &endpoint], 1);
     assert!(again.contains("has never been written"), "{again}");
 
-    // Into the default keyspace, on all members, and through a restart.
+    // Load into the default keyspace, and check it on all members and after a restart.
     load(&["keyspace", "load", "default", saved], &endpoint);
     for at in 0..3 {
         cluster.stop(at);
@@ -82,7 +83,7 @@ async fn a_snapshot_becomes_a_keyspace() {
     assert!(shown.contains(&format!("\"revision\":{revision}")), "{shown}");
 }
 
-/// What cannot be loaded leaves an empty keyspace, which can be written, or loaded again.
+/// A failed load leaves an empty keyspace, which can be written, or loaded again.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_loaded_leaves_nothing() {
     let directory = tempfile::tempdir().expect("a directory");

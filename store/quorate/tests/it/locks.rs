@@ -1,9 +1,8 @@
-//! Locks and elections made by the server: the same calls, the same answers as by a genuine etcd, and a queue that loses
-//! those who go away.
+//! Server-side locks and elections: the same calls give the same answers as in a genuine etcd, and callers
+//! that go away leave the queue.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the answers are only compared with what etcd 3.5.1
-//! gave.
-//! Each answer is noted with the revision in its header.
+//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the answers are only compared with
+//! what etcd 3.5.1 gave. Each answer is noted with the revision in its header.
 
 use std::time::Duration;
 
@@ -18,14 +17,14 @@ use tonic::Status;
 
 use crate::common::start;
 
-/// Long enough for a call that need not wait.
+/// A time that is long enough for a call that does not have to wait.
 const MOMENT: Duration = Duration::from_millis(700);
 
 fn text(bytes: &Bytes) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// An answer, and the revision in the header.
+/// Formats an answer with the revision in its header.
 fn at(header: Option<pb::ResponseHeader>, what: &str) -> String {
     format!("{what} @{}", header.expect("a header").revision)
 }
@@ -34,7 +33,7 @@ fn refusal(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
-/// The description of an answer, or the refusal.
+/// Describes an answer, or the refusal.
 fn told<T>(answer: Result<T, Status>, describe: impl FnOnce(T) -> String) -> String {
     answer.map_or_else(|status| refusal(&status), describe)
 }
@@ -44,7 +43,7 @@ async fn grant(raw: &Raw, id: i64) {
     raw.call(request).await.expect("a lease");
 }
 
-/// The key of the lock, or the refusal; `waits` if there is no answer.
+/// Takes a lock. Returns its key or the refusal, or `waits` if there is no answer.
 async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
     let request = lock::LockRequest { name: name.into(), lease };
     match tokio::time::timeout(MOMENT, raw.call(request)).await {
@@ -101,7 +100,7 @@ async fn resign(raw: &Raw, leader: Option<election::LeaderKey>) -> String {
     told(raw.call(election::ResignRequest { leader }).await, |answer| at(answer.header, "resigned"))
 }
 
-/// The number of keys, once those who gave up have left the queue.
+/// Returns the number of keys, once the callers that gave up have left the queue.
 async fn settled(raw: &Raw, prefix: &'static str, end: &'static str) -> String {
     let begun = std::time::Instant::now();
     loop {
@@ -126,7 +125,7 @@ async fn locks(raw: &Raw) -> Vec<String> {
         take(raw, "l", 0x1a).await,
         take(raw, "l", 0x1a).await,
         take(raw, "l", 999).await,
-        // It gives up its place with the call.
+        // The caller leaves the queue when it abandons the call.
         take(raw, "l", 0x2b).await,
         settled(raw, "l/", "l0").await,
         release(raw, "l/1a").await,
@@ -152,7 +151,7 @@ const LOCKS: [&str; 11] = [
     "1 @7",
 ];
 
-/// After [`locks`], which leaves the store at revision 7.
+/// Runs the calls about elections. It follows [`locks`], which leaves the store at revision 7.
 async fn elections(raw: &Raw) -> Vec<String> {
     let no_leader = leader(raw).await;
     let request = election::LeaderRequest { name: "e".into() };
@@ -244,7 +243,8 @@ async fn a_lock_has_one_holder() {
     }
 }
 
-/// Those who wait at a member that ends are told at once to go elsewhere, and find their turn there.
+/// Callers that wait at a member that stops are told at once to go to another member, and get their turn
+/// there.
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_callers_do_not_delay_the_end_of_a_member() {
     let mut cluster = start(3);
@@ -272,7 +272,7 @@ async fn waiting_callers_do_not_delay_the_end_of_a_member() {
 
     let begun = std::time::Instant::now();
     cluster.stop(0);
-    // A member gives calls that do not end three seconds.
+    // A stopping member waits three seconds for calls that do not end.
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     for caller in waiting {
         assert_eq!(refusal(&caller.await.expect("no panic")), "Unavailable: etcdserver: server stopped");

@@ -1,4 +1,4 @@
-//! The log of a member: nobody waits for its reader, and log shippers find etcd's fields.
+//! The log of a member: logging never waits for the reader, and log shippers find etcd's fields.
 
 use std::io::{PipeReader, Read, Write};
 use std::process::{Child, ExitStatus};
@@ -48,7 +48,7 @@ fn a_member_serves_and_ends_while_nobody_reads_its_log() {
     cluster.retry(&[0], &["put", "a", "1"], TIMEOUT);
     assert_eq!(member.ends().code(), Some(0));
 
-    // Now somebody reads, if late: nothing is missing, not even the last line.
+    // Now the pipe is read, though late: nothing is missing, not even the last line.
     let mut member = Unread::start(&cluster);
     cluster.retry(&[0], &["get", "a"], TIMEOUT);
     let mut log = member.log.try_clone().expect("a pipe");
@@ -66,7 +66,7 @@ fn a_member_serves_and_ends_while_nobody_reads_its_log() {
 
 #[test]
 fn json_has_etcds_fields() {
-    // Without the flags of the harness, which choose another format.
+    // Start without the flags of the harness, which choose another format.
     let said = Cluster::start(Setup { flags: vec!["--wal-segment-bytes=4194304".into()], ..setup(1) }).log(0);
     let ready =
         said.lines().find(|line| line.contains("ready to serve client requests")).expect("it is ready");

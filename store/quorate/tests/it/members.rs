@@ -1,4 +1,5 @@
-//! Members come, go, move and hand over, under a light load: etcd's Cluster API with real processes.
+//! Members join, leave, move and transfer the leadership, under a light load: etcd's Cluster API with real
+//! processes.
 
 mod load;
 
@@ -20,7 +21,8 @@ quorate_harness::under_each_protocol!(
     a_member_that_is_alone_waits_for_nobody
 );
 
-/// Whoever has just been connected does not count as healthy for five seconds; most tests do not wait for that.
+/// A member that has just connected does not count as healthy for five seconds. This flag lets most tests
+/// skip that wait.
 const LAX: &str = "--strict-reconfig-check=false";
 
 async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol: &str) {
@@ -34,7 +36,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     let all = [0, 1, 2, 3, 4];
     cluster.agree_so_far().await;
 
-    // The leader hands over before it is removed, and answers for its own removal.
+    // The leader transfers its leadership before it is removed, and answers for its own removal.
     ok(&["move-leader", &cluster.id(4, 0), "--endpoints", &cluster.endpoints_of(&all)]);
     assert_eq!(cluster.leader().await, 4);
     let said = cluster.ok(4, &["member", "remove", &cluster.id(4, 0)]);
@@ -44,7 +46,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     let follower = if cluster.leader_among(&[0, 1, 2, 3]).await == 3 { 2 } else { 3 };
     cluster.ok(0, &["member", "remove", &cluster.id(follower, 0)]);
     cluster.ends_as_removed(follower);
-    // Started again it is told by its peers, if it had not heard it before.
+    // After a restart, the member learns of its removal from its peers, if it did not know before.
     cluster.launch_among(follower, &[0], &[]);
     cluster.ends_as_removed(follower);
     assert_eq!(cluster.ok(1, &["member", "list"]).lines().count(), 4);
@@ -52,7 +54,8 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// The second member starts late, as when a person types the commands. Under Zab, its snapshot then comes from a candidate.
+/// The second member starts late, as when a person types the commands. Under Zab, its snapshot then comes
+/// from a candidate.
 async fn a_second_member_joins_after_the_first_has_lost_its_quorum(protocol: &str) {
     let mut cluster = Cluster::found(setup(2).protocol(protocol), 1);
     cluster.ok(0, &["put", "k", "before"]);
@@ -94,7 +97,7 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
     let id = cluster.id(1, 0);
     let leader = refused(&["move-leader", &id, "--endpoints", &cluster.endpoint(0)], 1);
     assert!(leader.contains("etcdserver: bad leader transferee"), "{leader}");
-    // Under load it may take a moment to be in sync.
+    // Under load the learner may take a moment to catch up.
     let is_promoted = || {
         let output = cluster.run(&[0], &["member", "promote", &id]);
         let said = String::from_utf8_lossy(&output.stderr);
@@ -110,7 +113,7 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
     load.ends_kept(&cluster.endpoint(1)).await;
 }
 
-/// An election timeout is there to hear from a leader, and nobody else could be that.
+/// The election timeout is the time to hear from a leader, and a sole member has no other to hear from.
 async fn a_member_that_is_alone_waits_for_nobody(protocol: &str) {
     let begun = std::time::Instant::now();
     let mut cluster = Cluster::start(
@@ -137,7 +140,7 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
     let flags = ["--listen-peer-urls", &moved, "--initial-advertise-peer-urls", &moved];
     cluster.launch_with(2, &[&flags[..], &[&format!("--initial-cluster=m2={moved}")]].concat());
     cluster.await_ready(2);
-    // With two of three the moved one is needed.
+    // With only two of three members running, the moved member is needed for a quorum.
     cluster.kill(1);
     cluster.await_write(&[2]);
     cluster.launch_among(1, &[0, 1, 2], &[]);
@@ -180,7 +183,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     cluster.launch_with(lost, &["--replace-lost-disk"]);
     cluster.member_mut(lost).ends_with(1, &["is in order, so there is no lost disk to replace"]);
 
-    // What its log says of itself cannot be read any more.
+    // Damage the superblocks, so that the member's identity can no longer be read from its log.
 
     let id = cluster.id(lost, one);
     for copy in ["superblock-a", "superblock-b"] {
@@ -196,7 +199,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     load.ends_kept(&cluster.endpoint(lost)).await;
 }
 
-/// Waits until the member at `at`, which was `old`, is somebody else and a voter.
+/// Waits until the member at `at`, which was `old`, has a new id and is a voter.
 async fn votes_again(cluster: &Cluster, at: usize, by: usize, old: &str) {
     let begun = std::time::Instant::now();
     while raw::status(&cluster.endpoint(at))
@@ -227,7 +230,7 @@ async fn a_damaged_state_is_set_aside_and_sent_anew(protocol: &str) {
     let said = cluster.member(2).said();
     assert!(said.contains("the state cannot be used, is set aside"), "{said}");
     cluster.agree_so_far().await;
-    // It is the member it was, and votes.
+    // It has kept its identity, and votes.
     cluster.kill(1);
     cluster.await_write(&[2]);
     load.ends_kept(&cluster.endpoint(0)).await;
@@ -239,7 +242,8 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     for _ in 0..4 {
         load.goes_on();
     }
-    // Killed, so that (most likely) the state has not been written since the start and the log is needed.
+    // The member is killed, so that (most likely) the state has not been written since the start and the log
+    // is needed.
     cluster.kill(2);
     spoil_a_frame(&cluster, 2);
     cluster.restart(2);
@@ -252,12 +256,12 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// A member that is away while everybody it knows is replaced is found by those who came.
+/// A member that is down while all members it knows are replaced is found by the new members.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() {
     let mut cluster = Cluster::found(setup(5).flag(LAX), 3);
     cluster.kill(2);
-    // It may have led: what was on its way to it then is answered with an error.
+    // It may have been the leader, in which case requests in flight to it fail.
     cluster.await_write(&[0, 1]);
     cluster.grow(3, 0, &[0, 1, 2, 3]);
     cluster.grow(4, 0, &[0, 1, 2, 3, 4]);
@@ -265,7 +269,7 @@ async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() 
         cluster.ok(3, &["member", "remove", &cluster.id(gone, 3)]);
         cluster.ends_as_removed(gone);
     }
-    // It has heard of nobody but those two, and there are flags for nobody else.
+    // It knows only those two members, and its flags name no others.
     cluster.launch_among(2, &[0, 1, 2], &[]);
     cluster.await_ready(2);
     cluster.agree_among(&[2, 3, 4]).await;
@@ -273,7 +277,7 @@ async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() 
     cluster.await_write(&[2, 4]);
 }
 
-/// While what the disk has lost has not come back, the metric says so.
+/// The metric reports a refill until the entries that the disk has lost are restored.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_refills_its_log_says_so() {
     let mut cluster = start(3);
@@ -289,7 +293,7 @@ async fn a_member_that_refills_its_log_says_so() {
     cluster.agree_among(&[0, 1, 2]).await;
 }
 
-/// Spoils one of the first frames of a stopped member's log: they begin at sectors.
+/// Corrupts one of the first frames of a stopped member's log. Frames begin at sector boundaries.
 fn spoil_a_frame(cluster: &Cluster, at: usize) {
     let log = cluster.data_dir(at).join("wal").join("wal-0000000000000001.log");
     let mut bytes = std::fs::read(&log).expect("read");

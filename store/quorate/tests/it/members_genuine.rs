@@ -1,11 +1,12 @@
-//! The Cluster API beside a genuine etcd's: the same requests, the same answers and refusals, code and text.
+//! Compares the Cluster API with a genuine etcd's: the same requests must give the same answers, and refusals
+//! with the same code and text.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Ids differ, as they
-//! are made of URLs and the time; they are named by what they stand for.
+//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Ids
+//! differ, as they are made of URLs and the time; they are named by what they stand for.
 //!
-//! Known and deliberate differences, kept out of the requests: etcd stores peer URLs given to an update without looking
-//! at them, forgets at an update that a member is a learner (3.5.1), and never answers a change that comes while it is
-//! not done with the one before.
+//! Known and deliberate differences, kept out of the requests: etcd stores peer URLs given to an update
+//! without validating them, forgets at an update that a member is a learner (3.5.1), and never answers a
+//! change that comes while it is not done with the one before.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use tonic::Status;
 
 use crate::common::start;
 
-/// A request, with members by number: 0 is the one there is, others in the order they were added.
+/// A request, with members by number: 0 is the initial member, and the others follow in the order in which
+/// they were added.
 #[derive(Clone, Debug)]
 enum Op {
     List { linearizable: bool },
@@ -57,7 +59,8 @@ impl Side {
         }
     }
 
-    /// The answer, with names instead of ids, and nothing that depends on where it runs.
+    /// Sends a request. Returns the answer with names instead of ids, and without anything that depends on
+    /// where the server runs.
     async fn ask(&mut self, ask: &Op) -> Result<String, String> {
         // etcd drops a change that comes while it is not done with the one before, and never answers it.
         tokio::time::sleep(Duration::from_millis(150)).await;
@@ -125,7 +128,7 @@ impl Side {
     }
 }
 
-/// In an order that leaves the one member there is with its quorum until the end.
+/// The requests, in an order that lets the only running member keep its quorum until the end.
 const ASKED: &[Op] = &[
     Op::List { linearizable: true },
     Op::List { linearizable: false },

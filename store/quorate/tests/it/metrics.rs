@@ -45,7 +45,7 @@ const PUBLISHED: &[(&str, &str)] = &[
     ("process_start_time_seconds", "gauge"),
 ];
 
-/// Types by name.
+/// Returns the types of the metrics, by name.
 fn types(metrics: &str) -> BTreeMap<&str, &str> {
     metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')).collect()
 }
@@ -81,7 +81,7 @@ fn every_sample_has_a_type_in_both_formats() {
     }
 }
 
-/// The value of the first sample that begins with this.
+/// Returns the value of the first sample that begins with this.
 fn value(metrics: &str, sample: &str) -> f64 {
     let line = metrics.lines().find_map(|line| line.strip_prefix(sample));
     line.map_or(0.0, |rest| rest.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("a number"))
@@ -123,7 +123,7 @@ fn calls_are_counted_by_outcome() {
     for _ in 0..3 {
         assert_eq!(post(&endpoint, "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
     }
-    // The same by gRPC, which takes another way to the store.
+    // Repeat this over gRPC, which takes another path to the store.
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async { cluster.client(0).await.put("x", "1", None).await }).expect("put");
     assert_eq!(post(&endpoint, "/v3/kv/put", "{}").status, 400);
@@ -170,8 +170,8 @@ fn labels_are_sorted() {
     assert!(labelled > 20, "{labelled} samples have several labels");
 }
 
-/// etcd's alerts compare the total size with the quota, and take what is not in use for what a defragmentation gives back. And
-/// they take a commit for something that requests wait for.
+/// etcd's alerts compare the total size with the quota, and assume that a defragmentation frees the part that
+/// is not in use. They also assume that requests wait for a commit.
 #[test]
 fn sizes_and_commits_mean_what_alerts_take_them_for() {
     let cluster = start(1);

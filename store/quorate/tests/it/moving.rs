@@ -1,5 +1,6 @@
-//! `quorate follow`: clusters that are moved while clients write, watch and keep leases alive. With real processes, and with a
-//! genuine etcd on one side, which is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes.
+//! `quorate follow`: clusters that are moved while clients write, watch and keep leases alive. With real
+//! processes, and with a genuine etcd on one side, which is looked for in `$ETCD_BIN` and on PATH; without
+//! one the test says so and passes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,10 +17,10 @@ use tokio::task::JoinHandle;
 
 use crate::common::{free_ports, ok, quorate, refused, run, setup, start};
 
-/// Keys before the first move. 50000 take a minute.
+/// The environment variable with the number of keys before the first move. 50000 keys take a minute.
 const KEYS: &str = "QUORATE_TEST_MOVED_KEYS";
 
-/// Longest pause of a writer, with the time that a busy machine takes for processes.
+/// The longest pause of a writer, with a margin for running processes on a busy machine.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 const WRITERS: usize = 4;
@@ -27,10 +28,11 @@ const WRITERS: usize = 4;
 /// The lease that a client keeps alive through all moves.
 const KEPT: i64 = 7;
 
-/// A writer's record: the revisions that were acknowledged, with their keys, and the longest time without one.
+/// A writer's record: the revisions that were acknowledged, with their keys, and the longest time without
+/// one.
 type Written = (BTreeMap<i64, String>, Duration);
 
-/// Puts and deletes keys at the place that is current, one after the other, until there is none.
+/// Puts and deletes keys at the current endpoint, one after the other, until there is no current endpoint.
 async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
     let (mut written, mut pause, mut last) = (BTreeMap::new(), Duration::ZERO, Instant::now());
     for count in 0.. {
@@ -74,7 +76,7 @@ async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
     (written, pause)
 }
 
-/// Renews the lease at the place that is current.
+/// Renews the lease at the current endpoint.
 async fn keep_alive(mut place: watch::Receiver<String>) {
     loop {
         let at = place.borrow_and_update().clone();
@@ -133,7 +135,7 @@ impl Clients {
     }
 }
 
-/// Keys in several revisions, users, and leases: one that is kept alive, and one without keys.
+/// Writes keys in several revisions, users, and leases: one that is kept alive, and one without keys.
 async fn fill(endpoint: &str, keys: usize) {
     let mut client = connect(endpoint).await;
     for (id, ttl) in [(KEPT, 5), (8, 600)] {
@@ -163,7 +165,7 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     cluster.ok(0, &["keyspace", "create", "t", "--port", &port]);
     let keyspace = format!("http://127.0.0.1:{keyspace}");
 
-    // The watcher goes on at the next place when it is told to.
+    // The watcher continues at the next endpoint when it is told to.
     let (first, second) = (old.endpoint(), cluster.endpoint(1));
     let places = vec![first.clone(), second.clone(), keyspace.clone()];
     let mut watcher = Watcher::start(&Handle::current(), places, 0, 1);
@@ -181,7 +183,7 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let last = connect(&back.endpoint()).await.get("w", None).await.expect("get");
     let last = last.header().expect("a header").revision();
 
-    // What the watcher has seen at all places is one history.
+    // The events that the watcher has seen at all endpoints form one history.
     let stream = watcher.finish(1).await.expect("a watcher");
     let seen_until = follow::events(&stream).last().expect("some").revision as i64;
     let mut changes: Vec<(i64, Vec<u8>)> =
@@ -225,14 +227,14 @@ impl Follower {
         assert!(self.0.ends().success(), "{}", self.0.everything());
     }
 
-    /// It ends by itself, and says this.
+    /// Asserts that the command exits by itself with this message.
     fn fails(mut self, why: &str) {
         self.0.says(why);
         assert_eq!(self.0.ends().code(), Some(1), "{}", self.0.everything());
     }
 }
 
-/// Waits until both have the same history.
+/// Waits until both clusters have the same history.
 async fn level(from: &str, to: &str) {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -253,10 +255,10 @@ async fn leases(endpoint: &str) -> Vec<i64> {
     ids
 }
 
-/// Revisions that need more than one operation, or none; and leases that come and go.
+/// Writes revisions that need more than one operation, or none, and grants and ends leases.
 async fn unusual_changes(endpoint: &str) {
     let mut client = connect(endpoint).await;
-    // Longer keys than a request can have, if each of them is in it.
+    // The keys are so long that one request cannot list them all.
     let key = |number: usize| format!("many/{number:05}{}", "x".repeat(600));
     let put = |number: usize| TxnOp::put(key(number), "x", None);
     for first in (0..3000).step_by(100) {
@@ -265,7 +267,8 @@ async fn unusual_changes(endpoint: &str) {
             .await
             .expect("txn");
     }
-    // All in one revision, then some between others, then a key that lives for a revision.
+    // Delete many keys in one revision, then some between other operations, then a key that exists for only
+    // one revision.
     client.put("many/000500", "stays", Some(PutOptions::new().with_lease(8))).await.expect("put");
     let prefix = || Some(etcd_client::DeleteOptions::new().with_range("many/1"));
     client.delete("many/00100", prefix()).await.expect("delete");
@@ -275,7 +278,7 @@ async fn unusual_changes(endpoint: &str) {
     client.delete("short", None).await.expect("delete");
     client.put("large", vec![b'x'; (3 << 19) - 200], None).await.expect("put");
     client.put("large", "", None).await.expect("put");
-    // A lease that ends takes its keys along.
+    // A lease that ends deletes its keys.
     client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(9))).await.expect("a lease");
     for key in ["z", "a", "m"] {
         client.put(key, "", Some(PutOptions::new().with_lease(9))).await.expect("put");
@@ -286,7 +289,7 @@ async fn unusual_changes(endpoint: &str) {
     client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(11))).await.expect("a lease");
 }
 
-/// The target's leader is lost meanwhile, and the command is begun again. Afterwards the clients go back.
+/// The target's leader is lost meanwhile, and the command is restarted. Afterwards the clients go back.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_comes_along_and_back() {
     let mut old = start(1);
@@ -321,7 +324,7 @@ async fn every_change_comes_along_and_back() {
     connect(&from).await.put("it goes on", "", None).await.expect("put");
 }
 
-/// Longer than its time to live, by a client that renews it at the source.
+/// A client at the source renews the lease for longer than its time to live.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     let [old, new] = [0, 1].map(|_| start(1));
@@ -333,7 +336,7 @@ async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     let follower = Follower::start(&from, &to);
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert_eq!(leases(&to).await, [KEPT, 8]);
-    // Without its client it ends at both, with its key.
+    // Without its client, the lease expires in both clusters, with its key.
     place.send_replace(String::new());
     keeper.await.expect("it was there");
     wait_until!(leases(&to).await == [8], Duration::from_secs(20), "the lease is still at the target");
@@ -356,25 +359,25 @@ async fn what_cannot_come_along_is_said() {
     };
     let switch = |to: &str| refused(&["follow", "--from", &from, "--to", to, "--switch"], 1);
 
-    // To itself: the source is open again.
+    // A move of a cluster to itself: the source is open again afterwards.
     let said = switch(&from);
     assert!(said.contains("the same cluster"), "{said}");
     connect(&from).await.put("k", "", None).await.expect("put");
 
-    // Another history.
+    // A target with a different history.
     let other = target(0);
     connect(&other).await.put("k/000001", "", None).await.expect("put");
     let said = switch(&other);
     assert!(said.contains("another history") && said.contains("k/0000"), "{said}");
 
-    // Somebody else writes to the target.
+    // Another client writes to the target.
     let shared = target(1);
     let follower = Follower::start(&from, &shared);
     connect(&shared).await.put("mine", "", None).await.expect("put");
     connect(&from).await.put("k", "", None).await.expect("put");
     follower.fails("somebody else writes to the target");
 
-    // Users have changed; then they are changed alike.
+    // Users have changed at the source; then the target gets the same changes.
     let to = target(2);
     Follower::start(&from, &to).stop();
     connect(&from).await.user_add("late", "secret", None).await.expect("a user");
@@ -383,7 +386,7 @@ async fn what_cannot_come_along_is_said() {
     connect(&from).await.put("it is open", "", None).await.expect("put");
     connect(&to).await.user_add("late", "secret", None).await.expect("a user");
 
-    // The source has compacted what the target lacks.
+    // The source has compacted changes that the target lacks.
     let last = connect(&from).await.put("compacted", "", None).await.expect("put");
     let last = last.header().expect("a header").revision();
     connect(&from).await.compact(last, None).await.expect("compacted");
@@ -391,7 +394,7 @@ async fn what_cannot_come_along_is_said() {
     assert!(said.contains("must be filled again"), "{said}");
 }
 
-/// Both with authentication, and an etcd that is empty.
+/// Covers two clusters with authentication, and an empty etcd as the target.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_come_along_and_an_empty_etcd_is_explained() {
     let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
@@ -436,7 +439,7 @@ async fn an_interrupted_move_opens_the_source_again() {
             ok(&["put", "key", "again", "--endpoints", &from]);
             return;
         }
-        // It was over before.
+        // The move was complete before the interrupt.
         refused(&["put", "key", "again", "--endpoints", &from], 1);
         ok(&["alarm", "disarm", "--endpoints", &from]);
     }

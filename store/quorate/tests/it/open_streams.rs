@@ -28,7 +28,7 @@ async fn an_answer_does_not_wait_for_the_end_of_the_requests() {
         let raw = raw::at(&endpoint);
         for path in &paths {
             for keyspace in ["default", "t"] {
-                // Sooner than the client gives up, whose error would pass for an answer.
+                // The timeout is shorter than the client's own, whose error would be mistaken for an answer.
                 let answered = timeout(TIMEOUT / 2, call(&raw, path, keyspace)).await;
                 assert!(answered.is_ok(), "{path} is not answered in the keyspace {keyspace}");
             }

@@ -20,7 +20,7 @@ fn read(file: &str) -> String {
     fs::read_to_string(folder().join(file)).expect(file)
 }
 
-/// All metrics that a text names.
+/// Returns all metrics that a text names.
 fn metrics_in(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words
@@ -34,7 +34,7 @@ fn metrics_in(text: &str) -> BTreeSet<&str> {
 fn alerts_and_the_dashboard_name_metrics_that_exist() {
     let cluster = start(2);
     assert_eq!(post(&cluster.endpoint(0), "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
-    // There are round trips once the members have met.
+    // There are round trips once the members have connected.
     let metrics = || get(&cluster.endpoint(0), "/metrics").body;
     let round_trips = "\netcd_network_peer_round_trip_time_seconds_bucket{";
     wait_until!(metrics().contains(round_trips), TIMEOUT, "{}", metrics());
@@ -51,7 +51,7 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     serde_json::from_str::<serde_json::Value>(&read("monitoring/dashboard.json")).expect("JSON");
 }
 
-/// The arguments of the container in the StatefulSet.
+/// Returns the arguments of the container in the StatefulSet.
 fn arguments() -> Vec<String> {
     let documents = YamlLoader::load_from_str(&read("kubernetes/quorate.yaml")).expect("YAML");
     let set =

@@ -1,4 +1,4 @@
-//! What the network between members, and a member that pauses, may cost their clients: nothing but time.
+//! Network faults between members, and a member that pauses, may cost clients nothing but time.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ fn put(value: usize) -> pb::PutRequest {
     raw::put("k", value.to_string())
 }
 
-/// How often the key has been written.
+/// Returns how often the key has been written.
 async fn version(client: &raw::Raw) -> i64 {
     client.call(raw::range("k", "")).await.expect("a read").kvs[0].version
 }
 
-/// On Linux SIGCONT interrupts system calls, although nobody handles it.
+/// On Linux SIGCONT interrupts system calls, even if it has no handler.
 async fn a_member_that_was_paused_for_a_moment_costs_no_write(protocol: &str) {
     let cluster = Cluster::start(setup(3).protocol(protocol));
     for round in 0..20 {
@@ -37,12 +37,13 @@ async fn a_member_that_was_paused_for_a_moment_costs_no_write(protocol: &str) {
     }
 }
 
-/// Puts through a follower, while its connection to the leader is closed again and again with what is on its way.
+/// Puts through a follower, while its connection to the leader is closed repeatedly, losing the data in
+/// flight.
 async fn a_lost_connection_between_members_costs_no_write(protocol: &str) {
     const WRITERS: usize = 8;
     const PUTS: usize = 40;
     let mut cluster = Cluster::prepare(setup(3).protocol(protocol).proxied());
-    // They have a runtime of their own.
+    // The proxies have a runtime of their own.
     let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
     cluster.start_all();
     let leader = cluster.leader().await;

@@ -1,6 +1,7 @@
-//! Replicas of keyspaces on some members only: they move, and nobody notices.
+//! Replicas of keyspaces on some members only: they move, and clients do not notice.
 //!
-//! `QUORATE_TEST_KEYSPACES` says how many keyspaces there are while members come and go; the default is small.
+//! `QUORATE_TEST_KEYSPACES` says how many keyspaces there are while members come and go; the default is
+//! small.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +16,7 @@ use crate::common::{Process, ok, quorate, refused, setup, start};
 
 quorate_harness::under_each_protocol!(async a_replica_that_comes_back_knows_what_it_promised);
 
-/// The output of `quorate keyspace show` or `node list`.
+/// Returns the output of `quorate keyspace show` or `node list`.
 fn json(endpoint: &str, words: &[&str]) -> Value {
     let shown = ok(&[words, &["-w", "json", "--endpoints", endpoint]].concat());
     serde_json::from_str(&shown).expect("JSON")
@@ -61,7 +62,8 @@ async fn a_replica_that_comes_back_knows_what_it_promised(protocol: &str) {
         at_each(&cluster, &["put", "k", "3"]);
     }
 
-    // Also after a restart, and its vote counts: with another one gone, the keyspace needs it.
+    // Moving back also works after a restart, and the member's vote counts: with another member gone, the
+    // keyspace needs it.
     let others: Vec<u64> = first[1..].iter().copied().chain([outside]).collect();
     move_to(&cluster, &others);
     cluster.stop(of[&first[0]]);
@@ -87,7 +89,7 @@ struct Writers {
     members: Arc<Mutex<Vec<raw::Raw>>>,
     keyspaces: usize,
     over: Arc<AtomicBool>,
-    /// Numbers of keyspaces and puts.
+    /// The acknowledged puts, as the number of the keyspace and the number of the put.
     acknowledged: Arc<Mutex<BTreeSet<(usize, u64)>>>,
     /// Puts that failed twice.
     failed: Arc<Mutex<Vec<String>>>,
@@ -128,7 +130,8 @@ impl Writers {
 
 const WRITERS: u64 = 4;
 
-/// Wait until no replica moves and none has more than a tenth above its share. Returns how long that took.
+/// Waits until no replica moves and no member has more than a tenth above its share. Returns how long that
+/// took.
 async fn wait_until_even(endpoint: &str, nodes: usize, keyspaces: usize) -> Duration {
     let begun = Instant::now();
     let bound = (keyspaces * 3 * 110).div_ceil(100 * nodes) as u64;
@@ -203,7 +206,7 @@ async fn members_come_and_go_below_many_keyspaces() {
     );
 }
 
-/// Through a member that has a replica, then has none, and has one again.
+/// The watch goes through a member that has a replica, then has none, and has one again.
 #[test]
 fn a_watch_misses_nothing_while_replicas_move() {
     let cluster = start(4);
@@ -216,7 +219,7 @@ fn a_watch_misses_nothing_while_replicas_move() {
         .position(|id| u64::from_str_radix(id, 16).is_ok_and(|id| id == first[0]))
         .expect("a place");
     let mut watch = quorate();
-    // From the first change on: the watch may begin after it.
+    // Watch from the first change on, because the watch may be created after that change.
     watch.args(["watch", "k", "--rev", "2", "--keyspace", "t", "--endpoints", &cluster.endpoint(at)]);
     let mut watch = Process::start(&mut watch);
     let mut number = 0;
@@ -243,13 +246,14 @@ fn a_watch_misses_nothing_while_replicas_move() {
     assert_eq!(seen, expected);
 }
 
-/// A member without a replica waits for the one that has it, which takes calls only when all its replicas run.
+/// A member without a replica waits for the one that has it, which takes calls only when all its replicas
+/// run.
 #[test]
 fn a_call_waits_for_a_member_that_restarts() {
     // The request timeout grows with the election timeout, and must cover the pause below and a start.
     let mut cluster = Cluster::start(setup(3).flag("--election-timeout=3000"));
     let endpoint = cluster.endpoint(0);
-    // Their replicas are started before that of `t`.
+    // The replicas of these keyspaces are started before that of `t`.
     for number in 0..40 {
         ok(&["keyspace", "create", &format!("before-{number}"), "--endpoints", &endpoint]);
     }
@@ -285,7 +289,7 @@ fn what_cannot_be_moved_is_refused() {
         let error = refused(&[words, &["--endpoints", &endpoint]].concat(), 1);
         assert!(error.contains(why), "{words:?}: {error}");
     }
-    // Nowhere to go: the replica stays.
+    // There is no other member to move to, so the replica stays.
     ok(&["node", "zone", &own, "cellar", "--endpoints", &endpoint]);
     let listed = json(&endpoint, &["node", "list"]);
     assert_eq!((&listed["nodes"][0]["zone"], &listed["nodes"][0]["replicas"]), (&"cellar".into(), &1.into()));

@@ -128,7 +128,7 @@ fn web_pages_are_served_by_origin_and_host_name() {
             assert_eq!((answer.head.to_lowercase() + "\r\n").contains(&allowed), is_allowed, "{origin}");
         }
     }
-    // The name is that of the URL, if the request has a whole one.
+    // The host name is taken from the URL if the request has an absolute one.
     let by_name = |name: &str| ask(&endpoint, &format!("POST http://{name}/v3/kv/put"), "", PUT.as_bytes());
     assert_eq!(by_name("x:99").status, 200);
     let refused = by_name("rebound.example.org");

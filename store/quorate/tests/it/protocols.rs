@@ -1,5 +1,5 @@
-//! The choice of protocol and quorums, as real processes: a choice is kept, and what does not go together
-//! is refused in words.
+//! The choice of protocol and quorums, as real processes: a choice is kept, and incompatible settings are
+//! refused with an explanation.
 
 use std::time::{Duration, Instant};
 
@@ -7,15 +7,15 @@ use crate::common::{refused, setup};
 use quorate_harness::cluster::shows;
 use quorate_harness::{Cluster, raw};
 
-/// A put at one member, with little patience; whether it was acknowledged.
+/// Puts a key at one member, with a short timeout. Returns true if the put was acknowledged.
 async fn puts(cluster: &Cluster, at: usize, key: &str) -> bool {
     let client = cluster.raw(at);
     let put = tokio::time::timeout(Duration::from_secs(2), client.call(raw::put(key, "x"))).await;
     matches!(put, Ok(Ok(_)))
 }
 
-/// Howard's example: with five voters of which two accept, three may fail while the leader lives, and then four of
-/// five must be there to elect another.
+/// Howard's example: with five voters of which two accept, three may fail while the leader is up, and then
+/// four of five must be there to elect another.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_accept_and_four_of_five_elect() {
     let all = [0, 1, 2, 3, 4];
@@ -26,7 +26,7 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     let others: Vec<usize> = all.into_iter().filter(|&at| at != leader).collect();
     let (helper, failed) = (others[0], &others[1..]);
     failed.iter().for_each(|&at| cluster.kill(at));
-    // Well past the time after which a leader without a quorum would step down.
+    // Continue well past the time after which a leader without a quorum would step down.
     let begun = Instant::now();
     let mut acknowledged = 0;
     while begun.elapsed() < Duration::from_secs(5) {
@@ -39,7 +39,8 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     }
     assert_eq!(cluster.leader_among(&[leader, helper]).await, leader);
 
-    // The leader goes too. Three of five, though a majority, may not elect: the two that accepted might be the others.
+    // The leader goes too. Three of five, though a majority, may not elect: the two that accepted might be
+    // the others.
     cluster.kill(leader);
     failed[..2].iter().for_each(|&at| cluster.launch_monitored(at));
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -66,7 +67,8 @@ async fn a_directory_and_a_cluster_keep_their_protocol() {
         let mut cluster = Cluster::found(setup(2).protocol(own), 1);
         let other_flag = format!("--protocol={other}");
         cluster.ok(0, &["put", "kept", own]);
-        // One that would found a cluster with it, and says what it should run instead.
+        // A member with the other protocol tries to found a cluster with it, and is told which protocol it
+        // should run.
         cluster.launch_among(1, &[0, 1], &[&other_flag]);
         cluster
             .member_mut(1)
@@ -104,7 +106,7 @@ fn quorums_that_do_not_intersect_are_refused() {
     assert!(said.contains("--write-quorum 4 is out of range"), "{said}");
 }
 
-/// Members that were told of different quorums are of different clusters.
+/// Members that were configured with different quorums belong to different clusters.
 #[test]
 fn founders_with_other_quorums_do_not_found_together() {
     let mut cluster = Cluster::prepare(setup(3).flag("--protocol=paxos"));

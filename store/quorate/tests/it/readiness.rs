@@ -1,4 +1,5 @@
-//! Members serve clients only once they know again what those may have seen: after a start, and when they join.
+//! Members serve clients only once they have caught up with everything that clients may have seen: after a
+//! start, and when they join.
 //!
 //! Observers connect all the time, and compare what a member says with what it has said before.
 
@@ -22,7 +23,7 @@ const EVENT_TIMEOUT: Duration = Duration::from_millis(10);
 /// The revisions that a keyspace of a member has shown to clients.
 struct Shown {
     endpoint: String,
-    /// Empty for the default.
+    /// The keyspace's name; empty for the default keyspace.
     keyspace: &'static str,
     revision: AtomicI64,
     reads: AtomicUsize,
@@ -31,7 +32,7 @@ struct Shown {
 }
 
 impl Shown {
-    /// Observe a keyspace that must not be seen before this revision.
+    /// Observes a keyspace that must not be seen before this revision.
     fn after(revision: i64, endpoint: String, keyspace: &'static str) -> Arc<Shown> {
         let (reads, watches) = Default::default();
         Arc::new(Shown {
@@ -48,14 +49,15 @@ impl Shown {
         raw::at(&self.endpoint).with_keyspace(self.keyspace)
     }
 
-    /// Something was shown to a client that had already seen `before`.
+    /// Records a revision that was shown to a client, and asserts that it is not below `before`, which the
+    /// client had already seen.
     fn show(&self, before: i64, revision: i64, what: &str) {
         let keyspace = self.keyspace;
         assert!(revision >= before, "{what} of {keyspace:?} at revision {revision}, after {before}");
         self.revision.fetch_max(revision, Ordering::SeqCst);
     }
 
-    /// A serializable read over a new connection.
+    /// Makes a serializable read over a new connection.
     async fn read(&self) -> Result<(), Status> {
         let before = self.revision.load(Ordering::SeqCst);
         let range = pb::RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
@@ -65,7 +67,7 @@ impl Shown {
         Ok(())
     }
 
-    /// A watch from now on, over a new connection.
+    /// Opens a watch from the current revision, over a new connection.
     async fn watch(&self) -> Result<(), Status> {
         let before = self.revision.load(Ordering::SeqCst);
         let all =
@@ -88,7 +90,7 @@ impl Shown {
         Ok(())
     }
 
-    /// Readers, watchers and a writer, until it is over.
+    /// Starts readers, watchers and a writer, which run until the observation ends.
     fn observe(self: &Arc<Self>) -> Vec<JoinHandle<()>> {
         let mut observers = Vec::new();
         for turn in 0..4 {
@@ -113,7 +115,7 @@ impl Shown {
         observers
     }
 
-    /// Wait for some more reads and watches.
+    /// Waits for some more reads and watches.
     async fn goes_on(&self, count: usize) {
         let begun = Instant::now();
         for counted in [&self.reads, &self.watches] {
@@ -126,7 +128,7 @@ impl Shown {
     }
 }
 
-/// Ends observers, and fails if one of them has.
+/// Stops the observers, and fails if one of them has failed.
 async fn end(shown: &[Arc<Shown>], observers: Vec<JoinHandle<()>>) {
     shown.iter().for_each(|shown| shown.is_over.store(true, Ordering::SeqCst));
     for observer in observers {

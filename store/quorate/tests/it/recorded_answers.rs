@@ -1,5 +1,6 @@
-//! Recorded answers of etcd, over the wire: the rows of `store/kv/tests/it/recorded.rs` and `recorded_watch.rs` that the
-//! `etcd-client` crate cannot request or does not show, at a member that is not the leader.
+//! Recorded answers of etcd, over the wire: the rows of `store/kv/tests/it/recorded.rs` and
+//! `recorded_watch.rs` that the `etcd-client` crate cannot request or does not show, at a member that is not
+//! the leader.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tonic::{Code, Status};
 
 use crate::common::start;
 
-/// How long silence has to last to count.
+/// How long a stream must be silent to count as giving no answer.
 const SILENCE: Duration = Duration::from_millis(300);
 
 fn bytes(text: &str) -> Bytes {
@@ -54,7 +55,7 @@ async fn rows_at_a_follower() {
     assert_ne!(status.header.expect("a header").member_id, status.leader, "it came to lead");
 }
 
-/// Every header names the cluster, the member that answers, and the term.
+/// Checks that every header names the cluster, the member that answers, and the term.
 async fn headers(raw: &Raw) {
     let put = raw.call(put("h", "1")).await.expect("put").header.expect("a header");
     let got = raw.call(range("h", "")).await.expect("range").header.expect("a header");
@@ -67,7 +68,7 @@ async fn headers(raw: &Raw) {
     assert_eq!(at(members.header), 0, "the member list has no revision");
 }
 
-/// The revision in the header of every response within a transaction.
+/// Returns the revision in the header of every response within a transaction.
 fn inner(answer: &pb::TxnResponse) -> Vec<i64> {
     let of = |response: &pb::ResponseOp| match response.response.clone().expect("a response") {
         Response::ResponseRange(answer) => at(answer.header),
@@ -171,7 +172,7 @@ fn watch(key: &str, end: &str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: bytes(key), range_end: bytes(end), ..Default::default() }
 }
 
-/// The next message is the answer to a create: its id and its header's revision.
+/// Asserts that the next message answers a create request. Returns its watch id and its header's revision.
 async fn created(watching: &mut Watching, row: &str) -> (i64, i64) {
     let answer = watching.next().await.expect(row);
     assert!(answer.created && !answer.canceled && answer.events.is_empty(), "{row}: {answer:?}");

@@ -1,5 +1,6 @@
-//! Members that were away: caught up by the log, by a snapshot, or killed in the middle of being caught up;
-//! members that slept with clients connected; a compaction cut short; damage found while a member runs.
+//! Members that were down: caught up by the log, by a snapshot, or killed in the middle of being caught up;
+//! members that were suspended with clients connected; an interrupted compaction; damage found while a member
+//! runs.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +13,10 @@ use tokio::runtime::Handle;
 
 use crate::common::{setup, start};
 
-/// More than a leader keeps of its log for followers (10,000 entries by default).
+/// More puts than a leader keeps of its log for followers (10,000 entries by default).
 const PUTS: u64 = 20_500;
 
-/// Puts in flight at a time.
+/// The number of puts in flight at a time.
 const AT_ONCE: u64 = 64;
 
 quorate_harness::under_each_protocol!(
@@ -45,8 +46,8 @@ async fn count(client: &mut Client) -> i64 {
     client.get("", Some(options)).await.expect("get").count()
 }
 
-/// A follower is away for longer than the log reaches back, is killed while it is given a snapshot, again
-/// and again, and is complete in the end.
+/// A follower is down for longer than the log reaches back, is killed repeatedly while it receives a
+/// snapshot, and has all data in the end.
 async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(protocol: &str) {
     let mut cluster = Cluster::start(setup(3).protocol(protocol));
     let leader = cluster.leader().await;
@@ -55,10 +56,10 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     client.put("before", "1", None).await.expect("put");
     cluster.kill(away);
     fill(&client, "snapshot/", PUTS, &"v".repeat(300)).await;
-    // A checkpoint must come by before the log is shortened.
+    // A checkpoint must happen before the log is truncated.
     tokio::time::sleep(Duration::from_secs(6)).await;
     fill(&client, "after/", 200, "v").await;
-    // Nobody is there to take one: making them all the same would slow everything down.
+    // No member is there to receive a snapshot, and making snapshots anyway would slow everything down.
     let made = cluster.log(leader).matches("sending a snapshot").count();
     assert!(made <= 1, "{made} snapshots were made for a member that is away");
 
@@ -82,7 +83,7 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     let mut there = cluster.client(away).await;
     assert_eq!(count(&mut there).await, PUTS as i64 + 201);
 
-    // What came by snapshot is there after a restart, and leads as well as anybody.
+    // The data from the snapshot survives a restart, and the member can lead like any other.
     (0..3).for_each(|at| cluster.kill(at));
     cluster.start_all();
     assert_eq!(cluster.agree().await.1, revision);
@@ -96,7 +97,7 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     }
 }
 
-/// A follower away for a moment is caught up from the log, and a clean stop loses nothing either.
+/// A follower that is briefly down is caught up from the log, and a clean stop loses nothing either.
 async fn followers_and_leaders_come_back_from_a_clean_stop(protocol: &str) {
     let mut cluster = Cluster::start(setup(3).protocol(protocol));
     for round in 0..3 {
@@ -116,7 +117,7 @@ async fn followers_and_leaders_come_back_from_a_clean_stop(protocol: &str) {
     assert!(!cluster.log(0).contains("a snapshot from the leader is installed"), "{}", cluster.log(0));
 }
 
-/// A leader that sleeps is replaced; when it wakes it must not end leases that were renewed meanwhile.
+/// A suspended leader is replaced. When it resumes, it must not revoke leases that were renewed meanwhile.
 async fn a_leader_that_slept_ends_no_lease_that_others_kept_alive(protocol: &str) {
     let cluster = Cluster::start(setup(3).protocol(protocol));
     let mut made = cluster.client(cluster.leader().await).await;
@@ -128,7 +129,7 @@ async fn a_leader_that_slept_ends_no_lease_that_others_kept_alive(protocol: &str
         let awake = (asleep + 1) % 3;
         let mut client = cluster.client(awake).await;
         let (mut keeper, mut answers) = client.lease_keep_alive(7).await.expect("keep-alive");
-        // Until well after the sleeper has woken.
+        // Renew the lease until well after the suspended member has resumed.
         for beat in 0..13 {
             if beat == 9 {
                 wakes_to_the_present(&cluster, asleep, &mut client).await;
@@ -143,7 +144,7 @@ async fn a_leader_that_slept_ends_no_lease_that_others_kept_alive(protocol: &str
     }
 }
 
-/// Whoever slept as leader must not answer from what was true before it fell asleep.
+/// Checks that a leader that was suspended does not answer from the state that it had before.
 async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Client) {
     let put = awake.put("fresh", "x", None).await.expect("put");
     let revision = put.header().expect("header").revision();
@@ -162,8 +163,8 @@ async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Clie
     assert_eq!(kvs.first().map(etcd_client::KeyValue::mod_revision), Some(revision), "a stale read");
 }
 
-/// A follower sleeps for longer than the log reaches back while a client watches through it. The snapshot that
-/// brings it up to date must not cost the watch an event.
+/// A follower is suspended for longer than the log reaches back while a client watches through it. The
+/// snapshot that brings it up to date must not cost the watch an event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_survives_the_snapshot_its_member_is_given() {
     let cluster = start(3);
@@ -192,8 +193,8 @@ async fn a_watch_survives_the_snapshot_its_member_is_given() {
     verdict.unwrap_or_else(|violation| panic!("{violation}\n{}", cluster.post_mortem()));
 }
 
-/// All are killed right after a compaction, before it can have been carried out; leases and what is left of the
-/// history come back alike on all.
+/// All members are killed right after a compaction, before it can have been carried out; leases and what is
+/// left of the history come back alike on all.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compaction_cut_short_is_finished_and_leases_come_back() {
     let mut cluster = start(3);
@@ -238,7 +239,7 @@ fn prefix() -> GetOptions {
     GetOptions::new().with_prefix()
 }
 
-/// What a disk damages while its member runs is found without a restart, said, and repaired by one.
+/// Disk damage while a member runs is detected without a restart, is reported, and is repaired by a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_is_found_while_a_member_runs_and_repaired_by_a_restart() {
     let mut cluster = start(3);

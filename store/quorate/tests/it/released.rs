@@ -1,7 +1,8 @@
-//! Earlier releases: their data open whole, and members of theirs are upgraded one by one.
+//! Earlier releases: all their data is readable, and their members are upgraded one by one.
 //!
-//! `QUORATE_RELEASED` names a directory with one for each release. It has the program (`quorate.xz`), and for each protocol the
-//! data directories of three members (`raft.tar.zst`), with the hash of their history and the content of one of their keyspaces.
+//! `QUORATE_RELEASED` names a directory with a subdirectory for each release, which has the program
+//! (`quorate.xz`), and for each protocol the data directories of three members (`raft.tar.zst`), with the
+//! hash of their history and the content of one of their keyspaces.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -15,7 +16,7 @@ quorate_harness::under_each_protocol!(
     the_data_of_a_release_open_whole
 );
 
-/// The directories of all releases at hand.
+/// Returns the directories of all available releases.
 fn releases() -> Vec<PathBuf> {
     let Some(root) = std::env::var_os("QUORATE_RELEASED") else {
         eprintln!("not run: QUORATE_RELEASED names no directory with earlier releases");
@@ -66,13 +67,13 @@ pub fn unpack(release: &Path, protocol: &str, into: &Path) {
     assert!(unpacked.expect("tar").success(), "{archive:?}");
 }
 
-/// The hashes in what `endpoint hashkv` prints.
+/// Returns the hashes in the output of `endpoint hashkv`.
 fn hashes(table: &str) -> Vec<&str> {
     table.lines().skip(1).filter_map(|line| line.split_whitespace().last()).collect()
 }
 
-/// Keys, leases, users with their rights, and keyspaces, all at their revisions; also after a second start, which reads what this
-/// release has written.
+/// Checks keys, leases, users with their rights, and keyspaces, all at their revisions; also after a second
+/// start, which reads what this release has written.
 fn the_data_of_a_release_open_whole(protocol: &str) {
     for release in releases() {
         let directory = tempfile::tempdir().expect("a directory");

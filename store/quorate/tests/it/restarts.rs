@@ -19,8 +19,8 @@ quorate_harness::under_each_protocol!(
 const ALL: [usize; 3] = [0, 1, 2];
 const CLIENTS: usize = 6;
 
-/// Returns true if the server cannot have seen the call: the connection was refused, or its GOAWAY says so. Every gRPC library
-/// sends such a call again by itself, or at least its users can.
+/// Returns true if the server cannot have seen the call: the connection was refused, or its GOAWAY says so.
+/// Every gRPC library sends such a call again by itself, or at least its users can.
 fn was_not_taken(status: &tonic::Status) -> bool {
     let text = format!("{status:?}");
     let reasons = [
@@ -69,7 +69,7 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
         })
         .collect();
     for round in 0..6 {
-        // The leader every other time.
+        // Every other restart is that of the leader.
         let leader = cluster.leader().await;
         let at = if round % 2 == 0 { leader } else { (leader + 1) % 3 };
         cluster.stop(at);
@@ -98,7 +98,7 @@ struct Proxied {
 impl Proxied {
     async fn start(setup: Setup) -> Proxied {
         let mut cluster = Cluster::prepare(setup.proxied());
-        // They have a runtime of their own.
+        // The proxies have a runtime of their own.
         let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
         cluster.start_all();
         cluster.raw(0).call(raw::put("first", "v")).await.expect("a put");
@@ -121,7 +121,8 @@ impl Proxied {
         }
     }
 
-    /// Puts keys at the followers, 50 ms apart, each without waiting for the one before. Panics if a call fails.
+    /// Puts keys at the followers, 50 ms apart, each without waiting for the one before. Panics if a call
+    /// fails.
     fn put_at_followers(&self, count: usize) -> tokio::task::JoinHandle<()> {
         let followers = self.followers().map(|at| self.cluster.raw(at));
         tokio::spawn(async move {
@@ -137,7 +138,8 @@ impl Proxied {
     }
 }
 
-/// What the leader hands back during its transfer takes several round trips until it is applied. A slow disk does the same.
+/// The requests that the leader hands back during its transfer take several round trips until they are
+/// applied. A slow disk has the same effect.
 async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
     let timing = setup(3).flag("--heartbeat-interval=1000").flag("--election-timeout=10000");
     let mut proxied = Proxied::start(timing.protocol(protocol)).await;
@@ -149,7 +151,8 @@ async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
     tokio::task::block_in_place(|| drop(proxied));
 }
 
-/// The leader loses its quorum before it has a successor. Only it can say that it has not taken what was forwarded meanwhile.
+/// The leader loses its quorum before it has a successor. Only that leader can report that it has not
+/// accepted the requests that were forwarded meanwhile.
 async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol: &str) {
     let mut proxied = Proxied::start(setup(3).protocol(protocol)).await;
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
@@ -169,7 +172,7 @@ async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol:
 async fn a_leader_that_stops_right_after_check_quorum_transfers_its_leadership() {
     let mut proxied = Proxied::start(setup(3).flag("--election-timeout=8000")).await;
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
-    // After the first check, and well before the second, which would end the leadership.
+    // Wait until after the first check, and well before the second, which would end the leadership.
     tokio::time::sleep(Duration::from_millis(8500)).await;
     proxied.cluster.member(proxied.leader).signal(Signal::TERM);
     tokio::time::sleep(Duration::from_millis(500)).await;

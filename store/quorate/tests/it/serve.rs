@@ -30,7 +30,7 @@ fn refusals_say_why_and_touch_nothing() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
 }
 
-/// It may have been killed before it had an identity, and perhaps answered nobody yet.
+/// A member may be killed before it has an identity, and perhaps before it has answered any request.
 #[test]
 fn an_interrupted_first_start_is_taken_up_again() {
     let mut cluster = Cluster::prepare(setup(1));
@@ -79,7 +79,7 @@ fn three_processes_survive_the_loss_of_any_and_of_all() {
         assert_eq!(cluster.ok(at, &["get", "", "--prefix"]), "first\n1\nsecond\n2\n", "member {at}");
     }
 
-    // While they run: the ports of one again, and its data for a member on other ports.
+    // While the members run, reuse the ports of one, and then give its data to a member on other ports.
     Process::start(quorate().args(cluster.words(0))).ends_with(1, &["--listen-client-urls", "in use"]);
     let mut other = Cluster::prepare(setup(3));
     other.launch_with(0, &[&format!("--data-dir={}", cluster.data_dir(0).display())]);

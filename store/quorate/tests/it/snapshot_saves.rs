@@ -1,6 +1,8 @@
-//! `quorate snapshot save` while others write: from each member and from a keyspace, restored here and by a genuine etcd.
+//! `quorate snapshot save` while others write: from each member and from a keyspace, restored here and by a
+//! genuine etcd.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and restores here only.
+//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and restores here
+//! only.
 
 use std::path::PathBuf;
 

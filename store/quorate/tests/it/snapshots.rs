@@ -1,5 +1,5 @@
-//! Snapshots in etcd's format: from a cluster to a new one, and to and from a genuine etcd. Keys and leases first, then users
-//! and alarms.
+//! Snapshots in etcd's format: from a cluster to a new one, and to and from a genuine etcd. Keys and leases
+//! first, then users and alarms.
 //!
 //! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes.
 
@@ -16,7 +16,8 @@ use crate::common::{setup, start};
 
 const KEYS: usize = 10_000;
 
-/// Every kind of record: several versions, deletions, leases, values of several pages, and a compaction.
+/// Writes every kind of record: several versions, deletions, leases, values of several pages, and a
+/// compaction.
 async fn fill(client: &mut Client) {
     client.lease_grant(1000, Some(etcd_client::LeaseGrantOptions::new().with_id(77))).await.expect("a lease");
     let leased = PutOptions::new().with_lease(77);
@@ -37,7 +38,7 @@ async fn fill(client: &mut Client) {
     client.put("last", "x", None).await.expect("put");
 }
 
-/// The data that the members of both must agree on.
+/// Returns the data on which the members of both clusters must agree.
 async fn content(endpoint: &str) -> (Option<(u32, i64, i64)>, Vec<i64>) {
     let mut client = Client::connect([endpoint], None).await.expect("a client");
     let leased = client.get("leased", None).await.expect("get");
@@ -66,7 +67,7 @@ async fn a_cluster_is_restored_from_its_snapshot_and_moves_to_etcd_and_back() {
     let old = start(1);
     let mut client = old.client(0).await;
     fill(&mut client).await;
-    // Writes go on meanwhile, and are not part of it.
+    // Writes go on meanwhile, and are not part of the snapshot.
     let due = content(&old.endpoint(0)).await;
     raw::save_snapshot(&old.endpoint(0), "", &saved).await.expect("a snapshot");
 
@@ -95,7 +96,8 @@ async fn log_in(raw: &Raw, name: &str, password: &str) -> Result<String, Status>
     Ok(raw.call(request).await?.token)
 }
 
-/// Users with and without passwords, one of them with a role; an alarm; and authentication turned on.
+/// Adds users with and without passwords, one of them with a role, raises an alarm, and turns authentication
+/// on.
 async fn declare(endpoint: &str) {
     let raw = raw::at(endpoint);
     for key in ["k/1", "z"] {
@@ -126,7 +128,8 @@ async fn declare(endpoint: &str) {
     raw.call(pb::AuthEnableRequest {}).await.expect("authentication");
 }
 
-/// Who is there, which alarm, and what happens to those who come once it is cleared. The auth revision comes last: etcd 3.4 does not tell it.
+/// Describes the users, the alarm, and the results of each user's requests once the alarm is cleared. The
+/// auth revision is returned separately, because etcd 3.4 does not report it.
 async fn access(endpoint: &str) -> (String, Option<u64>) {
     fn told<T: std::fmt::Debug>(answer: Result<T, Status>, what: impl Fn(T) -> String) -> String {
         match answer {
@@ -168,7 +171,7 @@ async fn save(endpoint: &str, path: &Path) {
     raw::save_snapshot(endpoint, &token, path).await.expect("a snapshot");
 }
 
-/// Demands that both are the same, as far as both tell.
+/// Asserts that both descriptions are equal, as far as both servers report them.
 fn compare(got: &(String, Option<u64>), due: &(String, Option<u64>), what: &str) {
     assert_eq!(got.0, due.0, "{what}");
     assert!(got.1.is_none() || due.1.is_none() || got.1 == due.1, "{what}: auth revision {got:?}");

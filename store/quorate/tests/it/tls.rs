@@ -1,4 +1,4 @@
-//! TLS with real processes: clients and peers with the right certificates, and all the others.
+//! TLS with real processes: clients and peers with the right certificates, and with wrong ones or none.
 
 mod clients;
 pub mod office;

@@ -1,5 +1,6 @@
-//! Transactions across keyspaces: transfers between five of them while members are killed, with each commit protocol. No money may
-//! appear or vanish, and some serial order that preserves real time must explain what everybody has seen.
+//! Transactions across keyspaces: transfers between five of them while members are killed, with each commit
+//! protocol. No money may appear or vanish, and some serial order that preserves real time must explain what
+//! all clients have seen.
 //!
 //! `QUORATE_TEST_TRANSFER_SECONDS` says how long; the default is short.
 
@@ -39,7 +40,7 @@ fn get() -> pb::RequestOp {
     pb::RequestOp { request: Some(Op::RequestRange(range)) }
 }
 
-/// An entry of an account. No two entries have the same number, so whoever reads one knows its writer.
+/// An entry of an account. No two entries have the same number, so a read identifies the entry's writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Account {
     balance: i64,
@@ -83,7 +84,8 @@ struct Bank {
 }
 
 impl Bank {
-    /// Record a transaction. `outcome`: what it has read and written, if it did, or `None` if nobody knows that.
+    /// Records a transaction. `outcome` has its reads and writes if it committed, and is `None` if its
+    /// outcome is unknown.
     fn record(&self, process: u64, invoked: u64, outcome: Option<Vec<Recorded>>, writes: Vec<Recorded>) {
         let (completed, mut history) = (self.now(), self.history.lock().expect("a list"));
         let (id, status) =
@@ -101,7 +103,7 @@ impl Bank {
         Ok(Account::of(&raw.call(raw::range("account", "")).await?.kvs))
     }
 
-    /// Wait until all members have the same history of a keyspace.
+    /// Waits until all members have the same history of a keyspace.
     async fn agree(&self, keyspace: usize) {
         let begun = Instant::now();
         loop {
@@ -119,7 +121,7 @@ impl Bank {
         }
     }
 
-    /// Nothing stays in doubt.
+    /// Checks that no transaction stays in doubt.
     async fn has_no_doubts(&self) {
         let healed = Instant::now();
         loop {
@@ -133,7 +135,7 @@ impl Bank {
         }
     }
 
-    /// Some serial order that preserves real time explains everything.
+    /// Checks that some serial order that preserves real time explains the whole history.
     fn check_history(&self) {
         let mut history = std::mem::take(&mut *self.history.lock().expect("a list"));
         let founding = |at| Recorded::Write { key: name(at).into(), value: 0, version: Some(2) };
@@ -158,7 +160,7 @@ impl Bank {
         self.members[member].with_timeout(CALL_TIMEOUT).call(request).await
     }
 
-    /// Move money if neither balance has changed meanwhile. Returns whether it was moved.
+    /// Moves money if neither balance has changed meanwhile. Returns whether it was moved.
     async fn transfer(&self, process: u64, random: &mut Random) -> Result<bool, Status> {
         let member = random.below(MEMBERS) as usize;
         let (from, to) = (random.below(KEYSPACES as u64) as usize, random.below(KEYSPACES as u64) as usize);
@@ -190,14 +192,14 @@ impl Bank {
                 reads.extend(writes.iter().enumerate().map(|(at, after)| write(after, version(at))));
                 self.record(process, invoked, Some(reads), Vec::new());
             }
-            // It has changed nothing.
+            // The transaction has changed nothing.
             Ok(_) => {}
             Err(_) => self.record(process, invoked, None, unversioned),
         }
         Ok(answer?.succeeded)
     }
 
-    /// All balances at one moment.
+    /// Reads all balances at one moment.
     async fn audit(&self, member: usize) -> Result<i64, Status> {
         let part = |at| TransactionPart { keyspace: name(at), success: vec![get()], ..Default::default() };
         let invoked = self.now();
@@ -245,7 +247,8 @@ async fn audit(bank: Bank, ends: Arc<AtomicBool>, audits: Arc<AtomicU64>) {
     }
 }
 
-/// Kill a member now and then, and start it again. On a slow machine it goes on, up to five times as long, until enough is done.
+/// Kills a member now and then, and restarts it. On a slow machine it continues, up to five times as long,
+/// until enough is done.
 async fn kill_members(cluster: &mut Cluster, duration: Duration, is_enough: impl Fn() -> bool) {
     let (begun, mut random) = (Instant::now(), Random::new(7));
     while begun.elapsed() < duration * if is_enough() { 1 } else { 5 } {

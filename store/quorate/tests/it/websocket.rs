@@ -1,5 +1,5 @@
-//! The gateway's streams as WebSockets, by a client of which every byte is known. Answers are compared with those of a genuine
-//! etcd, if there is one.
+//! The gateway's streams as WebSockets, tested with a minimal client that controls every byte. Answers are
+//! compared with those of a genuine etcd, if there is one.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -56,7 +56,7 @@ impl Socket {
         self.0.write_all(&frame).expect("sent");
     }
 
-    /// The next message, which is not split.
+    /// Returns the next message, which must not be fragmented.
     fn receive(&mut self) -> (u8, Vec<u8>) {
         let mut head = [0; 2];
         self.0.read_exact(&mut head).expect("a message");
@@ -84,7 +84,7 @@ impl Socket {
     }
 }
 
-/// The answers to a watch and to renewals of a lease.
+/// Returns the answers to a watch and to renewals of a lease.
 fn streams(endpoint: &str) -> Vec<Value> {
     let mut watch = Socket::connect(endpoint, "/v3/watch");
     watch.send(TEXT, br#"{"create_request":{"key":"Zm9v"}}"#);
@@ -121,7 +121,7 @@ fn streams_are_those_of_etcd() {
     status.send(TEXT, b"{}");
     assert!(status.answer()["dbSize"].is_string());
     assert_eq!(status.receive().0, CLOSE);
-    // An error is an answer, too: as etcd's, on the first message not in `error`.
+    // An error is an answer too. As in etcd, an error about the first message is not wrapped in `error`.
     let mut bad = Socket::connect(&endpoint, "/v3/watch");
     bad.send(TEXT, b"bad");
     assert_eq!(bad.answer()["code"], 3);
@@ -150,7 +150,7 @@ fn a_socket_ends_with_its_client_or_its_member() {
     while last.receive().0 != CLOSE {}
 }
 
-/// Its member passes the calls on.
+/// The member has no replica of the keyspace, and forwards the calls.
 #[test]
 fn a_keyspace_elsewhere_is_reached() {
     let cluster = start(2);

@@ -1,6 +1,7 @@
-//! `quorate files status`: the members, what is under way, and the buckets.
+//! `quorate files status`: the members, the work in progress, and the buckets.
 //!
-//! The members are shown also if the buckets cannot be listed, since an operator needs them most when there is no majority.
+//! The members are shown even if the buckets cannot be listed, since an operator needs them most when there
+//! is no majority.
 
 use std::collections::BTreeSet;
 
@@ -14,29 +15,29 @@ use crate::verbs::output::with_commas;
 
 const COLUMNS: [&str; 8] = ["ID", "NAME", "VOLUMES", "BLOCKS", "SIZE", "MISSING", "DAMAGED", "STATE"];
 
-/// The sum of a figure over the members that answer.
+/// Returns the sum of a figure over the members that answer.
 pub(in crate::verbs) fn total(status: &pb::FilesStatusResponse, figure: fn(&pb::FilesReport) -> u64) -> u64 {
     let reports = status.members.iter().filter_map(|member| member.report.as_ref());
     reports.map(figure).fold(0, u64::saturating_add)
 }
 
-/// Far more than a member's clock is off if it is kept at all.
+/// The limit on a member's clock offset: far more than the error of any synchronised clock.
 const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
 
-/// The sum of a figure over the members that tell their health.
+/// Returns the sum of a figure over the members that report their health.
 pub(super) fn health_total(status: &pb::FilesStatusResponse, figure: fn(&pb::FilesHealth) -> u64) -> u64 {
     let healths = status.members.iter().filter_map(|member| member.health.as_ref());
     healths.map(figure).fold(0, u64::saturating_add)
 }
 
-/// Those that any member names.
+/// Returns the buckets that any member reports as silent.
 pub(super) fn silent_buckets(status: &pb::FilesStatusResponse) -> Vec<&str> {
     let healths = status.members.iter().filter_map(|member| member.health.as_ref());
     let names = healths.flat_map(|health| &health.silent_buckets).map(String::as_str);
     BTreeSet::from_iter(names).into_iter().collect()
 }
 
-/// Returns true if a member answers, but may lack more blocks than it says.
+/// Returns true if a member answers, but may lack more blocks than it reports.
 fn is_uncounted(member: &pb::FilesMember) -> bool {
     member.report.is_some() && !member.health.as_ref().is_some_and(|health| health.counted)
 }

@@ -1,8 +1,9 @@
-//! `quorate files scrub` and `sweep`: work of all members that takes as long as there are data.
+//! `quorate files scrub` and `sweep`: work on all members whose duration grows with the amount of data.
 //!
-//! No deadline applies to the whole; the server only has to report its progress. The command fails unless every member has answered
-//! throughout without a restart, and none lacks a block at the end: a member that was away may have skipped its part. It also fails if a
-//! disk cannot be used or has failed a read, and if a bucket could not be compared.
+//! No deadline applies to the whole; the server only has to report its progress. The command fails unless
+//! every member has answered throughout without a restart, and none lacks a block at the end: a member that
+//! was down may have skipped its part. It also fails if a disk cannot be used or has failed a read, and if a
+//! bucket could not be compared.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -122,7 +123,7 @@ impl Run {
         self.last = status;
     }
 
-    /// By how much a counter has risen, on all members together.
+    /// Returns the increase of a counter, summed over all members.
     fn increase(&self, counter: fn(&pb::FilesReport) -> u64) -> u64 {
         let increases = self.last.members.iter().filter_map(|member| {
             let (before, now) = report_of(&self.first, member.id).zip(member.report.as_ref())?;
@@ -169,7 +170,7 @@ impl Run {
         failures
     }
 
-    /// Prints the summary, also of a run that has failed.
+    /// Prints the summary, even for a run that has failed.
     fn finish(&self, context: &Context, mut json: Value, text: &str) -> Result<(), ClientError> {
         json["missing"] = self.missing().into();
         json["absent"] = json!(self.absent);
@@ -183,7 +184,8 @@ impl Run {
 mod tests {
     use super::*;
 
-    /// For each member its rounds of repair and the blocks that it has swept, if it answers.
+    /// Builds a status from each member's rounds of repair and swept blocks; `None` stands for a member that
+    /// does not answer.
     fn status(members: [Option<(u64, u64)>; 3]) -> pb::FilesStatusResponse {
         let member = |(id, counts): (u64, Option<(u64, u64)>)| {
             let report =

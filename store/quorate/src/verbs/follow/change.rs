@@ -1,16 +1,17 @@
 //! A revision of the source as a transaction of the target.
 //!
-//! Several are in flight, and a server may take them in any order. So each is guarded by two comparisons, which make it do nothing
-//! unless it is the next:
+//! Several transactions are in flight, and a server may execute them in any order. So each is guarded by two
+//! comparisons, which make it do nothing unless it is the next:
 //!
 //! | guard | holds |
 //! |---|---|
 //! | of the revision before | once that one is applied: a key that it has put was changed last by it, or a key that it has deleted is gone |
 //! | of its own | until it is applied itself: a key that it puts was changed earlier, or a key that it deletes is there |
 //!
-//! If nobody else writes to the target, its states are exactly those of the source, by induction: from revision *n* on, only the
-//! transaction of *n + 1* can do anything, and once. A key that was put shortly before it is deleted does not tell both apart from
-//! the time before the put. Then [`Change::mark`] has no guard for the next revision, which must wait for the answer.
+//! If no other client writes to the target, its states are exactly those of the source, by induction: from
+//! revision *n* on, only the transaction of *n + 1* can have an effect, and only once. If a key was put
+//! shortly before it is deleted, its absence does not distinguish the time after the deletion from the time
+//! before the put. Then [`Change::mark`] has no guard for the next revision, which must wait for the answer.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -32,12 +33,12 @@ pub(super) enum Operation {
     Put {
         key: Bytes,
         value: Bytes,
-        /// 0 for none.
+        /// The lease; 0 for none.
         lease: i64,
     },
     Delete {
         key: Bytes,
-        /// Empty for a single key.
+        /// The end of the range; empty for a single key.
         end: Bytes,
     },
 }
@@ -57,7 +58,7 @@ impl Operation {
         }
     }
 
-    /// The size of its key and value.
+    /// Returns the size of the operation's key and value.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Operation::Put { key, value, .. } => key.len() + value.len(),
@@ -99,14 +100,14 @@ fn compare(key: &Bytes, result: CompareResult, target: CompareTarget, operand: T
 }
 
 impl Change {
-    /// A key that this revision has put, as it was in the end.
+    /// Returns the last key that this revision has put.
     fn put_key(&self) -> Option<&Bytes> {
         let put = self.operations.iter().rev().find(|operation| matches!(operation, Operation::Put { .. }));
         put.map(Operation::key)
     }
 
-    /// Returns the guard of the next revision, if there is one. `is_fresh` tells whether a key was put by a revision that may not
-    /// be applied yet.
+    /// Returns the guard of the next revision, if there is one. `is_fresh` tells whether a key was put by a
+    /// revision that may not be applied yet.
     pub(super) fn mark(&self, is_fresh: impl Fn(&Bytes) -> bool) -> Option<pb::Compare> {
         let (equal, revision) = (CompareResult::Equal, self.revision);
         if let Some(key) = self.put_key() {
@@ -126,7 +127,8 @@ impl Change {
         Some(compare(deleted, CompareResult::Greater, CompareTarget::Version, TargetUnion::Version(0)))
     }
 
-    /// Returns the transaction that makes this revision, after the one that `before` is the guard of.
+    /// Returns the transaction that creates this revision. `before` is the guard that holds once the previous
+    /// revision is applied.
     pub(super) fn transaction(&self, before: Option<pb::Compare>) -> pb::TxnRequest {
         let operations = self.operations.iter().map(Operation::request).collect();
         let compare = before.into_iter().chain(self.pending()).collect();
@@ -142,8 +144,8 @@ impl Change {
     }
 }
 
-/// Puts operations into transactions within the transaction if there are more than a server takes in one: a nested transaction
-/// may have as many as the one around it has left.
+/// Nests operations in inner transactions if there are more than a server accepts in one. A nested
+/// transaction may use the part of the limit that the enclosing one leaves.
 fn nested(requests: Vec<Request>) -> Vec<pb::RequestOp> {
     let depth = (1_u32..).find(|depth| (MAX_OPERATIONS / *depth as usize).pow(*depth) >= requests.len());
     let width = MAX_OPERATIONS / depth.unwrap_or(1) as usize;
@@ -198,7 +200,8 @@ mod tests {
         }
     }
 
-    /// A store of keys with the revision of their last change, which does what the guards allow.
+    /// A model of the target: keys with the revision of their last change. It executes the transactions that
+    /// the guards allow.
     #[derive(Clone, Default, Debug, PartialEq)]
     struct Target {
         revision: i64,
@@ -235,8 +238,8 @@ mod tests {
         }
     }
 
-    /// Every history of four revisions over two keys. From each of its states, of the guarded transactions only the next can do
-    /// anything, whichever arrive.
+    /// Checks every history of four revisions over two keys. In each state, only the next guarded transaction
+    /// can have an effect, whichever ones arrive.
     #[test]
     fn only_the_next_revision_can_be_applied() {
         let steps = [
@@ -276,7 +279,8 @@ mod tests {
                 for (reached, state) in states.iter().enumerate() {
                     let guards = change.transaction(Some(mark.clone())).compare;
                     let applied = state.clone().apply(change, &guards);
-                    // Later states are reached only after it was applied: then its own guard may hold again, and nobody sends it.
+                    // Later states are reached only after the revision was applied. Its own guard may then
+                    // hold again, but it is no longer sent.
                     assert!(
                         reached > at + 1 || applied == (reached == at),
                         "{changes:?} {change:?} in state {reached}"

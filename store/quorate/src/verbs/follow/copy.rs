@@ -1,7 +1,8 @@
-//! Writes the source's revisions to the target, several at a time. Guards keep their order: see [`change`](super::change).
+//! Writes the source's revisions to the target, several at a time. Guards keep their order: see
+//! [`change`](super::change).
 //!
-//! A batch is sent in order. Quorate takes it in that order; etcd has a thread for each call, so that some are overtaken. Those, and
-//! all after them, do nothing and go into the next batch.
+//! A batch is sent in order. Quorate executes it in that order; etcd has a thread for each call, so some
+//! calls are overtaken. These calls, and all after them, have no effect and go into the next batch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,21 +19,22 @@ use super::change::{Change, Operation};
 use super::leases::Leases;
 use super::revision_of;
 
-/// Revisions in flight, at most.
+/// The maximum number of revisions in flight.
 const WINDOW: usize = 64;
 
-/// Deletions from which on it is worth asking whether a single range covers them.
+/// The number of deletions from which it pays to ask whether a single range covers them.
 const MANY: usize = 100;
 
-/// A larger revision is sent alone, and without guards if it can be: they might make it too large for a server.
+/// A revision larger than this is sent alone, and without guards if possible, because they might make it too
+/// large for a server.
 const LARGE_BYTES: usize = 512 << 10;
 
-/// Where changes go, in order.
+/// Writes changes to the target, in order.
 pub(super) struct Copier {
     changes: Sender<Change>,
     writing: JoinHandle<Result<(), ClientError>>,
     applied: watch::Receiver<i64>,
-    /// The last revision that was given.
+    /// The last revision that was submitted.
     last: i64,
 }
 
@@ -41,12 +43,12 @@ struct Writer {
     leases: Arc<Leases>,
     applied: watch::Sender<i64>,
     changes: Receiver<Change>,
-    /// Taken, and not applied yet.
+    /// The changes that were received but are not applied yet.
     waiting: VecDeque<Change>,
 }
 
 impl Copier {
-    /// The target is at revision `at`. `applied` is told what it has.
+    /// Creates a copier for a target at revision `at`. The target's progress is published to `applied`.
     pub(super) fn new(
         connection: Connection,
         leases: Arc<Leases>,
@@ -65,7 +67,7 @@ impl Copier {
         *self.applied.borrow()
     }
 
-    /// Returns the last revision that was given to [`Copier::copy`].
+    /// Returns the last revision that was passed to [`Copier::copy`].
     pub(super) fn last(&self) -> i64 {
         self.last
     }
@@ -82,18 +84,19 @@ impl Copier {
         self.changes.send(change).await.map_err(|_| stopped())
     }
 
-    /// Returns an error if nothing is written any more.
+    /// Returns an error if the writer has stopped.
     pub(super) fn check(&self) -> Result<(), ClientError> {
         if self.writing.is_finished() { Err(stopped()) } else { Ok(()) }
     }
 
-    /// Waits until the target has everything that was given.
+    /// Waits until the target has every submitted change.
     pub(super) async fn settle(&mut self) -> Result<(), ClientError> {
         let last = self.last;
         self.applied.wait_for(|at| *at >= last).await.map(drop).map_err(|_| stopped())
     }
 
-    /// Waits until every request has an answer, so that none is carried out later. Returns why the writing has stopped, if it has.
+    /// Waits until every request has an answer, so that none is carried out later. Returns why the writing
+    /// has stopped, if it has.
     pub(super) async fn end(self) -> Result<(), ClientError> {
         drop(self.changes);
         self.writing.await.unwrap_or_else(|error| Err(ClientError::Input(error.to_string())))
@@ -166,8 +169,8 @@ impl Writer {
         if done == 0 { self.skip().await } else { Ok(()) }
     }
 
-    /// Sends the first of the waiting revisions together, each with the guard of the one before. Returns what revision each has
-    /// become, or `None` for those that were overtaken.
+    /// Sends the first of the waiting revisions together, each with the guard of the one before. Returns the
+    /// target's revision for each, or `None` if it was overtaken.
     async fn guarded(&self) -> Vec<Result<Option<i64>, Status>> {
         let mut calls = Vec::new();
         let mut before = None;
@@ -190,7 +193,8 @@ impl Writer {
         answers
     }
 
-    /// Carries out the only operation of a change as it is. Everything before it is applied.
+    /// Executes the only operation of a change directly, without guards. All earlier changes have been
+    /// applied.
     async fn plain(&self, change: &Change) -> Result<Option<i64>, Status> {
         let header = match change.operations.first().map(Operation::request) {
             Some(pb::request_op::Request::RequestPut(put)) => self.connection.call(&put).await?.header,
@@ -202,8 +206,8 @@ impl Writer {
         Ok(Some(revision_of(header.as_ref())))
     }
 
-    /// The first revision could not be applied, though nothing is missing before it: the target must have it already, for example
-    /// from a request whose answer was lost.
+    /// Skips a first revision that could not be applied although nothing is missing before it. The target
+    /// must have it already, for example from a request whose answer was lost.
     async fn skip(&mut self) -> Result<(), ClientError> {
         let request = pb::RangeRequest { key: super::ZERO, limit: 1, keys_only: true, ..Default::default() };
         let answer = self.connection.call(&request).await;
@@ -218,8 +222,8 @@ impl Writer {
         }
     }
 
-    /// Replaces deletions of neighbouring keys by those of ranges, where the target has no other keys between them. The target has
-    /// everything before them.
+    /// Replaces deletions of neighbouring keys by range deletions, where the target has no other keys between
+    /// them. The target has all earlier changes.
     async fn condensed(&self, operations: Vec<Operation>) -> Result<Vec<Operation>, ClientError> {
         let follows = |one: &Operation, next: &Operation| matches!((one, next), (Operation::Delete { key, .. }, Operation::Delete { key: next, .. }) if key < next);
         let mut condensed = Vec::new();

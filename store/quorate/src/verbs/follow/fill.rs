@@ -1,4 +1,4 @@
-//! The target's beginning: from a snapshot, or from what it has already.
+//! Initialises the target: from a snapshot, or from the data that it has already.
 
 use quorate_api::proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use quorate_client::{Client, ClientError};
@@ -10,7 +10,7 @@ use crate::verbs::load::Load;
 /// The revision of a store that has never been written.
 pub(super) const EMPTY: i64 = 1;
 
-/// Keys compared at a time.
+/// The number of keys that are compared at a time.
 const PAGE: i64 = 5000;
 
 /// Waits until the target answers. An etcd whose leases must not expire is started after this command.
@@ -29,7 +29,7 @@ pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     }
 }
 
-/// Fills a Quorate that has never been written, straight from the source.
+/// Fills a Quorate target that has never been written, straight from the source.
 pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientError> {
     say("the target is empty: loading a snapshot of the source");
     let connection = source.connect().await?;
@@ -46,7 +46,7 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
     Ok(())
 }
 
-/// Adds how an etcd gets the source's content.
+/// Explains in the error how to fill an empty etcd with the source's content.
 fn restored(error: ClientError, source: &Client) -> ClientError {
     match error {
         ClientError::Refused { code: Code::Unimplemented, endpoint, .. } => {
@@ -62,7 +62,7 @@ fn restored(error: ClientError, source: &Client) -> ClientError {
     }
 }
 
-/// Adds what to do if the source has compacted changes that the target lacks.
+/// Adds a remedy to the error if the source has compacted changes that the target lacks.
 pub(super) fn explain(error: ClientError, source: &Client) -> ClientError {
     if !error.says("compacted") {
         return error;
@@ -86,7 +86,8 @@ async fn page(
     Ok((answer.kvs, answer.more))
 }
 
-/// Checks that both have had the same keys at the target's revision, created and changed by the same revisions.
+/// Checks that source and target had the same keys at the target's revision, created and changed by the same
+/// revisions.
 pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> Result<(), ClientError> {
     let other = |why: &str| {
         Err(ClientError::Input(format!(

@@ -1,8 +1,9 @@
-//! The source's leases at the target: with the same ids and times to live.
+//! Mirrors the source's leases at the target, with the same ids and times to live.
 //!
-//! The target must not let a lease expire that somebody renews at the source, so this renews all that the source has. A lease that
-//! ends there takes its keys with it in a revision, which is copied like any other; then it is empty at the target, and is revoked
-//! without a change. After the move each lease has its full time, as after a change of leader.
+//! The target must not let a lease expire that a client renews at the source, so this module renews every
+//! lease that the source has. When a lease ends at the source, its keys are deleted in a revision, which is
+//! copied like any other; then the lease is empty at the target, and is revoked without a change. After the
+//! move each lease has its full time, as after a change of leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,22 +15,24 @@ use tokio::sync::{Mutex, watch};
 
 use super::{may_pass, revision_of};
 
-/// Between two looks at the source's leases.
+/// The interval between listings of the source's leases.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two looks for leases that are to be renewed. The shortest time to live is about two seconds.
+/// The interval between checks for leases that are due for renewal. The shortest time to live is about two
+/// seconds.
 const RENEW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Longest wait for a renewal.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time to live of a lease that has ended at the source before it was known here: until the end is copied, too.
+/// The time to live of a lease that has ended at the source before it was seen here. It has to last until
+/// that end is copied too.
 const UNKNOWN_TTL: i64 = 600;
 
 pub(super) struct Leases {
     source: Client,
     target: Client,
-    /// Those of the target, by id: when they are to be renewed.
+    /// The target's leases by id, with the time of their next renewal.
     known: Mutex<BTreeMap<i64, Renewal>>,
 }
 
@@ -56,7 +59,7 @@ async fn list(client: &Client) -> Result<(Vec<i64>, i64), ClientError> {
     Ok((answer.leases.iter().map(|lease| lease.id).collect(), revision_of(answer.header.as_ref())))
 }
 
-/// Looks at a lease, and at its keys if they are asked for. `None` if there is none.
+/// Looks up a lease, with its keys if they are requested. Returns `None` if the lease does not exist.
 async fn look(
     client: &Client,
     id: i64,
@@ -67,7 +70,7 @@ async fn look(
 }
 
 impl Leases {
-    /// Renews what the target has, before any of it can expire.
+    /// Renews the target's leases before any of them can expire.
     pub(super) async fn take_over(source: &Client, target: &Client) -> Result<Arc<Leases>, ClientError> {
         let leases = Leases { source: source.clone(), target: target.clone(), known: Mutex::default() };
         let mut known = leases.known.lock().await;
@@ -99,8 +102,8 @@ impl Leases {
         Ok(())
     }
 
-    /// Does the same for all leases of the source, and revokes those that have ended there. The target has all changes up to
-    /// `applied`.
+    /// Makes sure that the target has all leases of the source, and revokes those that have ended at the
+    /// source. The target has all changes up to `applied`.
     pub(super) async fn align(&self, applied: i64) -> Result<(), ClientError> {
         let (ids, revision) = list(&self.source).await?;
         for id in &ids {
@@ -112,7 +115,7 @@ impl Leases {
         let mut known = self.known.lock().await;
         let gone: Vec<i64> = known.keys().filter(|id| !ids.contains(id)).copied().collect();
         for id in gone {
-            // A member that lags behind may not have listed it.
+            // A member that lags behind may not have listed the lease.
             let is_there = look(&self.source, id, false).await?.is_some();
             if is_there || look(&self.target, id, true).await?.is_some_and(|lease| !lease.keys.is_empty()) {
                 continue;
@@ -137,7 +140,7 @@ impl Leases {
         let mut answers = connection.converse(&request(*id)).await.map_err(refused)?;
         let mut current = Some((id, renewal));
         while let Some((id, renewal)) = current {
-            // An etcd that is closed cannot end a lease whose time is up, and waits for that.
+            // A closed etcd cannot revoke an expired lease, and its answer waits for that revocation.
             let answer =
                 tokio::time::timeout(ANSWER_TIMEOUT, answers.next()).await.map_err(|_| ended(*id))?;
             if answer.map_err(refused)?.is_none_or(|answer| answer.ttl <= 0) {
@@ -152,7 +155,7 @@ impl Leases {
         Ok(())
     }
 
-    /// Goes on with all of that until it fails.
+    /// Keeps aligning and renewing the leases until that fails.
     pub(super) async fn keep(self: Arc<Self>, applied: watch::Receiver<i64>) -> ClientError {
         let mut listed = Instant::now();
         loop {

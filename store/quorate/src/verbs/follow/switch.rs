@@ -1,12 +1,13 @@
-//! The move: the source is closed, what it has acknowledged is brought over, and its clients can go to the target.
+//! The move: the source is closed, its acknowledged writes are copied, and its clients can go to the target.
 //!
-//! What closes a cluster is the alarm `CORRUPT`, in etcd and in Quorate alike: puts, deletions, transactions, compactions and
-//! leases are refused, also the end of leases whose time is up, while everything can be read. (`NOSPACE` lets deletions through.)
-//! The alarm is an entry of the log, so etcd carries nothing out after it. It names a member that does not exist, by which this
-//! command recognises it.
+//! The alarm `CORRUPT` closes a cluster, in etcd and in Quorate alike: puts, deletions, transactions,
+//! compactions and leases are refused, and so is the revocation of expired leases, while everything can still
+//! be read. (`NOSPACE` lets deletions through.) The alarm is an entry of the log, so etcd carries nothing out
+//! after it. It names a member that does not exist, by which this command recognises it.
 //!
-//! A member of Quorate refuses writes once it has applied the alarm, and what it has taken just before can come after it. So the
-//! last revision counts once all members have the alarm and the revision stays.
+//! A member of Quorate refuses writes once it has applied the alarm, but a write that it accepted just before
+//! can follow the alarm in the log. So the last revision is final only once all members have the alarm and
+//! the revision no longer changes.
 
 use std::time::Duration;
 
@@ -20,13 +21,13 @@ use super::{Changes, Following, Move, endpoints, next, revision, say};
 /// The member that the alarm names: "moved", as a number.
 const MOVED: u64 = 0x6d_6f76_6564;
 
-/// Longest time without writers. After that the source is opened again.
+/// The longest time for which writes may be refused. After that the source is opened again.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest wait for the members to say that they have the alarm. One that cannot be reached says nothing.
+/// The longest wait for the members to confirm the alarm. An unreachable member never confirms it.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// For so long the revision must stay.
+/// The time for which the revision must stay unchanged.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 
 async fn alarm(client: &Client, action: AlarmAction) -> Result<pb::AlarmResponse, ClientError> {
@@ -49,7 +50,8 @@ pub(super) async fn open(client: &Client) -> Result<bool, ClientError> {
     Ok(is_closed)
 }
 
-/// Opens the source after a move that was not completed. Returns what that means for its clients.
+/// Opens the source after a move that was not completed. Returns a message that says what this means for its
+/// clients.
 pub(super) async fn reopen(source: &Client) -> String {
     match open(source).await {
         Ok(_) => "the clients are still at the source, which takes writes again; nothing was lost".to_owned(),
@@ -77,7 +79,7 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    // One that cannot be reached is not waited for any longer.
+    // A member that cannot be reached is not waited for any longer.
     let _ = tokio::time::timeout(MEMBERS_TIMEOUT, told).await;
     let mut last = revision(source).await?;
     loop {
@@ -89,13 +91,14 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
     }
 }
 
-/// Users and roles come with the snapshot only: passwords cannot be read.
+/// Checks that source and target agree on users and roles. These are copied only with the snapshot, because
+/// passwords cannot be read.
 async fn check_users(following: &Following) -> Result<(), ClientError> {
     let mut found = Vec::new();
     for client in [&following.source, &following.target] {
         match client.read(&pb::AuthStatusRequest {}).await {
             Ok(status) => found.push((status.enabled, status.auth_revision)),
-            // etcd 3.4 does not tell.
+            // etcd 3.4 does not report the auth status.
             Err(ClientError::Refused { code: tonic::Code::Unimplemented, .. }) => return Ok(()),
             Err(error) => return Err(error),
         }

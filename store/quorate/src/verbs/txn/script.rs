@@ -1,7 +1,7 @@
 //! The language of `txn`: comparisons such as `mod("key") > "7"`, and lines of words.
 //!
-//! Source: etcdctl's documentation, and what it accepts. Quoted strings have Go's syntax, so keys and values may be any
-//! bytes.
+//! Source: etcdctl's documentation, and what it accepts. Quoted strings have Go's syntax, so keys and values
+//! may be any bytes.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -70,7 +70,7 @@ pub(in crate::verbs) fn words(line: &str) -> Result<Vec<OsString>, String> {
     Ok(words)
 }
 
-/// Reads a double-quoted string. Returns its bytes and what follows.
+/// Reads a double-quoted string. Returns its bytes and the rest of the text.
 fn string(text: &str) -> Option<(Vec<u8>, &str)> {
     let mut rest = text.strip_prefix('"')?.chars();
     let mut out = Vec::new();
@@ -83,7 +83,7 @@ fn string(text: &str) -> Option<(Vec<u8>, &str)> {
     }
 }
 
-/// Reads what follows a backslash.
+/// Reads the escape sequence after a backslash.
 fn escape(rest: &mut std::str::Chars<'_>, out: &mut Vec<u8>) -> Option<()> {
     let kind = rest.next()?;
     let digits = match kind {

@@ -1,4 +1,5 @@
-//! `quorate watch --interactive`: several watches, which standard input asks for. It ends with the input, as etcdctl does.
+//! `quorate watch --interactive`: several watches, requested on standard input. It ends with the input, as
+//! etcdctl does.
 
 use std::ffi::OsString;
 use std::io::BufRead;
@@ -13,7 +14,7 @@ use super::Watch;
 use crate::verbs::Context;
 use crate::verbs::txn::script;
 
-/// Lines that are read ahead.
+/// The number of lines that are read ahead.
 const LINES: usize = 16;
 
 #[derive(Debug, Parser)]
@@ -36,7 +37,7 @@ pub(super) async fn run(context: &Context) -> Result<(), ClientError> {
         let line = tokio::select! {
             line = lines.recv() => line,
             Some(ended) = watches.join_next() => {
-                // The others go on.
+                // The other watches continue.
                 if let Err(error) = ended.unwrap_or_else(|error| Err(ClientError::Input(error.to_string()))) {
                     eprintln!("quorate: {error}");
                 }
@@ -58,7 +59,7 @@ pub(super) async fn run(context: &Context) -> Result<(), ClientError> {
 
 fn lines() -> mpsc::Receiver<String> {
     let (lines, receiver) = mpsc::channel(LINES);
-    // Not one of the runtime's, which would wait for its end.
+    // This is not one of the runtime's threads, because the runtime would wait for it to end.
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
             if lines.blocking_send(line).is_err() {

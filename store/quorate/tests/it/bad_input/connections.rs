@@ -1,4 +1,4 @@
-//! Whoever connects without speaking the language.
+//! Connections that do not speak the protocol.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,13 +10,13 @@ use quorate_protocol::Random;
 use super::unharmed;
 use crate::common::{quorate, setup, start};
 
-/// Begins an HTTP/2 connection.
+/// The preface of an HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Begins a frame between peers: the magic number, its kind, its length.
+/// The beginning of a frame between peers: the magic number, its kind, its length.
 const FRAME: &[u8] = b"Qw\x01\0\x40\0\0\0\0\0\0\0";
 
-/// A member's message when it serves; a second time in its second life.
+/// The message that a member logs when it serves; it appears a second time after a restart.
 const AGAIN: &str = "ready to serve client requests";
 
 fn connect(port: u16) -> TcpStream {
@@ -26,7 +26,7 @@ fn connect(port: u16) -> TcpStream {
     socket
 }
 
-/// Things a listener may hear.
+/// Returns samples of garbage that a listener may receive.
 fn noises() -> Vec<Vec<u8>> {
     let mut random = Random::new(1);
     let mut noise = |bytes: usize| (0..bytes).map(|_| random.next_u64() as u8).collect::<Vec<u8>>();
@@ -65,7 +65,7 @@ async fn garbage_on_both_ports() {
     for noise in noises() {
         for port in [cluster.client_port(0), cluster.peer_port(0), cluster.peer_port(1)] {
             let mut socket = connect(port);
-            // It may be cut off in the middle of it.
+            // The server may close the connection in the middle of the write.
             let _ = socket.write_all(&noise);
             let _ = socket.read(&mut [0; 4096]);
         }
@@ -87,7 +87,7 @@ async fn connections_that_dawdle() {
     let mut cluster = start(3);
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    // More than a peer listener keeps, each with the beginning of a frame or of HTTP/2.
+    // Open more connections than a peer listener keeps, each with the beginning of a frame or of HTTP/2.
     let mut idle: Vec<(TcpStream, &[u8])> = Vec::new();
     for _ in 0..300 {
         idle.push((connect(cluster.peer_port(leader)), FRAME));
@@ -102,7 +102,7 @@ async fn connections_that_dawdle() {
     };
     dawdle(&mut idle);
     unharmed(&cluster, "connections that say nothing").await;
-    // They go on dawdling, a byte now and then, while a member comes back that has to be let in.
+    // The idle connections keep sending an occasional byte, while a member restarts and must be accepted.
     cluster.kill(follower);
     cluster.launch(follower);
     let begun = Instant::now();
@@ -126,7 +126,8 @@ async fn neighbours_of_another_cluster() {
     list.push_str(&third);
     let mut other = quorate_harness::Process::start(quorate().args(&words));
     cluster.launch(0);
-    // Who starts later finds the other's cluster there and ends; if neither is the later one, both say it again and again.
+    // The member that starts later finds the other's cluster and exits. If neither is later, both report the
+    // mismatch repeatedly.
     let begun = Instant::now();
     loop {
         let (one, two) = (cluster.member_mut(0), &mut other);

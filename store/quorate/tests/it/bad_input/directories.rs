@@ -1,4 +1,4 @@
-//! Directories that are full, unreadable, taken, or somebody else's.
+//! Data directories that are full, unreadable, in use, or belong to another member or program.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, Process, cluster, ports};
 use super::unharmed;
 use crate::common::{copy, quorate, setup, start};
 
-/// Puts until something is refused or the member is gone; how many were acknowledged.
+/// Puts keys until a put is refused or the member is gone. Returns how many were acknowledged.
 async fn fill(cluster: &Cluster, endpoint: &str) -> usize {
     let mut client = cluster::connect(endpoint).await;
     let value = "x".repeat(60_000);
@@ -49,7 +49,7 @@ async fn a_full_disk() {
         assert!(found.kvs().len() == 1, "the acknowledged put {n} of {acknowledged} is lost");
         assert_eq!((found.kvs()[0].value().len(), found.kvs()[0].version()), (60_000, 1));
     }
-    // What was not acknowledged may be there: one put was under way.
+    // An unacknowledged key may be there, because one put was in flight.
     let count = etcd_client::GetOptions::new().with_prefix().with_count_only();
     let count = client.get("full/", Some(count)).await.expect("get").count() as usize;
     assert!((acknowledged..=acknowledged + 1).contains(&count), "{acknowledged}, {count}");
@@ -58,7 +58,7 @@ async fn a_full_disk() {
     drop(small);
 }
 
-/// Ends with code 1 and this text.
+/// Asserts that a member with these arguments exits with code 1 and prints these texts.
 fn does_not_start(words: &[String], texts: &[&str]) {
     Process::start(quorate().args(words)).ends_with(1, texts);
 }
@@ -79,7 +79,7 @@ async fn directories_that_cannot_be_used() {
     let words = cluster.words(0);
     let directory = cluster.data_dir(0);
     let place = directory.to_str().expect("text").to_owned();
-    // Taken: the same member once more, on other ports.
+    // The directory is in use: start the same member again, on other ports.
     let port = ports::free_pairs(1);
     let twin = instead(&words, "listen-client-urls", &format!("http://127.0.0.1:{port}"));
     let twin = instead(&twin, "listen-peer-urls", &format!("http://127.0.0.1:{}", port + 1));
@@ -109,8 +109,8 @@ async fn directories_that_cannot_be_used() {
     unharmed(&cluster, "starts that were refused").await;
 }
 
-/// Each file of the member in turn is replaced by nonsense, in a copy: it must say where the trouble is, and
-/// touch nothing; or do without that file.
+/// Replaces each file of the member in turn by garbage, in a copy. The member must either name the damage and
+/// touch nothing, or start without that file.
 fn damage(directory: &Path, words: &[String]) {
     let files: Vec<PathBuf> = ["wal", "state"]
         .iter()
@@ -143,14 +143,14 @@ fn damage(directory: &Path, words: &[String]) {
     assert!(refusals >= 2, "the log and the state are needed: {files:?}");
 }
 
-/// Its message when it refuses to start; none if it serves.
+/// Returns the member's message if it refuses to start, or `None` if it serves.
 fn starts_or_refuses(words: &[String]) -> Option<String> {
     let mut process = Process::start(quorate().args(words));
     let begun = Instant::now();
     loop {
         if let Some(status) = process.ended() {
             assert_eq!(status.code(), Some(1), "{}", process.everything());
-            // Its last words may still be on their way.
+            // Its last output may not have arrived yet.
             std::thread::sleep(Duration::from_millis(100));
             return Some(process.said());
         }

@@ -1,4 +1,4 @@
-//! Requests that are too large, make no sense, or are given up by who sent them.
+//! Requests that are too large, are invalid, or are abandoned by their sender.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ async fn senseless(raw: &raw::Raw) {
         let compare = pb::Compare { target, result, key: "a".into(), ..Default::default() };
         pb::TxnRequest { compare: vec![compare], ..Default::default() }
     };
-    // A number that means nothing compares as true in etcd; the operand is missing as well.
+    // An unknown operator number compares as true in etcd; the operand is missing as well.
     assert!(raw.call(compare(0, 77)).await.expect("txn").succeeded);
     assert!(raw.call(compare(-3, 77)).await.expect("txn").succeeded);
     raw.call(compare(77, 1)).await.expect("an answer, whatever it is");
@@ -84,7 +84,7 @@ async fn senseless(raw: &raw::Raw) {
         let op = pb::RequestOp { request: Some(Request::RequestTxn(deep)) };
         deep = pb::TxnRequest { success: vec![op], ..Default::default() };
     }
-    // As deep as messages go; whether it is taken matters less than that there is an answer.
+    // The request is nested as deeply as messages allow. It need not be accepted, but it must be answered.
     let _ = raw.call(deep).await;
     let text = "etcdserver: mvcc: required revision is a future revision";
     let compact = pb::CompactionRequest { revision: i64::MAX, physical: true };
@@ -97,7 +97,8 @@ async fn senseless(raw: &raw::Raw) {
     raw.call(alarm).await.expect_err("no such action");
 }
 
-/// Clients that go away before their answer: nothing piles up, whatever was under way is done or not.
+/// Abandons requests before their answers. Nothing may pile up; a request in flight may or may not be
+/// executed.
 async fn given_up(cluster: &Cluster) {
     for round in 0..200u64 {
         let raw = cluster.raw((round % 3) as usize);

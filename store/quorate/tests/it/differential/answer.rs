@@ -1,4 +1,4 @@
-//! Carrying a request out, and what of the answer must be equal.
+//! Executes a request, and extracts the parts of the answer that must be equal.
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::response_op::Response;
@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::generate::Op;
 
-/// An answer, without what names the server.
+/// An answer, without the fields that identify the server.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Observation {
     Range(pb::RangeResponse),
@@ -32,7 +32,7 @@ pub enum Observation {
 }
 
 impl Observation {
-    /// The store's revision after it, if it tells.
+    /// Returns the store's revision after the request, if the answer has it.
     pub fn revision(&self) -> Option<i64> {
         let of = |header: &Option<pb::ResponseHeader>| header.as_ref().map(|header| header.revision);
         match self {
@@ -45,7 +45,7 @@ impl Observation {
     }
 }
 
-/// Carries a request out.
+/// Executes a request.
 pub async fn carry_out(raw: &Raw, op: Op) -> Observation {
     attempt(raw, op)
         .await
@@ -80,7 +80,7 @@ async fn attempt(raw: &Raw, op: Op) -> Result<Observation, Status> {
         Op::TimeToLive(request) => {
             let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
-            // Time passes differently on both; what is granted is compared.
+            // Time passes differently on the two servers, so only the granted time is compared.
             answer.ttl = answer.ttl.signum();
             answer.keys.sort();
             Observation::TimeToLive(answer)
@@ -127,7 +127,7 @@ fn range(request: pb::RangeRequest, mut answer: pb::RangeResponse) -> Observatio
         1 => kv.version.to_be_bytes().to_vec(),
         2 => kv.create_revision.to_be_bytes().to_vec(),
         3 => kv.mod_revision.to_be_bytes().to_vec(),
-        // With keys only the values that decided the order are not shown.
+        // With `keys_only`, the values that decided the order are not returned.
         _ => kv.value.to_vec(),
     };
     let fields = answer.kvs.iter().map(field).collect();

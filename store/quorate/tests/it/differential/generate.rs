@@ -1,4 +1,4 @@
-//! Random requests over a small key space, legal and not.
+//! Random requests over a small key space, valid and invalid.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -20,7 +20,7 @@ pub enum Op {
     Leases,
 }
 
-/// Draws requests.
+/// Generates random requests.
 pub struct Generator {
     pub random: Random,
     /// The stores' revision, to choose interesting revisions around.
@@ -69,12 +69,13 @@ impl Generator {
         Bytes::from(vec![letter; length])
     }
 
-    /// Few explicit ones, so that they meet; one is never granted, and none is chosen by the server.
+    /// Picks one of a few explicit lease ids, so that requests collide. One id is never granted, and none is
+    /// chosen by the server.
     fn lease(&mut self) -> i64 {
         self.pick(&[1, 2, 3, -7, i64::MAX])
     }
 
-    /// Long enough that none expires during a test.
+    /// Picks a time to live that is so long that no lease expires during a test.
     fn ttl(&mut self) -> i64 {
         self.pick(&[1_000, 9_000_000_000, 9_000_000_001])
     }
@@ -104,7 +105,8 @@ impl Generator {
         pb::DeleteRangeRequest { key: self.key(), range_end, prev_kv: self.random.percent(50) }
     }
 
-    /// In a transaction only the natural order: where many orders are right the comparison needs the request.
+    /// Generates a range request. In a transaction it has only the natural order, because comparing answers
+    /// with several valid orders needs the request.
     fn range(&mut self, in_txn: bool) -> pb::RangeRequest {
         let mut range = pb::RangeRequest { key: self.key(), range_end: self.end(), ..Default::default() };
         if self.random.percent(30) {
@@ -167,7 +169,7 @@ impl Generator {
             _ => TargetUnion::Lease(self.lease()),
         };
         let target_union = if self.random.percent(4) { None } else { Some(target_union) };
-        // Numbers that mean nothing are sent as well.
+        // Unknown enum numbers are sent as well.
         let result = if self.random.percent(3) { 9 } else { self.random.below(4) as i32 };
         let target = if self.random.percent(2) { 9 } else { target };
         let range_end = if self.random.percent(75) { Bytes::new() } else { self.end() };

@@ -41,7 +41,7 @@ fn publish(client: &mut Client, actions: &str) {
     client.put("public", "large", &content("large", LARGE_BYTES)).expect("an object");
 }
 
-/// Connects, and sends as much of these bytes as the system takes at once.
+/// Connects, and sends as much of these bytes as the system accepts at once.
 fn send(port: u16, bytes: &[u8]) -> TcpStream {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     socket.set_nonblocking(true).expect("an option");
@@ -70,7 +70,7 @@ fn expect(socket: &mut TcpStream, text: &str) {
     }
 }
 
-/// The beginning of a form with these fields, and so many bytes of its file.
+/// Returns the beginning of a form with these fields, and this many bytes of its file.
 fn form(fields: &[(&str, &str)], file_bytes: usize) -> String {
     let field = |(name, value): &(&str, &str)| {
         format!("--x\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
@@ -80,7 +80,7 @@ fn form(fields: &[(&str, &str)], file_bytes: usize) -> String {
     fields.iter().map(field).collect::<String>() + file + &"f".repeat(file_bytes)
 }
 
-/// What strangers send before they fall silent.
+/// Returns the partial requests that unknown clients send before they stall.
 fn openings() -> Vec<String> {
     let filler = " ".repeat(3 * BLOCK_BYTES);
     vec![
@@ -97,7 +97,7 @@ fn openings() -> Vec<String> {
     ]
 }
 
-/// With etcdctl if it is installed, on a new connection.
+/// Puts a key over a new connection, with etcdctl if it is installed.
 fn put_key(cluster: &Cluster) {
     let words = ["--endpoints", &cluster.endpoint(0), "put", "a", "b"];
     match Command::new("etcdctl").env("ETCDCTL_API", "3").arg("--command-timeout=30s").args(words).output() {
@@ -121,7 +121,7 @@ fn strangers_cost_a_member_little_and_other_clients_nothing() {
     }
     let (before, large, openings) = (member.memory_bytes(), content("large", LARGE_BYTES), openings());
     let (mut open, mut peak) = (Vec::new(), 0);
-    // The last rounds add nobody, and so show what those keep who have stayed.
+    // The last rounds add no connections, and so show how much the remaining connections hold.
     for round in 0..scaled(3, 30) {
         let arriving = (open.len()..strangers).take(scaled(200, 100));
         open.extend(arriving.map(|at| send(cluster.s3_port(0), openings[at % openings.len()].as_bytes())));
@@ -209,7 +209,7 @@ fn a_member_that_stops_waits_for_transfers_and_for_nothing_else() {
     ];
     let mut upload = send(port, head("PUT /public/new", 50 * 1024).as_bytes());
     store.cluster.member(0).signal(Signal::TERM);
-    // Longer than requests of keyspaces may take.
+    // The upload lasts longer than a request to a keyspace may take.
     for _ in 0..50 {
         std::thread::sleep(Duration::from_millis(100));
         upload.write_all(&[0; 1024]).expect("it goes on");

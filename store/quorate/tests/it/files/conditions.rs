@@ -1,4 +1,5 @@
-//! Conditional writes are exact while members are killed. A writer whose outcome is unknown finds it out from the object's content.
+//! Conditional writes are exact while members are killed. A writer whose outcome is unknown finds it out from
+//! the object's content.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +12,7 @@ quorate_harness::under_each_protocol!(each_contested_key_has_one_winner, a_count
 
 const WRITERS: usize = 8;
 
-/// Padded with spaces: half of the writers' objects are too large for their records.
+/// Returns a body padded with spaces, so that half of the writers' objects are too large for their records.
 fn body(writer: usize, text: &str) -> Vec<u8> {
     let mut body = text.as_bytes().to_vec();
     body.resize(100 + writer % 2 * INLINE_BYTES, b' ');
@@ -55,7 +56,7 @@ fn each_contested_key_has_one_winner(protocol: &str) {
     assert!(claims.len() > 2 * winners.len(), "the writers have hardly contended");
 }
 
-/// The counter has a number for each writer. Returns these, and its ETag.
+/// Reads the counter, which has a number for each writer. Returns these numbers and the ETag.
 fn read_counter(roaming: &mut Roaming) -> (Vec<usize>, String) {
     let read = roaming.retry(|client| client.get(BUCKET, "counter")).expect("it exists");
     (

@@ -8,7 +8,7 @@ use quorate_harness::s3::Request;
 
 use super::store::{BLOCK_BYTES, BUCKET, Store, content};
 
-/// Longer than a copy is silent.
+/// A pause that is longer than the time for which a copy stays silent.
 const PAUSE: Duration = Duration::from_millis(2_200);
 
 #[test]

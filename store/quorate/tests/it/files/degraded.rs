@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use super::space::{RESERVE_BYTES, used_bytes};
 use super::store::{BUCKET, Store, content, scaled, small_blobs};
 
-/// Three members, of which the last has a disk below its reserve. Drop the disk first.
+/// Starts three members, of which the last has a disk below its reserve. Drop the disk first.
 fn with_a_full_member() -> Option<(Store, Tmpfs)> {
     let mut cluster = Cluster::prepare(Store::setup(3, "raft").flag("--strict-reconfig-check=false"));
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(2), 256 << 20) else {
@@ -115,7 +115,7 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     wait_until!(transfers() > before, TIMEOUT, "it gets no leadership back");
 }
 
-/// Otherwise a request that comes before the connections time out would wait for an election.
+/// Without that election, a request that comes before the connections time out would have to wait for one.
 #[test]
 fn resting_buckets_elect_another_leader_when_theirs_hangs() {
     let store = Store::start("raft");
@@ -127,7 +127,8 @@ fn resting_buckets_elect_another_leader_when_theirs_hangs() {
         roles.iter().filter(|(_, role)| role.starts_with("role=Leader")).map(|(id, _)| (*id).into()).collect()
     };
     let has_woken = |at| store.cluster.log(at).contains("the leader of a resting group does not answer");
-    // Groups come to rest after 2 s and do not say so. On a busy machine an attempt may come too early.
+    // Groups become quiescent after 2 s and do not report it. On a busy machine an attempt may come too
+    // early.
     for _ in 0..5 {
         wait_until!(leaderships(2).iter().any(|group| group != "1"), TIMEOUT, "it leads no bucket");
         std::thread::sleep(Duration::from_secs(4));

@@ -1,4 +1,4 @@
-//! What was acknowledged survives the end of any member, and of all.
+//! Acknowledged writes survive the crash of any member, and of all members.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -19,14 +19,14 @@ quorate_harness::under_each_protocol!(
 fn kills_during_uploads_lose_nothing_acknowledged(protocol: &str) {
     let sizes = [0, 100, INLINE_BYTES, INLINE_BYTES + 1, 100_000, scaled(1, 5) * BLOCK_BYTES + 1];
     let mut store = Store::start(protocol);
-    // A writer for each size, so that the large uploads hold up no others.
+    // There is a writer for each size, so that the large uploads hold up no others.
     let puts = store.under_kills(sizes.len(), |writer, mut roaming, is_enough| {
         let mut puts = Vec::new();
         while !is_enough.load(Ordering::SeqCst) {
             let (key, size) = (format!("{writer}/{}", puts.len()), sizes[writer]);
             let result = roaming.once(|client| client.put(BUCKET, &key, &content(&key, size)));
             puts.push((key, size, result.map(|_| Instant::now())));
-            // All of it is read again.
+            // Everything that is written here is read again.
             std::thread::sleep(Duration::from_millis(30));
         }
         puts
@@ -91,7 +91,8 @@ impl Multipart {
     }
 }
 
-/// The access key, buckets, objects, deletions, and an upload in progress; after an orderly end and after a kill.
+/// Checks the access key, buckets, objects, deletions, and an upload in progress, after a graceful stop and
+/// after a kill.
 fn everything_is_there_after_a_restart_of_all_members(protocol: &str) {
     let mut store = Store::start(protocol);
     let mut objects = Objects::new();
@@ -109,7 +110,7 @@ fn everything_is_there_after_a_restart_of_all_members(protocol: &str) {
 
         (0..3).for_each(|at| end(&mut store.cluster, at));
         store.cluster.start_all();
-        // No sweep may take what the restarted members have not been told of again.
+        // No sweep may free data that the restarted members have not been told about again.
         (0..2).for_each(|_| _ = store.cluster.retry(&[0], &["files", "sweep"], TIMEOUT));
         upload.complete(&mut roaming);
         let across = BLOCK_BYTES - 3..BLOCK_BYTES + 3;
@@ -127,7 +128,7 @@ fn the_last_member_goes_on_alone_with_its_objects(protocol: &str) {
     objects.insert("inline".into(), INLINE_BYTES);
     store.fill(BUCKET, &objects);
     store.await_copies(10);
-    // A linearizable read: its replica of the bucket has every record.
+    // After a linearizable read, the member's replica of the bucket has every record.
     store.verify(1, BUCKET, &objects);
     (0..3).for_each(|at| store.cluster.kill(at));
 

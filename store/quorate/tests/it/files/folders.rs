@@ -1,4 +1,4 @@
-//! A member uses a folder of blocks only if it is its own, and outlives one that fails.
+//! A member uses a folder of blocks only if it is its own, and survives the failure of that folder.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -36,7 +36,8 @@ fn assert_refused(store: &mut Store, at: usize, of: usize, words: &[&str]) {
     assert_eq!(packs::blocks(&folder(store, of)).len(), before);
 }
 
-/// Each member has all blocks in a folder outside its data directory, whose label names the store.
+/// Returns a store in which each member has all blocks in a folder outside its data directory, whose label
+/// names the store.
 fn filled(members: usize) -> (Store, Objects) {
     let mut store = Store { cluster: Cluster::prepare(Store::setup(members, "raft")) };
     (0..members).for_each(|at| launch(&mut store, at, at, &[]));
@@ -100,7 +101,7 @@ fn old_blocks_beside_a_new_or_restored_data_directory_stop_the_start() {
     assert!(restored.as_ref().is_ok_and(|output| output.status.success()), "{restored:?}");
     assert_refused(&mut store, 0, 0, &["another object store", ADOPT]);
 
-    // As release 0.3 leaves them.
+    // Release 0.3 leaves its folders without a label.
     fs::remove_file(folder(&store, 0).join("label")).expect("removed");
     fs::remove_file(home.join("old/files-label")).expect("removed");
     assert_refused(&mut store, 0, 0, &["not known to belong", ADOPT]);
@@ -170,7 +171,7 @@ fn a_member_starts_with_an_unusable_folder_and_loads_it_later() {
     let (folder, away) = (folder(&store, 0), store.cluster.home().join("away"));
     store.cluster.kill(0);
     fs::rename(&folder, &away).expect("moved");
-    // No user can follow a link to itself.
+    // A symbolic link to itself cannot be followed, whatever the user's rights.
     std::os::unix::fs::symlink(&folder, &folder).expect("a link");
     restart(&mut store, 0, &[]);
     store.cluster.ok(0, &["put", "key", "value"]);

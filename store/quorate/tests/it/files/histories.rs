@@ -1,11 +1,12 @@
 //! PUT, GET, DELETE and LIST are linearizable, at all members, while these are killed.
 //!
-//! A listing reads several keys at one instant, so the history is checked as one of transactions, for strict serializability. That
-//! checker needs two things, which the workload provides:
+//! A listing reads several keys at one instant, so the history is checked as one of transactions, for strict
+//! serializability. That checker needs two things, which the workload provides:
 //!
-//! * *Every read names its write.* Contents differ. A key exists before the clients use it, and is deleted at most once.
-//! * *The order of each key's writes.* In a bucket with versions, every client writes every key, and version ids give the order. In one
-//!   without, each key has one writer.
+//! * *Every read names its write.* Contents differ. A key exists before the clients use it, and is deleted at
+//!   most once.
+//! * *The order of each key's writes.* In a bucket with versions, every client writes every key, and version
+//!   ids give the order. In one without, each key has one writer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -22,7 +23,8 @@ quorate_harness::under_each_protocol!(histories_are_linearizable);
 const VERSIONED: &str = "versioned";
 const CLIENTS: u64 = 6;
 
-/// All clients work in one folder, which has a key for each of them. After this many requests they go on to a new one.
+/// All clients work in one folder, which has a key for each of them. After this many requests they go on to a
+/// new one.
 const FOLDER_REQUESTS: u64 = 120;
 
 /// The value of a key that was deleted.
@@ -45,10 +47,10 @@ impl Folder {
 struct History {
     clock: AtomicU64,
     requests: AtomicU64,
-    /// Those whose keys exist.
+    /// The number of folders whose keys exist.
     folders: Mutex<u64>,
     deleted: Mutex<BTreeSet<String>>,
-    /// Each with the ETags that it has listed, by key.
+    /// The transactions, each with the ETags that it has listed, by key.
     transactions: Mutex<Vec<(Transaction, BTreeMap<String, String>)>>,
     values_by_etag: Mutex<BTreeMap<String, u64>>,
 }
@@ -61,7 +63,7 @@ fn body(value: u64) -> Vec<u8> {
     [&value.to_le_bytes()[..], &content(&value.to_string(), size)].concat()
 }
 
-/// Version ids grow, as hexadecimal numbers.
+/// Returns the version id of a response. Version ids are increasing hexadecimal numbers.
 fn version_in(response: &Response) -> Option<u64> {
     response.header("x-amz-version-id").map(|id| u64::from_str_radix(id, 16).expect("a version id"))
 }
@@ -81,7 +83,7 @@ impl History {
         self.values_by_etag.lock().expect("a map").insert(response.etag().into(), value);
     }
 
-    /// Returns true if it was acknowledged.
+    /// Puts or deletes a key. Returns true if the write was acknowledged.
     fn write(&self, roaming: &mut Roaming, folder: Folder, key: &str, is_delete: bool) -> bool {
         let invoked = self.tick();
         let (method, value, body) =
@@ -119,7 +121,7 @@ impl History {
         Ok(())
     }
 
-    /// In two pages.
+    /// Lists a folder in two pages.
     fn list(&self, roaming: &mut Roaming, folder: Folder) -> Result<(), Failure> {
         let (invoked, prefix) = (self.tick(), format!("{}/", folder.0));
         let list = List { prefix: &prefix, max_keys: Some(CLIENTS as u32 / 2), ..List::default() };
@@ -130,7 +132,7 @@ impl History {
         Ok(())
     }
 
-    /// The first client that needs a folder creates its keys.
+    /// Returns the current folder. The first client that needs a folder creates its keys.
     fn folder(&self, roaming: &mut Roaming) -> Folder {
         let mut folders = self.folders.lock().expect("a count");
         if self.requests.fetch_add(1, Ordering::SeqCst).is_multiple_of(FOLDER_REQUESTS) {
@@ -158,7 +160,8 @@ impl History {
         read.unwrap_or_else(|failure| assert!(failure.is_transient(), "{failure}"));
     }
 
-    /// Turns listed ETags into values. An ETag that no answer has named must be that of a PUT whose outcome is unknown.
+    /// Turns listed ETags into values. An ETag that no answer has named must be that of a PUT whose outcome
+    /// is unknown.
     fn finish(self) -> Vec<Transaction> {
         let values = self.values_by_etag.into_inner().expect("a map");
         let recorded = self.transactions.into_inner().expect("a history");
@@ -177,7 +180,7 @@ impl History {
     }
 }
 
-/// A read, after everything else, of a value that was acknowledged and then overwritten.
+/// Returns a read, after everything else, of a value that was acknowledged and then overwritten.
 fn stale_read(history: &[Transaction]) -> Transaction {
     let acknowledged = history.iter().filter(|transaction| transaction.status == Status::Committed);
     let mut first = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Lifecycle rules delete what they are for, and nothing else. A date in the past makes them due at the next sweep.
+//! Lifecycle rules delete the objects that they match, and nothing else. A date in the past makes them due at
+//! the next sweep.
 
 use quorate_harness::s3::{Request, elements};
 
@@ -31,7 +32,7 @@ fn objects_expire_by_prefix_and_by_tag() {
     // A delete marker without any version behind it.
     send(at("DELETE", "/logs/never"));
 
-    // The second must leave the markers of the first: they hide versions that are not a day old.
+    // The second sweep must leave the markers of the first: they hide versions that are not a day old.
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
     assert_eq!(elements(&send(at("GET", "")), "Key"), ["logs2", "wanted"]);
     let mut versions = elements(&send(at("GET", "").query("versions", "")), "Key");

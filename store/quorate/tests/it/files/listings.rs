@@ -23,7 +23,8 @@ fn a_hundred_pages_show_one_revision_while_the_bucket_is_written_to() {
         listed.extend(page.objects);
         token = page.next;
         assert_eq!(token.is_none(), number == PAGES - 1, "page {number}");
-        // Within the next page. With these three requests, every page is asked of another member.
+        // Change keys within the next page. With these three requests, every page is requested from another
+        // member.
         let next = (number + 1) * page_keys;
         roaming.retry(|client| client.delete(BUCKET, &key(next)));
         roaming.retry(|client| client.put(BUCKET, &key(next + 1), b"overwritten"));
@@ -36,7 +37,7 @@ fn a_hundred_pages_show_one_revision_while_the_bucket_is_written_to() {
     assert_ne!(roaming.retry(|client| client.list_all(BUCKET, List::default())), before);
 }
 
-/// Demands that a listing has all names, in one folder. Returns that folder.
+/// Asserts that a listing has all names, in one folder. Returns that folder.
 fn whole_folder(roaming: &mut Roaming, names: &Objects) -> String {
     let list = List { max_keys: Some(scaled(50, 1_000)), ..List::default() };
     let listed = roaming.retry(|client| client.list_all(BUCKET, list));
@@ -69,7 +70,8 @@ fn a_renamed_folder_is_never_seen_in_part() {
             });
         }
         let mut roaming = store.roaming(0);
-        // Away and back in the end, since the content of an object follows from its first key.
+        // The last rename restores the first name, because the content of an object is derived from its first
+        // key.
         for (from, to) in (0..RENAMES).map(|from| (from, (from + 1) % RENAMES)) {
             let begun = Instant::now();
             let renamed =

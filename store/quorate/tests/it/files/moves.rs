@@ -1,4 +1,4 @@
-//! Members come and go below the buckets, and clients do not notice.
+//! Members that hold buckets join and leave, and clients do not notice.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use super::store::{
 
 quorate_harness::under_each_protocol!(a_new_member_gets_its_share_and_a_drained_one_keeps_nothing);
 
-/// Written while the members change; [`BUCKET`] is only read then.
+/// The bucket that is written while the members change; [`BUCKET`] is only read then.
 const BUSY: &str = "busy";
 
 /// Waits until no volume and no replica of a bucket moves, and no block is missing.
@@ -43,7 +43,7 @@ fn within_two_attempts<T>(roaming: &mut Roaming, request: impl Fn(&mut Client) -
     })
 }
 
-/// Returns what it has written.
+/// Reads the old objects and writes new ones until `is_over` is set. Returns the objects that it has written.
 fn load(mut roaming: Roaming, name: usize, old: &Objects, is_over: &AtomicBool) -> Objects {
     let mut written = Objects::new();
     for (key, size) in old.iter().cycle().take_while(|_| !is_over.load(Ordering::SeqCst)) {
@@ -57,7 +57,7 @@ fn load(mut roaming: Roaming, name: usize, old: &Objects, is_over: &AtomicBool) 
     written
 }
 
-/// Returns what was written meanwhile.
+/// Runs `change` under load. Returns the objects that were written meanwhile.
 fn under_load(store: &mut Store, name: usize, old: &Objects, change: impl FnOnce(&mut Store)) -> Objects {
     let (is_over, roaming) = (&AtomicBool::new(false), store.roaming(0));
     std::thread::scope(|scope| {
@@ -69,7 +69,7 @@ fn under_load(store: &mut Store, name: usize, old: &Objects, change: impl FnOnce
     })
 }
 
-/// Waits until the members have three copies of each block. What is left of failed uploads is swept first.
+/// Waits until the members have three copies of each block. The remains of failed uploads are swept first.
 fn await_three_copies(store: &Store, blocks: usize) {
     (0..2).for_each(|_| _ = store.cluster.ok(1, &["files", "sweep"]));
     let copies = || {

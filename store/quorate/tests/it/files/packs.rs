@@ -1,4 +1,5 @@
-//! What a member's disk holds, read by the documented format of pack files. So no test relies on a member's own report.
+//! Reads a member's disk by the documented format of pack files, so that no test relies on a member's own
+//! report.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -23,11 +24,11 @@ fn packs(folder: &Path) -> impl Iterator<Item = PathBuf> {
         .map(|entry| entry.path())
 }
 
-/// Ascending by key. The member may be running.
+/// Returns the blocks in a folder, ascending by key. The member may be running.
 pub fn blocks(folder: &Path) -> Vec<Block> {
     let mut blocks = Vec::new();
     for pack in packs(folder) {
-        // It may have been removed meanwhile.
+        // The pack may have been removed meanwhile.
         let Ok(file) = File::open(&pack) else { continue };
         let mut slot = [0; SLOT_BYTES];
         let slots = pack.to_string_lossy().rsplit('-').next().map(|slots| u64::from_str_radix(slots, 16));
@@ -49,13 +50,13 @@ pub fn blocks(folder: &Path) -> Vec<Block> {
     blocks
 }
 
-/// The space that the packs take, without their holes.
+/// Returns the space that the packs take, without their holes.
 pub fn allocated_bytes(folder: &Path) -> u64 {
     packs(folder).filter_map(|pack| pack.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
 }
 
 impl Block {
-    /// Changes one of its bytes, which `draw` chooses.
+    /// Changes one of the block's bytes, which `draw` chooses.
     pub fn damage(&self, draw: u64) {
         let file = File::options().read(true).write(true).open(&self.pack).expect("a pack");
         let (mut byte, at) = ([0], u64::from(self.offset) + draw % u64::from(self.length));

@@ -1,7 +1,7 @@
-//! The objects of release 0.3 open whole, and its members are upgraded one by one while clients write.
+//! The objects of release 0.3 are all readable, and its members are upgraded one by one while clients write.
 //!
-//! Its folder stands beside the one that `QUORATE_RELEASED` names. It has the program, the data directories of `quorate dev` after a
-//! kill, and what they hold (`content.json`).
+//! Its folder is next to the one that `QUORATE_RELEASED` names. It has the program, the data directories of
+//! `quorate dev` after a kill, and what they hold (`content.json`).
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -42,7 +42,7 @@ fn get(client: &mut Client, path: &str, query: &[(&str, &str)]) -> Response {
     answer.unwrap_or_else(|failure| panic!("{path}: {failure}"))
 }
 
-/// The contents of the elements with this name, which have children.
+/// Returns the contents of the elements with this name, which have children.
 fn sections<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
     let (opening, closing) = (format!("<{name}>"), format!("</{name}>"));
     xml.split(&opening).skip(1).filter_map(|rest| Some(rest.split_once(&closing)?.0)).collect()
@@ -52,7 +52,7 @@ fn text(xml: &str, name: &str) -> String {
     elements(xml, name).pop().unwrap_or_else(|| panic!("no {name} in {xml}"))
 }
 
-/// A version of a listing, in the form of `content.json`.
+/// Describes a version of a listing, in the form of `content.json`.
 fn describe_version(client: &mut Client, bucket: &str, listed: &str) -> (String, Value) {
     let (key, version) = (text(listed, "Key"), text(listed, "VersionId"));
     let path = format!("/{bucket}/{key}");
@@ -72,7 +72,7 @@ fn describe_version(client: &mut Client, bucket: &str, listed: &str) -> (String,
     (format!("{bucket}/{key} {version}"), described)
 }
 
-/// All that a member has in the object store, in the form of `content.json`.
+/// Describes everything that a member has in the object store, in the form of `content.json`.
 fn describe(client: &mut Client) -> Map<String, Value> {
     let mut found = Map::new();
     for bucket in elements(&get(client, "/", &[]).text(), "Name") {
@@ -106,7 +106,7 @@ fn describe(client: &mut Client) -> Map<String, Value> {
     found
 }
 
-/// The level of each member, by `quorate upgrade`.
+/// Returns the level of each member, by `quorate upgrade`.
 fn levels(table: &str) -> Vec<&str> {
     let rows = table.lines().filter(|line| line.contains("127.0.0.1:"));
     rows.filter_map(|row| row.split_whitespace().nth_back(1)).collect()
@@ -139,7 +139,8 @@ fn the_data_of_release_0_3_open_whole() {
     }
 }
 
-/// Writes and reads objects of all sizes, and gives a key numbered and null versions in turn. Returns the objects.
+/// Writes and reads objects of all sizes, and gives a key numbered and null versions in turn. Returns the
+/// objects.
 fn load(writer: usize, mut roaming: Roaming, rounds: &AtomicUsize, is_enough: &AtomicBool) -> Objects {
     let mut objects = Objects::new();
     for round in (0..).take_while(|_| !is_enough.load(Ordering::SeqCst)) {

@@ -1,4 +1,4 @@
-//! Damaged and lost blocks are never delivered, and come back.
+//! Damaged and lost blocks are never delivered, and are repaired.
 
 use std::time::Instant;
 
@@ -26,7 +26,8 @@ fn damage_all(store: &Store, at: usize) -> usize {
     blocks.len()
 }
 
-/// Demands that this member alone has a sound copy of everything: the others lose theirs at once.
+/// Asserts that this member alone has an intact copy of everything, by deleting the copies of both others at
+/// once.
 fn verify_alone(store: &mut Store, at: usize, objects: &Objects) {
     for other in (0..3).filter(|other| *other != at) {
         store.cluster.kill(other);
@@ -44,7 +45,7 @@ fn damaged_blocks_are_never_read_and_one_scrub_repairs_them() {
     store.verify(0, BUCKET, &objects);
     assert_eq!(store.report(0)["damaged"], damaged, "it reads its own blocks first");
 
-    // Only the scrub reads these: the first member is repaired before.
+    // Only the scrub reads these blocks: the first member is repaired beforehand.
     store.cluster.ok(0, &["files", "scrub"]);
     let (damaged, begun) = (damage_all(&store, 1), Instant::now());
     store.cluster.ok(0, &["files", "scrub"]);

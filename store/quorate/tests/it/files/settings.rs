@@ -8,7 +8,7 @@ use super::packs;
 use super::store::{BLOCK_BYTES, BUCKET, Store, content};
 use crate::tls::office::Office;
 
-/// With four members, so that one forwards its requests and fetches its blocks over TLS.
+/// The cluster has four members, so that one forwards its requests and fetches its blocks over TLS.
 #[test]
 fn objects_travel_over_tls_into_folders_of_their_own() {
     let office = Office::new();

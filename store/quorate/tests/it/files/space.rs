@@ -1,4 +1,4 @@
-//! Space comes back, and a full disk stops nothing but uploads.
+//! Space is reclaimed, and a full disk stops nothing but uploads.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -63,7 +63,7 @@ fn two_sweeps_leave_no_garbage_and_free_its_space() {
     assert!(allocated() <= before / 20);
 }
 
-/// Of the state files of all groups of a member.
+/// Returns the space that the state files of all groups of a member take.
 fn state_bytes(data_dir: &Path) -> u64 {
     let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
     let groups = entries(data_dir).filter(|entry| entry.file_name().to_string_lossy().starts_with("state"));
@@ -71,7 +71,7 @@ fn state_bytes(data_dir: &Path) -> u64 {
     files.flat_map(|file| file.metadata()).map(|file| file.blocks() * 512).sum()
 }
 
-/// Their bytes are in the bucket's state file, and its history is kept for two sweeps.
+/// The bytes of small objects are in the bucket's state file, and its history is kept for two sweeps.
 #[test]
 fn three_sweeps_free_the_space_of_small_objects() {
     let store = Store::start("raft");
@@ -96,7 +96,7 @@ fn three_sweeps_free_the_space_of_small_objects() {
     println!("{} of {before} bytes are still allocated, {empty} were at first", allocated());
 }
 
-/// What members leave free of a small disk.
+/// The space that members leave free on a small disk.
 pub const RESERVE_BYTES: u64 = 16 << 20;
 
 pub fn used_bytes(store: &Store, at: usize) -> u64 {
@@ -113,7 +113,7 @@ fn a_full_disk_refuses_uploads_and_takes_puts() {
     };
     cluster.start_all();
     let store = Store::of(cluster);
-    // They are unmounted before the cluster removes its directories.
+    // The disks are unmounted before the cluster removes its directories.
     let disks = { disks };
     (0..3).for_each(|at| disks[at].resize(used_bytes(&store, at) + RESERVE_BYTES + (scaled(6, 100) << 20)));
 

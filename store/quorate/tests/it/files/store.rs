@@ -27,7 +27,7 @@ pub fn scaled<T>(small: T, full: T) -> T {
     if std::env::var_os("QUORATE_TEST_FULL_SIZE").is_some() { full } else { small }
 }
 
-/// Bytes that differ from key to key and from block to block.
+/// Returns bytes that differ from key to key and from block to block.
 pub fn content(key: &str, size: usize) -> Vec<u8> {
     // A prime, so that the period divides no block.
     const PERIOD_WORDS: usize = 251;
@@ -38,7 +38,7 @@ pub fn content(key: &str, size: usize) -> Vec<u8> {
     bytes
 }
 
-/// `count` objects of one small block each.
+/// Returns `count` objects of one small block each.
 pub fn small_blobs(prefix: &str, count: usize) -> Objects {
     (0..count).map(|number| (format!("{prefix}{number:05}"), INLINE_BYTES + 1 + number % 100)).collect()
 }
@@ -78,7 +78,7 @@ impl Roaming {
     }
 }
 
-/// If a test fails, dropping it prints what the members have said last.
+/// A cluster with a bucket. If a test fails, dropping it prints the members' last log lines.
 pub struct Store {
     pub cluster: Cluster,
 }
@@ -88,7 +88,8 @@ impl Store {
         Store::of(Cluster::start(Store::setup(3, protocol)))
     }
 
-    /// Raft stands for the harness's default, so that its variable for the protocol applies.
+    /// Returns the setup of a cluster with S3. Raft stands for the harness's default, so that its variable
+    /// for the protocol applies.
     pub fn setup(members: usize, protocol: &str) -> Setup {
         let setup = setup(members).with_s3();
         if protocol == "raft" { setup } else { setup.protocol(protocol) }
@@ -114,7 +115,7 @@ impl Store {
         (0..self.cluster.len()).filter(|at| self.cluster.runs(*at))
     }
 
-    /// Of the members that run now.
+    /// Returns a client that rotates among the members that are running now.
     pub fn roaming(&self, turn: usize) -> Roaming {
         let clients = self.running().map(|at| self.cluster.s3(at)).collect();
         Roaming { clients, turn, successes: Arc::default() }
@@ -134,7 +135,7 @@ impl Store {
         });
     }
 
-    /// Demands that this member lists exactly these objects, and then delivers each at the first attempt.
+    /// Asserts that this member lists exactly these objects, and then delivers each at the first attempt.
     pub fn verify(&self, at: usize, bucket: &str, objects: &Objects) {
         let mut member = Roaming { clients: vec![self.cluster.s3(at)], ..self.roaming(0) };
         let listed = member.retry(|client| client.list_all(bucket, List::default()));
@@ -154,7 +155,7 @@ impl Store {
         self.cluster.data_dir(at).join("files")
     }
 
-    /// The blocks on a member's disk, ascending.
+    /// Returns the blocks on a member's disk, ascending.
     pub fn blocks(&self, at: usize) -> Vec<Key> {
         packs::blocks(&self.files_dir(at)).into_iter().map(|block| block.key).collect()
     }
@@ -180,21 +181,22 @@ impl Store {
         blocks
     }
 
-    /// The output of `quorate files status`.
+    /// Returns the output of `quorate files status`.
     pub fn status(&self, at: usize) -> Value {
         let shown = self.cluster.retry(&[at], &["files", "status", "-w", "json"], TIMEOUT);
         serde_json::from_str(&shown).expect("JSON")
     }
 
-    /// A member's row in the status.
+    /// Returns a member's row in the status.
     pub fn report(&self, at: usize) -> Value {
         let status = self.status(at);
         let rows = status["members"].as_array().expect("a list");
         rows.iter().find(|row| row["name"] == format!("m{at}")).expect("a row").clone()
     }
 
-    /// Runs `work` in several threads, and kills the members in turn until all have returned. It gets its number, a client, and a flag
-    /// that is set once every member has been killed. Requests must succeed while a member is down, and again after it is back.
+    /// Runs `work` in several threads, and kills the members in turn until all have returned. `work` gets its
+    /// thread's number, a client, and a flag that is set once every member has been killed. Requests must
+    /// succeed while a member is down, and again after it is back.
     pub fn under_kills<T: Send>(
         &mut self,
         threads: usize,
@@ -242,7 +244,7 @@ impl Drop for Store {
     }
 }
 
-/// Ends the threads that watch a flag, however a scope is left.
+/// Sets a flag when it is dropped, so that the threads that watch the flag end however a scope is left.
 pub struct SetOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for SetOnDrop<'_> {

@@ -21,7 +21,7 @@ pub const ACK: u8 = 1;
 pub const END_HEADERS: u8 = 4;
 pub const PADDED: u8 = 8;
 
-/// The largest frame that a server accepts unasked.
+/// The largest frame that a server accepts by default.
 const MAX_FRAME: usize = 16 << 10;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamEnd {
     Answered,
-    /// With an error status, and no message.
+    /// The stream ended with an error status, and without a message.
     Refused,
     Reset,
     /// The server ended the connection.
@@ -48,7 +48,7 @@ pub struct Connection {
     ended: BTreeSet<u32>,
     reset: BTreeSet<u32>,
     is_closed: bool,
-    /// The server's windows: on the connection, on a new stream, and on those with data.
+    /// The server's flow-control windows: of the connection, of a new stream, and of each stream with data.
     window: i64,
     initial_window: i64,
     windows: BTreeMap<u32, i64>,
@@ -62,7 +62,7 @@ pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// A gRPC message with its prefix.
+/// Encodes a gRPC message with its prefix.
 pub fn message(message: &impl Message) -> Vec<u8> {
     let mut bytes = vec![0];
     bytes.extend((message.encoded_len() as u32).to_be_bytes());
@@ -70,7 +70,7 @@ pub fn message(message: &impl Message) -> Vec<u8> {
     bytes
 }
 
-/// A field that enters no table (RFC 7541 section 6.2.2).
+/// Encodes a header field that is not added to the table (RFC 7541 section 6.2.2).
 fn field(name: &str, value: &str) -> Vec<u8> {
     let mut field = vec![0];
     for text in [name, value] {
@@ -91,7 +91,7 @@ fn field(name: &str, value: &str) -> Vec<u8> {
     field
 }
 
-/// The headers of a gRPC call, in as many frames as necessary.
+/// Encodes the headers of a gRPC call, in as many frames as necessary.
 pub fn headers(stream: u32, path: &str, authority: &str, more: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
     let pseudo = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", authority)];
@@ -110,14 +110,14 @@ pub fn headers(stream: u32, path: &str, authority: &str, more: &[(&str, &str)]) 
 }
 
 impl Connection {
-    /// Connect, with the largest windows.
+    /// Connects, with the largest windows.
     pub fn open(endpoint: &str) -> Connection {
         let mut connection = Connection::open_with_window(endpoint, 1 << 30);
         connection.send(&frame(WINDOW_UPDATE, 0, 0, &(1u32 << 30).to_be_bytes())).expect("a new connection");
         connection
     }
 
-    /// Connect with this window for each stream.
+    /// Connects with this window for each stream.
     pub fn open_with_window(endpoint: &str, window: u32) -> Connection {
         let address = endpoint.trim_start_matches("http://");
         let socket = TcpStream::connect(address).expect("the server listens");
@@ -150,7 +150,8 @@ impl Connection {
         self.socket.write_all(bytes)
     }
 
-    /// Send a message on a stream this many times, each in a frame of its own. What the server's windows allow is one write.
+    /// Sends a message on a stream this many times, each in a frame of its own. All frames that the server's
+    /// windows allow go into one write.
     pub fn pour(&mut self, stream: u32, message: &[u8], times: usize) -> io::Result<()> {
         let (size, one) = (message.len() as i64, frame(DATA, 0, stream, message));
         let mut left = times;
@@ -176,7 +177,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Read what arrives until `is_done`, the end of the connection, or the timeout.
+    /// Reads incoming frames until `is_done`, the end of the connection, or the timeout.
     pub fn read_until(&mut self, timeout: Duration, is_done: impl Fn(&Connection) -> bool) {
         let deadline = Instant::now() + timeout;
         let mut chunk = vec![0; 64 << 10];
@@ -242,7 +243,7 @@ impl Connection {
         }
     }
 
-    /// Wait until a stream has ended.
+    /// Waits until a stream has ended.
     pub fn outcome(&mut self, stream: u32) -> StreamEnd {
         self.read_until(TIMEOUT, |this| this.ended.contains(&stream) || this.reset.contains(&stream));
         match () {
@@ -254,7 +255,7 @@ impl Connection {
         }
     }
 
-    /// Make an ordinary call.
+    /// Makes an ordinary call.
     pub fn call(&mut self, path: &str, request: &impl Message) -> StreamEnd {
         let stream = self.new_stream();
         let call = [headers(stream, path, "h", &[]), frame(DATA, END_STREAM, stream, &message(request))];

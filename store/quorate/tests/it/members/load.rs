@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_harness::raw::{self, Raw};
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
-/// Puts, one after the other, to whoever answers.
+/// Sends puts, one after the other, to any member that answers.
 pub struct Load {
     over: Arc<AtomicBool>,
     acknowledged: Arc<Mutex<Vec<u64>>>,
@@ -26,7 +26,7 @@ impl Load {
         self.acknowledged.lock().expect("list").len()
     }
 
-    /// Wait until some more are acknowledged.
+    /// Waits until some more puts are acknowledged.
     pub fn goes_on(&self) {
         self.reaches(self.count() + 5);
     }
@@ -35,7 +35,8 @@ impl Load {
         wait_until!(self.count() >= count, TIMEOUT, "nothing is acknowledged any more");
     }
 
-    /// End it once it has had enough to tell of, and see that everything acknowledged is there.
+    /// Stops the load once it has made enough puts to be meaningful, and checks that every acknowledged put
+    /// is there.
     pub async fn ends_kept(self, endpoint: &str) {
         self.reaches(20);
         self.over.store(true, Ordering::SeqCst);

@@ -67,7 +67,8 @@ fn certificates_decide_who_is_served_and_are_renewed_without_a_restart() {
     });
 }
 
-/// The error of a refused client. With TLS 1.3, it has sent requests by then; where it cannot, many clients look no further.
+/// Returns the error of a refused client. With TLS 1.3 the client has sent requests by then; if that write
+/// fails, many clients never read the refusal.
 async fn told(port: u16, settings: ClientSettings) -> String {
     let mut stream = secure(port, settings).await.expect("its half of a handshake");
     for _ in 0..3 {
@@ -130,7 +131,7 @@ async fn dial(port: u16, settings: ClientSettings) {
     }
 }
 
-/// A thousand clients at once, and as many that dial and say nothing.
+/// A thousand clients connect at once, and as many connect and send nothing.
 #[test]
 fn handshakes_do_not_stall_the_serving_of_others() {
     const CLIENTS: usize = 1000;
@@ -139,7 +140,7 @@ fn handshakes_do_not_stall_the_serving_of_others() {
     let _member = office.serve(port, &format!("https://127.0.0.1:{port}"), &office.flags(&SERVER));
     let is_over = Arc::new(AtomicBool::new(false));
     let (over, settings) = (Arc::clone(&is_over), office.trusting(None));
-    // With a runtime of its own: this is not about how the new clients compute their part.
+    // The reader has a runtime of its own, so that the handshake work of the new clients does not delay it.
     let reader = std::thread::spawn(move || {
         let mut reads = Vec::new();
         run_async(async {
@@ -191,7 +192,7 @@ fn dev_makes_certificates_and_says_how_to_use_them() {
     assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n", "{put:?} {version:?}");
 }
 
-/// Load over TLS, as a user. `flags` name the servers and the files.
+/// Runs a load over TLS, as a user. `flags` name the servers and the files.
 fn bench(flags: &[&str]) {
     for line in
         ["user add root:secret", "user grant-role root root", "auth enable", "--user root:secret user list"]

@@ -1,4 +1,4 @@
-//! An authority with its files, and clients that use them.
+//! A certificate authority with its files, and clients that use them.
 
 use std::io;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ impl Office {
         pair
     }
 
-    /// A certificate for a client with this common name.
+    /// Returns a certificate for a client with this common name.
     pub fn client(&self, name: &str) -> KeyPair {
         self.issue(name, &Subject::new(name, &[]))
     }
@@ -59,19 +59,19 @@ impl Office {
             .expect("written");
     }
 
-    /// `--flag=path` for each pair of a flag and a file's name here.
+    /// Returns `--flag=path` for each pair of a flag and a file's name here.
     pub fn flags(&self, flags: &[(&str, &str)]) -> Vec<String> {
         flags.iter().map(|(flag, name)| format!("--{flag}={}", self.path(name).display())).collect()
     }
 
-    /// A lone member that is ready, with a client port and these flags.
+    /// Starts a single member with a client port and these flags, and waits until it is ready.
     pub fn serve(&self, port: u16, urls: &str, flags: &[String]) -> Process {
         let mut command = quorate();
         command.args(["serve", "--wal-segment-bytes=4194304"]);
         self.serve_by(command, port, urls, flags)
     }
 
-    /// The same by any program that takes etcd's flags.
+    /// Starts a single member with any program that takes etcd's flags.
     pub fn serve_by(&self, mut program: Command, port: u16, urls: &str, flags: &[String]) -> Process {
         let peer = format!("http://127.0.0.1:{}", port + 1);
         program.arg(format!("--data-dir={}", self.path(&format!("data-{port}")).display())).args([
@@ -86,7 +86,7 @@ impl Office {
         member
     }
 
-    /// Trusts this office, and shows this certificate.
+    /// Returns client settings that trust this authority and present this certificate.
     pub fn trusting(&self, certificate: Option<&KeyPair>) -> ClientSettings {
         ClientSettings {
             certificate: certificate.cloned(),
@@ -97,7 +97,7 @@ impl Office {
     }
 }
 
-/// A connection over TLS to a port of this machine.
+/// Opens a TLS connection to a port of this machine.
 pub async fn secure(port: u16, settings: ClientSettings) -> io::Result<TlsStream<TcpStream>> {
     let config = quorate_tls::Client::new(settings).expect("settings").config();
     let socket = TcpStream::connect(("127.0.0.1", port)).await?;
@@ -105,7 +105,7 @@ pub async fn secure(port: u16, settings: ClientSettings) -> io::Result<TlsStream
     TlsConnector::from(config).connect(ServerName::try_from("localhost").expect("a name"), socket).await
 }
 
-/// Sends this, and returns what comes until the end.
+/// Sends a request, and returns everything that arrives until the connection ends.
 pub async fn exchange(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, request: &[u8]) -> String {
     stream.write_all(request).await.expect("sent");
     let mut answer = Vec::new();
@@ -114,7 +114,7 @@ pub async fn exchange(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, req
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// A gRPC connection over TLS.
+/// Opens a gRPC connection over TLS.
 pub async fn channel(port: u16, settings: ClientSettings) -> Result<Channel, String> {
     let dial = tower::service_fn(move |_: Uri| {
         let settings = settings.clone();
@@ -124,7 +124,8 @@ pub async fn channel(port: u16, settings: ClientSettings) -> Result<Channel, Str
     endpoint.connect_with_connector(dial).await.map_err(|error| format!("{error:?}"))
 }
 
-/// etcd's client over TLS; it has read something, since a server refuses after the client's handshake.
+/// Connects etcd's client over TLS and makes a read, because a server refuses a client only after the
+/// client's handshake.
 pub async fn connect(port: u16, settings: ClientSettings) -> Result<Client, String> {
     let channel = channel(port, settings).await?;
     let mut client = Client::from_channel(etcd_client::Channel::Tonic(channel), None)
@@ -134,7 +135,7 @@ pub async fn connect(port: u16, settings: ClientSettings) -> Result<Client, Stri
     Ok(client)
 }
 
-/// Demands that a client with these settings is not served, or does not want to be.
+/// Asserts that a client with these settings is refused by the server, or itself refuses the server.
 pub async fn refused(port: u16, settings: ClientSettings, why: &str) {
     assert!(connect(port, settings).await.is_err(), "it is served, although {why}");
 }

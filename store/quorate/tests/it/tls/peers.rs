@@ -13,7 +13,7 @@ use quorate_tls::{Client, ClientSettings};
 use super::office::{Office, channel};
 use crate::common::setup;
 
-/// Three members whose peer URLs have `https`.
+/// Starts three members whose peer URLs have `https`.
 fn three(client_scheme: &'static str, flags: Vec<String>) -> Cluster {
     let mut setup = Setup { client_scheme, peer_scheme: "https", ..setup(3) };
     setup.flags.extend(flags);
@@ -40,7 +40,7 @@ fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     let mut cluster = three("http", office.flags(&peer));
     works(&cluster, "a");
 
-    // Whoever has no right certificate gets no answer: not even a hello.
+    // A peer without a valid certificate gets no answer, not even a hello.
     let port = cluster.peer_port(0);
     let stranger = elsewhere.client("member");
     let far = office.issue("far", &Subject::new("member", &["10.255.255.1"]));
@@ -69,7 +69,7 @@ fn hello() -> Vec<u8> {
     quorate_wire::Hello::stranger("raft", 0).to_frame().concat()
 }
 
-/// Greets a peer port as a node that is about to join. Returns the number of bytes that are answered.
+/// Greets a peer port as a member that is about to join. Returns the number of bytes that are answered.
 fn greet(port: u16, settings: ClientSettings) -> usize {
     let config = Client::new(ClientSettings { protocols: &[], ..settings }).expect("settings").config();
     let name = ServerName::try_from("localhost").expect("a name");
@@ -91,7 +91,8 @@ fn members_make_certificates_themselves() {
     assert!(greet(cluster.peer_port(0), careless) > 0, "a peer port does not speak TLS");
 }
 
-/// A member without the keyspace says who calls, and believes no client that says so itself.
+/// A member without the keyspace passes on the caller's identity, and does not trust an identity that a
+/// client claims itself.
 #[test]
 fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
     let office = Office::new();

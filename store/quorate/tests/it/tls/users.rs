@@ -1,7 +1,7 @@
-//! The common name of a client's certificate as its user, beside a genuine etcd.
+//! The common name of a client's certificate as its user, compared with a genuine etcd.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the answers are only compared with what etcd 3.5.1
-//! gave.
+//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the answers are only compared with
+//! what etcd 3.5.1 gave.
 
 use std::fmt::Write;
 
@@ -20,13 +20,13 @@ use crate::common::free_ports;
 const DENIED: &str = "etcdserver: permission denied";
 const EMPTY: &str = "etcdserver: user name is empty";
 
-/// Who calls, with which token, and what happens to: a put of `a`, which `alice` may write; a put of `z`; a lock
-/// on `b…`, which is hers, too; a watch on `a`; a list of all users.
+/// The caller, its token, and the results of: a put of `a`, which `alice` may write; a put of `z`; a lock on
+/// `b…`, which is hers, too; a watch on `a`; a list of all users.
 const ANSWERS: [(&str, &str, [&str; 5]); 6] = [
     ("alice", "", ["ok", DENIED, "ok", "ok", DENIED]),
     ("bob", "", [DENIED, DENIED, DENIED, DENIED, "etcdserver: user name not found"]),
     ("root", "", ["ok"; 5]),
-    // The token counts, and not the certificate.
+    // The token takes precedence over the certificate.
     ("alice", "root", ["ok"; 5]),
     ("root", "alice", ["ok", DENIED, "ok", "ok", DENIED]),
     ("root", "forged", ["etcdserver: invalid auth token"; 5]),
@@ -36,7 +36,7 @@ fn told<T>(answer: Result<T, Status>) -> String {
     answer.map_or_else(|status| status.message().to_owned(), |_| "ok".into())
 }
 
-/// The users `root` and `alice`, and authentication.
+/// Adds the users `root` and `alice`, and turns authentication on.
 async fn declare(raw: &Raw) {
     for (name, role) in [("root", "root"), ("alice", "r")] {
         let password = format!("{name}'s");
@@ -62,7 +62,7 @@ async fn token(raw: &Raw, name: &str) -> String {
     raw.call(request).await.expect("a token").token
 }
 
-/// The result of each call. `lock`: nobody has it yet.
+/// Returns the result of each call. `lock` names a lock that is still free.
 async fn calls(raw: &Raw, token: &str, lock: String) -> [String; 5] {
     let raw = raw.with_token(token);
     let put = |key: &str| raw::put(key, "");
