@@ -1,23 +1,24 @@
 //! An operator's settings, and their validation before anything is changed.
 //!
-//! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it and reads nothing but the
-//! value: no file, no clock, and the name service only if a member's two lists of peer URLs differ in their hosts. Only
-//! [`Config::has_run`] reads the disk. The flags and the refusals are etcd's (`docs/etcd.md`, Flags).
+//! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it and reads
+//! nothing but the value: no file, no clock, and the name service only if a member's two lists of peer URLs
+//! differ in their hosts. Only [`Config::has_run`] reads the disk. The flags and the refusals are etcd's
+//! (`docs/etcd.md`, Flags).
 //!
 //! Invariants of a valid configuration:
 //!
-//! 1. every listening URL has a [`Url::bind_address`] or, for clients, a [`Url::socket_path`]; no two listeners share one, but
-//!    URLs of one flag for clients may repeat, also with another scheme;
-//! 2. there is a certificate, or leave to make one, for every listening URL with TLS;
-//! 3. `name` has exactly one entry in `initial_cluster`, and its URLs are `initial_advertise_peer_urls`, or lead to the same
-//!    addresses;
+//! 1. every listening URL has a [`Url::bind_address`] or, for clients, a [`Url::socket_path`]; no two
+//!    listeners share one, but URLs of one flag for clients may repeat, also with another scheme;
+//! 2. there is a certificate, or permission to generate one, for every listening URL with TLS;
+//! 3. `name` has exactly one entry in `initial_cluster`, and its URLs are `initial_advertise_peer_urls`, or
+//!    lead to the same addresses;
 //! 4. no name and no peer URL appears twice in `initial_cluster`, so member ids differ;
 //! 5. five heartbeats fit into an election timeout, and no divisor or interval is zero;
 //! 6. a record of the largest request fits into one segment of the log;
 //! 7. every URL for S3 has an address of its own, and no domain for S3 lies within another.
 //!
-//! Caveat: in `initial_cluster`, two spellings of one address (`localhost`, `127.0.0.1`) count as two, because ids are hashed
-//! from the text.
+//! Caveat: in `initial_cluster`, two spellings of one address (`localhost`, `127.0.0.1`) count as two,
+//! because ids are hashed from the text.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -75,13 +76,13 @@ pub enum AutoCompaction {
     Revision(i64),
 }
 
-/// The least severe line that is logged.
+/// The lowest severity that is logged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogLevel {
     Debug,
     Info,
     Warn,
-    /// Also for etcd's `panic` and `fatal`.
+    /// Also used for etcd's `panic` and `fatal`.
     Error,
 }
 
@@ -98,29 +99,29 @@ pub struct LogSettings {
     pub format: LogFormat,
 }
 
-/// The defaults are etcd's.
+/// The configuration of a member. The defaults are etcd's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Must have an entry in `initial_cluster`.
+    /// The member's name, which must have an entry in `initial_cluster`.
     pub name: String,
-    /// Created if missing.
+    /// The data directory, created if it is missing.
     pub data_dir: PathBuf,
-    /// A directory for the log alone, if it shall be on a disk of its own.
+    /// A separate directory for the log, to put it on its own disk.
     pub wal_dir: Option<PathBuf>,
     pub files: FileSettings,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
-    /// Where plain HTTP is served instead of on the client URLs. Empty: it is served there.
+    /// URLs that serve plain HTTP instead of the client URLs. If empty, the client URLs serve it.
     pub listen_client_http_urls: Vec<Url>,
-    /// Where metrics and health are served, too.
+    /// Additional URLs that serve metrics and health.
     pub listen_metrics_urls: Vec<Url>,
     /// Measure how long each RPC takes.
     pub has_extensive_metrics: bool,
     /// Applying a batch of entries for longer than this is logged.
     pub warning_apply_duration: Duration,
-    /// Origins whose pages may read the answers to plain HTTP. Empty for all.
+    /// Origins whose pages may read the answers to plain HTTP. Empty allows all.
     pub cors: Vec<String>,
-    /// Host names by which plain HTTP without TLS may be asked for. Empty for all.
+    /// The host names that HTTP requests without TLS may use. Empty allows all.
     pub host_whitelist: Vec<String>,
     pub listen_peer_urls: Vec<Url>,
     /// The URLs of this member's entry in `initial_cluster`.
@@ -128,37 +129,39 @@ pub struct Config {
     /// The initial members and their peer URLs.
     pub initial_cluster: Vec<(String, Vec<Url>)>,
     pub initial_cluster_state: ClusterState,
-    /// The same on all members. It cannot be changed later.
+    /// The consensus protocol, the same on all members. It cannot be changed later.
     pub protocol: Protocol,
     /// The number of voters that must accept a write, for a new cluster. `None` for a majority.
     pub write_quorum: Option<u32>,
-    /// The number of voters that elect a leader. It follows from `write_quorum`, and is only compared with that.
+    /// The number of voters that elect a leader. It follows from `write_quorum`, and is only compared with
+    /// that.
     pub election_quorum: Option<u32>,
-    /// Part of all ids, so that two clusters with equal URLs do not mix.
+    /// A token that is hashed into all ids, so that two clusters with equal URLs do not mix.
     pub initial_cluster_token: String,
     pub heartbeat_interval_ms: u64,
     /// Silence of the leader after which a follower campaigns (up to twice that, at random).
     pub election_timeout_ms: u64,
-    /// Applied entries kept for followers that fall behind, at most; never more than 16 MiB.
+    /// The maximum number of applied entries kept for followers that fall behind; never more than 16 MiB.
     pub snapshot_count: u64,
-    /// 0 is [`DEFAULT_QUOTA_BYTES`], negative is no quota; see [`Config::quota_bytes`].
+    /// The quota. 0 means [`DEFAULT_QUOTA_BYTES`] and a negative value means none; see
+    /// [`Config::quota_bytes`].
     pub quota_backend_bytes: i64,
     pub auto_compaction: AutoCompaction,
-    /// Operations in one transaction, at most.
+    /// The maximum number of operations in one transaction.
     pub max_txn_ops: usize,
-    /// Bytes of one client request, at most.
+    /// The maximum size of one client request.
     pub max_request_bytes: usize,
     /// How long a request may wait for the members, besides two election timeouts.
     pub request_timeout: Duration,
-    /// Calls at a time on one HTTP/2 connection, at most. 0 for no limit.
+    /// The maximum number of concurrent calls on one HTTP/2 connection; 0 for no limit.
     pub max_concurrent_streams: u32,
-    /// Between two progress notifications of an idle watch.
+    /// The interval between two progress notifications of an idle watch.
     pub watch_progress_notify_interval: Duration,
     pub wal_segment_bytes: u64,
-    /// Nodes that share the process, and its limit of open files.
+    /// The number of members that share the process and its limit of open files.
     pub nodes_in_process: usize,
     pub log: LogSettings,
-    /// Between two comparisons of the members' data. Zero for none.
+    /// The interval between two comparisons of the members' data. Zero disables them.
     pub corrupt_check_time: Duration,
     /// Compare this member's data with those of others before it serves clients.
     pub has_initial_corrupt_check: bool,
@@ -171,35 +174,39 @@ pub struct Config {
     pub max_learners: u32,
     /// The voter with the highest priority should lead. 0 for no preference.
     pub election_priority: u8,
-    /// Serve reads by lease, given that the clocks of two members drift by no more than this. The same on all members.
+    /// Serve reads by lease, given that the clocks of two members drift by no more than this. The same on all
+    /// members.
     pub read_lease_drift_percent: Option<u8>,
-    /// Bytes of snapshots sent per second, at most. 0 for no limit.
+    /// The maximum bytes of snapshots sent per second; 0 for no limit.
     pub snapshot_rate_bytes: u64,
     /// This member lost its disk: replace it by a new member.
     pub replace_lost_disk: bool,
     /// Keep the data, and become the only member of the cluster.
     pub force_new_cluster: bool,
-    /// Peer URLs, by member, that replace those in the data: for a cluster that moves while all of it is stopped.
+    /// Peer URLs, by member, that replace those in the data: for a cluster that moves while all of it is
+    /// stopped.
     pub moved_members: BTreeMap<u64, Vec<Url>>,
     pub client_tls: Tls,
     pub peer_tls: Tls,
-    /// For both.
+    /// The TLS policy for both clients and peers.
     pub tls_policy: TlsPolicy,
-    /// Years that certificates of this node's own making are valid.
+    /// The validity of self-signed certificates, in years.
     pub self_signed_cert_validity: u32,
-    /// A client that asks for the host `NAME.DOMAIN` means the keyspace NAME. Empty for no such names.
+    /// A client that asks for the host `NAME.DOMAIN` means the keyspace NAME. Empty disables such names.
     pub keyspace_domain: String,
-    /// Where several nodes share a host: the client port of the one that serves keyspaces on their very ports. The ports of the
-    /// others are as far away as their client ports. `None`: all nodes have the same.
+    /// For several members on one host: the client port of the member that serves keyspaces on exactly their
+    /// configured ports. Each other member shifts those ports by the offset of its own client port. With
+    /// `None`, all members use the same ports.
     pub first_client_port: Option<u16>,
-    /// The highest [level](quorate_protocol::level) that this member can do: lower for tests, in which it is an earlier release.
+    /// The highest [level](quorate_protocol::level) that this member supports. Tests lower it to simulate an
+    /// earlier release.
     pub max_level: u32,
     /// Acknowledge writes before they are on disk. Loses data at a power failure; for tests.
     pub unsafe_no_fsync: bool,
     pub auth_token: AuthToken,
-    /// The life of a simple token after its last use.
+    /// How long a simple token stays valid after its last use.
     pub auth_token_ttl: Duration,
-    /// The work that a password's hash takes, as a power of two: 4 to 31.
+    /// The cost of hashing a password, as a power of two: 4 to 31.
     pub bcrypt_cost: u32,
 }
 
@@ -208,7 +215,7 @@ fn local(port: u16) -> Vec<Url> {
 }
 
 impl Default for Config {
-    /// A single member named `default` on etcd's ports.
+    /// Returns the configuration of a single member named `default` on etcd's ports.
     fn default() -> Config {
         Config {
             name: "default".into(),
@@ -272,7 +279,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Where a keyspace with this port is served by the node that has this client URL.
+    /// Returns the URL at which the member with client URL `client` serves a keyspace that has this port.
     pub fn keyspace_url(&self, port: u16, client: &Url) -> Url {
         let distance = self.first_client_port.map_or(0, |first| client.port().wrapping_sub(first));
         client.with_port(port.wrapping_add(distance))
@@ -282,12 +289,12 @@ impl Config {
         self.enable_console && self.enable_grpc_gateway
     }
 
-    /// The size at which writes to a keyspace are refused. `own`: its own quota, or 0.
+    /// Returns the size at which writes to a keyspace are refused. `own` is its own quota, or 0.
     pub fn keyspace_quota_bytes(&self, own: u64) -> Option<u64> {
         if own == 0 { self.quota_bytes() } else { Some(own) }
     }
 
-    /// The size at which writes are refused, or `None` for no limit.
+    /// Returns the size at which writes are refused, or `None` for no limit.
     pub fn quota_bytes(&self) -> Option<u64> {
         match self.quota_backend_bytes {
             0 => Some(DEFAULT_QUOTA_BYTES),
@@ -295,7 +302,7 @@ impl Config {
         }
     }
 
-    /// The URLs with the clients' TLS, by flag.
+    /// Returns the listening URLs that use the clients' TLS settings, by flag.
     pub fn client_listeners(&self) -> [(&'static str, &[Url]); 4] {
         [
             ("listen-client-urls", &self.listen_client_urls),
@@ -305,7 +312,7 @@ impl Config {
         ]
     }
 
-    /// Where the blocks of the object store are.
+    /// Returns the directory of the object store's blocks.
     pub fn files_directory(&self) -> PathBuf {
         self.files.directory.clone().unwrap_or_else(|| self.data_dir.join("files"))
     }

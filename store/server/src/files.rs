@@ -1,7 +1,9 @@
-//! The object store on a node: the world around [`quorate_files::Files`], which decides everything.
+//! The object store on a member: the threads, disk and network for [`quorate_files::Files`], which makes all
+//! decisions.
 //!
-//! It has threads of its own, so that hashing and copying uploads never stands in a queue before a client of a keyspace.
-//! They have a lower priority: where uploads take all processors, that more than halves the latency of a put.
+//! The object store has threads of its own, so that hashing and copying uploads never delays a client of a
+//! keyspace. They have a lower priority: where uploads take all processors, that more than halves the latency
+//! of a put.
 
 mod bucket;
 mod disk;
@@ -26,10 +28,11 @@ pub use bucket::{BucketReplica, BucketReplicas};
 pub use folder::{Folder, FolderError, Known};
 use host::NodeHost;
 
-/// Added to the threads' nice value. They get a tenth of a processor for which they compete with one other thread.
+/// This is added to the threads' nice value. They get a tenth of a processor for which they compete with one
+/// other thread.
 const NICENESS: i32 = 10;
 
-/// How long a write of a block may take to end when the node stops.
+/// How long a block write may take to finish when the member stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Errors
@@ -44,16 +47,17 @@ pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
         .build()
 }
 
-/// Only on Linux has a thread a priority of its own. A thread inherits its parent's, so it counts from that of the process.
+/// Lowers the calling thread's priority. Only Linux has per-thread priorities. A thread inherits its
+/// parent's, so the new value is computed from that of the process.
 fn lower_priority() {
     use rustix::process::{getpid, getpriority_process, setpriority_process};
     if cfg!(target_os = "linux") {
-        // Where that is not allowed, it stays as it is.
+        // If that is not allowed, the priority stays unchanged.
         _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
     }
 }
 
-/// The object store of a running node.
+/// The object store of a running member.
 pub struct RunningFiles {
     cluster: Arc<Group>,
     runtime: Option<Runtime>,
@@ -62,7 +66,8 @@ pub struct RunningFiles {
 }
 
 impl RunningFiles {
-    /// Serve other members at once, and begin to repair when the node is ready. `cluster`: the first group.
+    /// Starts the object store. It serves other members at once, and begins repairs when this member is
+    /// ready. `cluster` is the first group.
     pub fn start(cluster: &Arc<Group>, runtime: Runtime, folder: Folder, entropy: fn() -> u64) -> Self {
         let folder = Arc::new(folder);
         let (node, buckets) = (&cluster.node, Arc::default());
@@ -87,7 +92,8 @@ impl RunningFiles {
         RunningFiles { cluster: Arc::clone(cluster), runtime: Some(runtime), folder, buckets }
     }
 
-    /// End its tasks and close its disk. Node and object store hold each other until then.
+    /// Stops the object store's tasks and closes its disk. The first group and the object store hold each
+    /// other until then.
     pub fn stop(&mut self) {
         self.cluster.node.peers.set_tunnels(Purpose::Files, None);
         self.cluster.set_object_store(None);

@@ -1,14 +1,14 @@
-//! The decoders that a stranger's bytes reach, as functions of these bytes.
+//! Fuzz targets: the decoders that untrusted input reaches, each as a function of the input bytes.
 //!
-//! Compiled only for this crate's tests, which repeat everything that was ever found, and with the feature `fuzzing` for the
-//! fuzzer in `fuzz/`. `docs/checking.md` says how to run it and how to add a target.
+//! Compiled only for this crate's tests, which replay every input that ever found a bug, and with the feature
+//! `fuzzing` for the fuzzer in `fuzz/`. `docs/checking.md` says how to run it and how to add a target.
 //!
-//! An input is as close to what is sent as possible. Where a checksum or a signature stands before a decoder, the target
-//! makes it, since a fuzzer cannot.
+//! An input is as close to what is sent as possible. Where a checksum or a signature guards a decoder, the
+//! target computes it, since a fuzzer cannot.
 //!
-//! What the log and the state read when a node starts is not among the targets: the simulator and the tests of `store/wal`
-//! and `store/storage` damage it in every way, and the state's library may panic on a damaged file, which the store reports
-//! as damage.
+//! The files of the log and the state are not among the targets: the simulator and the tests of `store/wal`
+//! and `store/storage` damage them in every way, and the state's library may panic on a damaged file, which
+//! the store reports as damage.
 
 mod client;
 mod cores;
@@ -26,7 +26,8 @@ mod tokens;
 /// A decoder to be fuzzed.
 pub struct Target {
     pub name: &'static str,
-    /// Panics if the decoder does, or if it breaks a promise. A small input takes far less than a second.
+    /// Runs the target. Panics if the decoder panics or violates a guarantee. A small input takes far less
+    /// than a second.
     pub run: fn(&[u8]),
     /// Valid inputs, from which the fuzzer starts.
     pub seeds: fn() -> Vec<Vec<u8>>,

@@ -1,4 +1,5 @@
-//! A keyspace on a node: its [`Replica`] with everything that serves etcd's clients. What it decides is in `quorate-keyspace`.
+//! A keyspace on a member: its [`Replica`] and everything that serves etcd's clients. The decision logic is
+//! in `quorate-keyspace`.
 
 pub mod authenticator;
 pub mod capacity;
@@ -50,19 +51,19 @@ pub enum ProposalError {
     NoLeader,
     /// Too many proposals are in progress.
     Overloaded,
-    /// It was sent to a leader that has been replaced. It may have been committed.
+    /// The proposal was sent to a leader that has been replaced. It may have been committed.
     Lost,
 }
 
-/// Whose data a group has.
+/// The keyspace whose data a group holds.
 pub enum Scope {
-    /// The default keyspace's. The members table says which nodes belong to the cluster.
+    /// The default keyspace. Its members table lists the members of the cluster.
     Cluster,
     Keyspace {
         name: String,
         /// The first group.
         cluster: Arc<Group>,
-        /// 0 for what the node is configured with.
+        /// The keyspace's own quota; 0 uses the member's configured quota.
         quota_bytes: u64,
     },
 }
@@ -72,11 +73,12 @@ pub struct Group {
     pub scope: Scope,
     pub keyspaces: Keyspaces,
     object_store: RwLock<Option<Arc<ObjectStore>>>,
-    /// Written when entries are applied, and in steps by compaction and checkpoints.
+    /// The replicated state. It is written when entries are applied, and in steps by compaction and
+    /// checkpoints.
     pub state: RwLock<StateMachine>,
     pub machine: SharedMachine<Group>,
     revision: AtomicI64,
-    /// Who callers are.
+    /// Identifies callers.
     pub authenticator: Authenticator,
     /// Signals that the lessor may have leases.
     leases_due: Notify,
@@ -85,11 +87,11 @@ pub struct Group {
     /// Clients that wait for their transactions across keyspaces.
     transactions: Waiters<TxnResult>,
     pub watches: Sender<WatchInput>,
-    /// Open watch streams: without any, the watch thread is not told of events.
+    /// The number of open watch streams. While it is 0, the watch thread gets no events.
     pub watch_streams: AtomicUsize,
-    /// Watches on them.
+    /// The number of watchers on those streams.
     pub watchers: AtomicI64,
-    /// Those of them that have fallen behind.
+    /// The number of watchers that have fallen behind.
     pub lagging_watchers: AtomicI64,
     pub capacity: Capacity,
     pub write_limit: WriteLimit,
@@ -104,7 +106,8 @@ impl Deref for Group {
 }
 
 impl Group {
-    /// `first_request` is random, so that it differs between nodes and between their lives.
+    /// Creates the group. `first_request` is random, so that it differs between members and between their
+    /// incarnations.
     pub fn new(
         replica: Arc<Replica>,
         state: StateMachine,
@@ -142,7 +145,7 @@ impl Group {
         }
     }
 
-    /// The first group, if this is that of a keyspace.
+    /// Returns the first group, or `None` if this is the first group.
     pub fn cluster(&self) -> Option<&Arc<Group>> {
         match &self.scope {
             Scope::Cluster => None,
@@ -150,7 +153,7 @@ impl Group {
         }
     }
 
-    /// The part of a response header that does not depend on the request.
+    /// Returns the part of a response header that does not depend on the request.
     pub fn answering(&self) -> Answering {
         Answering {
             cluster_id: self.node.identity.cluster,
@@ -159,7 +162,7 @@ impl Group {
         }
     }
 
-    /// The store's revision now.
+    /// Returns the store's current revision.
     pub fn revision(&self) -> i64 {
         self.revision.load(Ordering::SeqCst)
     }

@@ -1,19 +1,20 @@
-//! A node: threads, sockets, configuration, metrics.
+//! A member of a cluster: threads, sockets, configuration, metrics.
 //!
-//! Everything that decides anything is a pure value in another crate. This crate gives those values time, a disk, a
-//! network and clients. A *node* is the process's share: one log, one connection to each peer, the client ports. It holds
-//! one or more *groups*; a group is a replicated state machine with a consensus core of its own.
+//! All decisions are made by pure values in other crates. This crate gives those values time, a disk, a
+//! network and clients. A *member* has one log, one connection to each peer, and the client ports; the code
+//! calls this shared part the *node*. A member holds one or more *groups*; a group is a replicated state
+//! machine with a consensus core of its own.
 //!
 //! Imports point down this list only; `cargo xtask verify` enforces it:
 //!
 //! | folder | what it is |
 //! |---|---|
-//! | [`start`] | opens ports and files, finds the node's identity, puts everything together, and stops it again |
+//! | [`start`] | opens ports and files, finds the member's identity, puts everything together, and stops it again |
 //! | [`edge`] | client connections: HTTP/2, plain HTTP, metrics |
 //! | [`services`] | etcd's gRPC services; every call is admitted at one place |
 //! | [`files`] | the object store: buckets with their clients, blocks, and the tunnels for them |
 //! | [`group`] | a keyspace with its clients: requests, leases, users, watches, transactions |
-//! | [`replica`] | runs the orderer and the machine of a group of any kind; checkpoints and images |
+//! | [`replica`] | runs the orderer and the machine of a group of any kind; checkpoints and snapshots |
 //! | [`node`] | what all groups share: log, peers, mailboxes, metrics |
 //! | [`config`] | what an operator can set |
 //!
@@ -27,10 +28,10 @@
 //! | consensus, one for each group | the core's clock, and the core when there is much to do | [`replica::consensus`] |
 //! | apply, one for each group | large batches for the state machine | [`replica::apply`] |
 //! | watch, one for each group | the hub of watchers | [`group::watches`] |
-//! | checkpoint, one for each group | the way to the state's file | [`replica::checkpoint`] |
+//! | checkpoint, one for each group | writes to the state file | [`replica::checkpoint`] |
 //!
-//! A thread that cannot continue calls [`StopSignal::fail`](node::stop_signal::StopSignal::fail): the node ends and
-//! acknowledges nothing more.
+//! A thread that cannot continue calls [`StopSignal::fail`](node::stop_signal::StopSignal::fail): the member
+//! stops and acknowledges nothing more.
 #![forbid(unsafe_code)]
 
 pub mod config;

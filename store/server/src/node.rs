@@ -1,8 +1,8 @@
-//! What all groups of a node share: configuration, identity, the log, the peers, metrics.
+//! The resources that all groups of a member share: configuration, identity, the log, the peers, metrics.
 //!
-//! A group uses these. What has to go the other way, a peer's message or a completed write, goes through the
-//! [`GroupHandle`](groups::GroupHandle) that each group registers in [`Groups`](groups::Groups). Nothing here names a
-//! consensus protocol: messages pass as bytes.
+//! Groups call into this module. Events in the other direction, such as a peer's message or a completed
+//! write, go through the [`GroupHandle`](groups::GroupHandle) that each group registers in
+//! [`Groups`](groups::Groups). Nothing here names a consensus protocol: messages pass as bytes.
 
 pub mod combiner;
 pub mod descriptors;
@@ -45,10 +45,11 @@ use shutdown::Shutdown;
 use stop_signal::StopSignal;
 use threads::ThreadBudget;
 
-/// A new group needs descriptors for so many replicas, since others may be created at the same time.
+/// Creating a group requires free descriptors for this many replicas, because other groups may be created at
+/// the same time.
 const CREATION_MARGIN: usize = 4;
 
-/// What a node lacks for another replica.
+/// The resource that a member lacks for another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     Descriptors,
@@ -66,17 +67,17 @@ impl fmt::Display for Shortage {
     }
 }
 
-/// To the thread that starts and ends the groups of keyspaces.
+/// An input for the thread that starts and stops the replicas of keyspaces.
 pub enum KeyspacesInput {
     /// The first group has applied a change of the directory.
     Directory,
-    /// A linearizable read of it has ended, or failed.
+    /// A linearizable read of the first group has completed or failed.
     Read {
         is_confirmed: bool,
     },
-    /// It has applied a change of the members.
+    /// The first group has applied a change of the members.
     Members,
-    /// It has applied what this node knew before it started.
+    /// The first group has applied all entries that this member knew before it started.
     CaughtUp,
     Stop,
 }
@@ -87,7 +88,7 @@ pub struct NodeContext {
     pub level: Arc<Level>,
     /// Signs and verifies the tokens of clients, if they are signed.
     pub signer: Option<Arc<Jwt>>,
-    /// Where requests run, for threads that have to wait for one.
+    /// The runtime in which requests run, for threads that have to wait for one.
     pub runtime: tokio::runtime::Handle,
     pub peers: Arc<Peers>,
     pub groups: Arc<Groups>,
@@ -96,25 +97,26 @@ pub struct NodeContext {
     pub metrics: Metrics,
     pub stop_signal: StopSignal,
     pub readiness: Readiness,
-    /// That of the first group, too.
+    /// The member's shutdown state, which the first group shares.
     pub shutdown: Arc<Shutdown>,
     pub descriptors: Descriptors,
     pub threads: ThreadBudget,
-    /// For the requests of all ports.
+    /// The memory budgets for the requests of all ports.
     pub memory: Memory,
-    /// Replicas that cannot start for a [`Shortage`].
+    /// The number of replicas that cannot start because of a [`Shortage`].
     pub waiting_replicas: AtomicUsize,
-    /// The zero of [`NodeContext::now_ms`].
+    /// The origin of [`NodeContext::now_ms`].
     pub started: Instant,
 }
 
 impl NodeContext {
-    /// Milliseconds since the node started.
+    /// Returns the milliseconds since the member started.
     pub fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
     }
 
-    /// The replicas that wait come first.
+    /// Returns the resource that is lacking for a new group, if any. Replicas that are already waiting have
+    /// priority.
     pub fn shortage_for_new_group(&self) -> Option<Shortage> {
         if !self.descriptors.has_room(CREATION_MARGIN + self.waiting_replicas.load(Ordering::Relaxed)) {
             return Some(Shortage::Descriptors);
@@ -122,7 +124,7 @@ impl NodeContext {
         self.threads.is_near_limit().then_some(Shortage::Threads)
     }
 
-    /// How long a request may take: as in etcd, five seconds and two election timeouts.
+    /// Returns how long a request may take: as in etcd, five seconds and two election timeouts.
     pub fn request_timeout(&self) -> Duration {
         self.config.request_timeout + Duration::from_millis(2 * self.config.election_timeout_ms)
     }

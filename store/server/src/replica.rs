@@ -1,4 +1,5 @@
-//! The threads and files of a replica, whatever the kind of its group. What they run is in `quorate-group`.
+//! The threads and files of a replica, whatever the kind of its group. The logic that they run is in
+//! `quorate-group`.
 //!
 //! ```text
 //!  clients (tokio) ──┐                 ┌─▶ log thread ── durable ──┐
@@ -9,8 +10,9 @@
 //!                                             └─▶ checkpoint thread ──▶ state file
 //! ```
 //!
-//! Orderer and machine belong to no thread: the thread that has an input runs them (see [`combiner`](crate::node::combiner)). They
-//! publish in a [`Replica`] what other threads must be able to read without waiting for them.
+//! Orderer and machine belong to no thread: the thread that has an input runs them (see
+//! [`combiner`](crate::node::combiner)). They publish in a [`Replica`] the values that other threads must be
+//! able to read without waiting for them.
 
 pub mod apply;
 pub mod checkpoint;
@@ -50,10 +52,10 @@ use leadership::Leadership;
 use unsaved::Unsaved;
 use waiters::Waiters;
 
-/// Requests in progress, at most: writes and reads, each.
+/// The maximum number of writes in progress, and separately of reads.
 pub const MAX_REQUESTS: usize = 20_000;
 
-/// Entries that a member which works is behind, at most.
+/// The maximum number of entries by which a healthy member is assumed to lag.
 const MAX_LAG: u64 = 10_000;
 
 /// The files of a group's state.
@@ -63,7 +65,7 @@ pub struct StateFiles {
 }
 
 impl StateFiles {
-    /// The state of a kind, from the store in these files.
+    /// Restores the state of a kind, from the store in these files.
     ///
     /// # Errors
     /// [`StorageError::Damaged`].
@@ -78,13 +80,13 @@ impl StateFiles {
 pub struct Replica {
     pub id: GroupId,
     pub node: Arc<NodeContext>,
-    /// The node's replica of the first group, unless it is this one.
+    /// This member's replica of the first group; `None` in that replica itself.
     first: Option<Arc<Replica>>,
-    /// In that one: those of all other groups.
+    /// The replicas of all other groups. Only the first group's replica fills this map.
     pub others: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
-    /// The node's, or that of another group alone.
+    /// The member's shutdown state in the first group; every other group has its own.
     pub shutdown: Arc<Shutdown>,
-    /// Both hold this replica, so they come later.
+    /// The orderer and the machine. Both hold this replica, so they are set after it is created.
     handles: OnceLock<(Box<dyn AnyOrderer>, Weak<dyn AnyMachine>)>,
     pub view: ClusterView,
     pub leadership: Leadership,
@@ -96,9 +98,10 @@ pub struct Replica {
     machine_needs_ticks: AtomicBool,
     /// Signals that the state has changed, or that the replica stops.
     changed: Notify,
-    /// When this node's state was last known to be current, in milliseconds of [`ticks::now`], plus one; 0 for never.
+    /// When this member's state was last known to be current, in milliseconds of [`ticks::now`], plus one; 0
+    /// for never.
     current_at: AtomicU64,
-    /// Clients that wait for a read to be confirmed; `false`: it could not be.
+    /// Clients that wait for a read to be confirmed. They get `false` if it could not be confirmed.
     pub reads: Waiters<bool>,
     pub files: StateFiles,
     /// Held while the state's files are replaced or a checkpoint is written.
@@ -108,7 +111,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// `peers`: those that the state does not list yet.
+    /// Creates a replica. `peers` are the peers that the state does not list yet.
     pub fn new(
         id: GroupId,
         node: &Arc<NodeContext>,
@@ -144,12 +147,12 @@ impl Replica {
         &*self.handles.get().expect("the orderer is set before anything is served").0
     }
 
-    /// `None` once the replica has ended.
+    /// Returns the machine, or `None` once the replica has stopped.
     fn machine(&self) -> Option<Arc<dyn AnyMachine>> {
         self.handles.get()?.1.upgrade()
     }
 
-    /// The id of this node as a member.
+    /// Returns this member's id.
     pub fn member(&self) -> u64 {
         self.node.identity.member
     }
@@ -158,7 +161,7 @@ impl Replica {
         self.first.is_none()
     }
 
-    /// The replica of another group on this node. Called on the first.
+    /// Returns the replica of another group on this member. Called on the first group's replica.
     pub fn other(&self, id: GroupId) -> Option<Arc<Replica>> {
         self.others.read().get(&id).cloned()
     }
@@ -167,12 +170,12 @@ impl Replica {
         self.others.read().values().cloned().collect()
     }
 
-    /// The node stops, or this replica ends.
+    /// Returns true if the member or this replica is stopping.
     pub fn is_stopping(&self) -> bool {
         self.shutdown.is_stopping()
     }
 
-    /// End all requests with an error, now and later.
+    /// Fails all current and future requests.
     pub fn fail_requests(&self) {
         self.shutdown.stop();
         self.reads.close();
@@ -180,7 +183,7 @@ impl Replica {
         self.machine().inspect(|machine| machine.fail_requests());
     }
 
-    /// Returns true if an entry has yet to be applied here, and that is a matter of moments.
+    /// Returns true if an entry is not applied here yet, but is close enough to be applied soon.
     pub fn is_ahead(&self, entry: u64) -> bool {
         let applied = self.applied.load(Ordering::SeqCst);
         entry > applied && entry - applied <= MAX_LAG

@@ -1,8 +1,8 @@
 //! etcd's gRPC services.
 //!
-//! They are thin: `quorate-api` defines what a message means, `quorate-kv` what it does. Every call passes
-//! [`admission`] first, in etcd's order: learner, leader, size, caller. Then it is validated, and goes to the log or to a
-//! read.
+//! The services are thin: `quorate-api` defines what a message means, `quorate-kv` what it does. Every call
+//! passes [`admission`] first, in etcd's order: learner, leader, size, caller. Then it is validated, and goes
+//! to the log or to a read.
 
 pub mod admission;
 mod auth;
@@ -61,20 +61,21 @@ const SERVICES: [Route<Service>; 11] = [
     (quorate::files_server::NAME, quorate::files_server::dispatch),
 ];
 
-/// Older tools use another name for the same messages.
+/// The reflection service under both its names. Older tools use the second for the same messages.
 const REFLECTION: [Route<Reflection>; 2] = [
     (reflection_server::NAME, reflection_server::dispatch),
     ("grpc.reflection.v1alpha.ServerReflection", reflection_server::dispatch),
 ];
 
-/// All services of a group, as routes of the HTTP server.
+/// Returns all services of a group, as routes of the HTTP server.
 pub fn routes(group: &Arc<Group>) -> Router {
     let accept = Accept { max_bytes: max_receive_bytes(group.node.config.max_request_bytes), gzip: true };
     let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);
     router(Service::new(Arc::clone(group)), &SERVICES, accept).layer(wait)
 }
 
-/// gRPC's own services, which are the same for every server. They touch no data, so nothing admits their calls.
+/// Returns the routes of gRPC's own services, which are the same for every server. They touch no data, so
+/// their calls skip admission.
 pub fn common_routes(node: &Arc<NodeContext>) -> Router {
     // gRPC's defaults.
     let accept = Accept { max_bytes: 4 << 20, gzip: false };

@@ -1,9 +1,9 @@
-//! How a node comes to run, and how it stops.
+//! Starts and stops a member.
 //!
-//! In this order: the configuration is checked; [`bootstrap`] finds the node's identity; [`ports`] are bound; [`data_dir`]
-//! opens the log and the states; [`assembly`] puts everything together and starts the threads; [`keyspaces`] starts
-//! and ends the groups of keyspaces while the node runs. All that can go wrong goes
-//! wrong before a thread runs or a peer has heard of the node.
+//! In this order: the configuration is checked; [`bootstrap`] finds the member's identity; [`ports`] are
+//! bound; [`data_dir`] opens the log and the states; [`assembly`] puts everything together and starts the
+//! threads; [`keyspaces`] starts and stops the groups of keyspaces while the member runs. Every step that can
+//! fail comes before a thread runs or a peer has heard of the member.
 
 mod assembly;
 mod bootstrap;

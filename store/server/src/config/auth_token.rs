@@ -8,12 +8,12 @@ use quorate_api::duration::parse_duration;
 
 use super::ConfigError;
 
-/// The life of a signed token without the option `ttl`.
+/// The lifetime of a signed token if the option `ttl` is not given.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum AuthToken {
-    /// Random ones, which the members remember.
+    /// Random tokens, which the members remember.
     #[default]
     Simple,
     /// JSON Web Tokens, signed and verified by a key.
@@ -23,9 +23,11 @@ pub enum AuthToken {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtOptions {
     pub method: SignMethod,
-    /// Files in PEM format. With the public key alone, tokens are only verified.
+    /// The public key's file. Both key files are in PEM format. With the public key alone, tokens are only
+    /// verified.
     pub public_key: Option<PathBuf>,
-    /// For [`SignMethod::Hs256`] and its kind, a file with the secret itself.
+    /// The private key's file. For [`SignMethod::Hs256`] and the other HMAC methods, it holds the secret
+    /// itself.
     pub private_key: Option<PathBuf>,
     pub ttl: Duration,
 }
@@ -53,7 +55,7 @@ impl SignMethod {
         [Hs256, Hs384, Hs512, Rs256, Rs384, Rs512, Ps256, Ps384, Ps512, Es256, Es384, EdDsa]
     };
 
-    /// The name in a token's header.
+    /// Returns the name in a token's header.
     pub fn name(self) -> &'static str {
         match self {
             SignMethod::Hs256 => "HS256",

@@ -3,7 +3,7 @@
 use super::Protocol;
 use super::{MAX_DRIFT_PERCENT, MAX_ELECTION_MS, Url, UrlError};
 
-/// Each text names the flag and the remedy.
+/// An invalid configuration. Each message names the flag and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error("--name is empty: give this member the name it has in --initial-cluster")]
@@ -127,7 +127,7 @@ pub enum ConfigError {
     SegmentTooSmall { segment_bytes: u64, needed: u64 },
 }
 
-/// The protocols with flexible quorums.
+/// Returns the protocols with flexible quorums.
 fn flexible() -> String {
     let names = Protocol::ALL.iter().filter(|protocol| protocol.has_flexible_quorums());
     names.map(|protocol| protocol.name()).collect::<Vec<_>>().join(" or ")

@@ -1,4 +1,5 @@
-//! The settings of the object store. A member without any stores its share of the objects, and serves no S3.
+//! The settings of the object store. With the defaults, a member stores its share of the objects but does not
+//! serve S3.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -8,15 +9,16 @@ use super::Url;
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct FileSettings {
-    /// For the blocks; see [`Config::files_directory`](super::Config::files_directory).
+    /// The directory for the blocks; see [`Config::files_directory`](super::Config::files_directory).
     pub directory: Option<PathBuf>,
     /// `--replace-lost-files`: the folder of the blocks is lost, and the member begins with an empty one.
     pub replace_lost: bool,
     /// `--adopt-files-dir`: the blocks in the folder are this member's, whatever its label says.
     pub adopt: bool,
-    /// With `https`, they have the certificate for clients.
+    /// The URLs that serve S3. With `https`, they use the same certificate as the client ports.
     pub listen_s3_urls: Vec<Url>,
-    /// A client that asks for the host `BUCKET.DOMAIN` means that bucket. In lower case, without ports.
+    /// A client that asks for the host `BUCKET.DOMAIN` means that bucket. The domains are in lower case,
+    /// without ports.
     pub s3_domains: Vec<String>,
     /// The id and the secret of an access key that may do everything, and is not stored. No flag sets it.
     pub s3_root_key: Option<(String, String)>,
@@ -26,11 +28,11 @@ pub struct FileSettings {
 /// The time and the memory that requests may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// How long transfers at the S3 ports may go on when the node is stopped.
+    /// How long transfers at the S3 ports may go on when the member is stopped.
     pub s3_stop_timeout: Duration,
-    /// How long one may stall. 0 is the default.
+    /// How long a transfer may stall; 0 selects the default.
     pub s3_stall_timeout: Duration,
-    /// For the bodies and blocks that requests hold. 0 is the default.
+    /// The memory for the bodies and blocks that requests hold; 0 selects the default.
     pub request_memory_bytes: usize,
 }
 

@@ -13,7 +13,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// The default comes first.
+    /// All protocols, the default first.
     pub const ALL: [Protocol; 3] = [Protocol::Raft, Protocol::Paxos, Protocol::Zab];
 
     /// The names of [`Protocol::ALL`].
@@ -27,7 +27,7 @@ impl Protocol {
         }
     }
 
-    /// Returns true if a write may need another number of voters than a majority.
+    /// Returns true if a write may need a number of voters other than a majority.
     pub const fn has_flexible_quorums(self) -> bool {
         matches!(self, Protocol::Paxos)
     }

@@ -1,4 +1,5 @@
-//! One table of refusals: a valid configuration, one thing spoiled, and the words an operator must see.
+//! A table of refusals. Each row breaks one setting of a valid configuration, and lists the words that an
+//! operator must see.
 
 use super::*;
 
@@ -6,7 +7,7 @@ fn urls(text: &str) -> Vec<Url> {
     Url::parse_list(text).expect(text)
 }
 
-/// A configuration of three members that validates.
+/// Returns a valid configuration of three members.
 fn three() -> Config {
     Config {
         name: "n1".into(),

@@ -1,4 +1,4 @@
-//! The TLS flags of one kind of connection, and what follows from them.
+//! The TLS flags of one kind of connection, and the settings derived from them.
 
 use std::path::{Path, PathBuf};
 
@@ -6,12 +6,12 @@ use quorate_tls::{Allowed, ClientSettings, KeyPair, Policy, ServerSettings};
 
 use super::{ConfigError, Url};
 
-/// Client connections, or peer connections, whose flags begin with `peer-`.
+/// The TLS flags for client connections, or those for peer connections, which begin with `peer-`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tls {
     pub cert_file: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
-    /// Shown when this node dials, instead of `cert_file`.
+    /// The certificate presented instead of `cert_file` when this member dials.
     pub client_cert_file: Option<PathBuf>,
     pub client_key_file: Option<PathBuf>,
     /// The common name of a client's certificate is its user.
@@ -20,13 +20,13 @@ pub struct Tls {
     pub trusted_ca_file: Option<PathBuf>,
     pub crl_file: Option<PathBuf>,
     pub allowed: Allowed,
-    /// Without a certificate, make one. Nobody can verify it.
+    /// Generate a self-signed certificate if none is given. It cannot be verified.
     pub auto: bool,
     /// Peers only: their certificate need not fit the address that they dial from.
     pub skips_address_check: bool,
 }
 
-/// Names a flag, for errors.
+/// The prefix of the flags' names, for error messages.
 pub(super) struct Prefix(pub &'static str);
 
 impl Prefix {
@@ -36,7 +36,7 @@ impl Prefix {
 }
 
 impl Tls {
-    /// `listening`: the URLs that are served with this, by flag.
+    /// Validates the flags. `listening` has the URLs that are served with them, by flag.
     pub(super) fn validate(
         &self,
         prefix: &Prefix,
@@ -73,7 +73,7 @@ impl Tls {
         ];
         match needs_authority.into_iter().find(|(_, is_set)| *is_set) {
             Some((flag, _)) => {
-                // The clients' names differ from the peers'.
+                // The client flags are named differently from the peer flags.
                 let flag = if prefix.0.is_empty() && flag != "client-cert-auth" {
                     format!("client-{flag}")
                 } else {
@@ -86,12 +86,12 @@ impl Tls {
         }
     }
 
-    /// Returns true if something is set.
+    /// Returns true if any flag is set.
     pub fn is_set(&self) -> bool {
         *self != Tls::default()
     }
 
-    /// The settings of a listener. `made` is the certificate to use when none is given.
+    /// Returns the settings of a listener. `made` is the certificate to use when none is given.
     pub fn server(
         &self,
         made: Option<KeyPair>,
@@ -108,7 +108,8 @@ impl Tls {
         })
     }
 
-    /// The settings for dialling. Self-signed certificates cannot be verified, so `--peer-auto-tls` protects from reading only.
+    /// Returns the settings for dialling. Self-signed certificates cannot be verified, so `--peer-auto-tls`
+    /// protects only against eavesdropping.
     pub fn client(&self, made: Option<KeyPair>, policy: &Policy) -> ClientSettings {
         let own = pair(self.client_cert_file.as_deref(), self.client_key_file.as_deref())
             .or_else(|| pair(self.cert_file.as_deref(), self.key_file.as_deref()));

@@ -2,8 +2,8 @@
 //!
 //! This is deliberately not a general URL: no path, no query, no user, and the port is always written. That
 //! is what etcd accepts for every URL flag, and what two members must spell alike, because member ids are
-//! hashed from these texts (see [`crate::node::identity`]). Text in is therefore text out: `localhost` stays
-//! `localhost`, an address is not rewritten. Only the scheme becomes lower case, as in Go.
+//! hashed from these texts (see [`crate::node::identity`]). The text is therefore preserved: `localhost`
+//! stays `localhost`, an address is not rewritten. Only the scheme becomes lower case, as in Go.
 //!
 //! The other form is `unix://path`, for clients on the same machine.
 
@@ -41,7 +41,8 @@ impl Scheme {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Url {
     scheme: Scheme,
-    /// Without the brackets of an IPv6 address; empty means every interface. The path of a local socket.
+    /// The host, without the brackets of an IPv6 address; empty means every interface. For a local socket,
+    /// its path.
     host: String,
     port: u16,
 }
@@ -49,10 +50,10 @@ pub struct Url {
 /// Why a text is not a [`Url`]. Nothing has changed; correct the text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
-    /// Nothing, or only blanks.
+    /// The text is empty or only whitespace.
     #[error("a URL is empty; write it as http://host:port")]
     Empty,
-    /// No scheme, or one that is not served.
+    /// The scheme is missing or not supported.
     #[error(
         "URL \"{0}\" must start with http:// or https:// (for clients also unix://); write it as http://host:port"
     )]
@@ -60,10 +61,10 @@ pub enum UrlError {
     /// A path, a query or a fragment follows the port.
     #[error("URL \"{0}\" must not contain a path; write it as http://host:port")]
     Path(String),
-    /// No port, or not one of 0..65535.
+    /// The port is missing or not in 0..65535.
     #[error("URL \"{0}\" does not have the form http://host:port: the port is missing or above 65535")]
     Port(String),
-    /// A host that cannot be one.
+    /// The host is invalid.
     #[error(
         "URL \"{0}\" does not name a host; an IPv6 address is written in brackets, as in http://[::1]:2379"
     )]
@@ -71,12 +72,12 @@ pub enum UrlError {
 }
 
 impl Url {
-    /// An address in the clear.
+    /// Creates an `http` URL.
     pub fn http(host: impl Into<String>, port: u16) -> Url {
         Url { scheme: Scheme::Http, host: host.into(), port }
     }
 
-    /// An address with TLS.
+    /// Creates an `https` URL.
     pub fn https(host: impl Into<String>, port: u16) -> Url {
         Url { scheme: Scheme::Https, host: host.into(), port }
     }
@@ -90,22 +91,22 @@ impl Url {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
 
-    /// The file of a local socket, `None` for other URLs.
+    /// Returns the file of a local socket, `None` for other URLs.
     pub fn socket_path(&self) -> Option<&Path> {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs).then(|| Path::new(&self.host))
     }
 
-    /// The host as written, an IPv6 address without its brackets; empty for every interface.
+    /// Returns the host as written, an IPv6 address without its brackets; empty for every interface.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// The port; 0 asks the system for a free one.
+    /// Returns the port; 0 asks the system for a free one.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The same address with another port, for a listener that asked for port 0.
+    /// Returns the same address with another port, for a listener that asked for port 0.
     pub fn with_port(&self, port: u16) -> Url {
         Url { port, ..self.clone() }
     }
@@ -114,7 +115,7 @@ impl Url {
         Url { host: host.to_owned(), ..self.clone() }
     }
 
-    /// `host:port`, ready to be resolved and dialled.
+    /// Returns `host:port`, ready to be resolved and dialled.
     pub fn authority(&self) -> String {
         if self.socket_path().is_some() {
             return self.host.clone();
@@ -126,13 +127,13 @@ impl Url {
         }
     }
 
-    /// How peers dial it: `host:port`, with the scheme if there is TLS.
+    /// Returns the address that peers dial: `host:port`, with the scheme if there is TLS.
     pub fn peer_address(&self) -> String {
         if self.is_secure() { self.to_string() } else { self.authority() }
     }
 
-    /// Where to listen, or `None` when the host is a name: a name may resolve to an address of another
-    /// machine, so listening takes an address, `localhost`, or nothing (every IPv4 interface).
+    /// Returns the address to listen on, or `None` when the host is a name: a name may resolve to an address
+    /// of another machine, so listening takes an address, `localhost`, or nothing (every IPv4 interface).
     pub fn bind_address(&self) -> Option<SocketAddr> {
         if self.socket_path().is_some() {
             return None;
@@ -185,7 +186,7 @@ impl FromStr for Url {
     }
 }
 
-/// A host without brackets, or `None` when it cannot be one.
+/// Returns the host without brackets, or `None` if it is invalid.
 fn parse_host(host: &str) -> Option<String> {
     if let Some(inner) = host.strip_prefix('[') {
         let inner = inner.strip_suffix(']')?;
@@ -201,14 +202,14 @@ impl fmt::Display for Url {
     }
 }
 
-/// Returns true if two lists have the same URLs, in any order. An empty list equals none.
+/// Returns true if two lists have the same URLs, in any order. An empty list equals no list.
 pub fn same_urls(a: &[String], b: &[String]) -> bool {
     let set = |urls: &[String]| urls.iter().cloned().collect::<BTreeSet<String>>();
     !a.is_empty() && set(a) == set(b)
 }
 
-/// Returns true if each URL of one list equals one of the other, or differs from it only in another name for the same address.
-/// Names are resolved only if that matters.
+/// Returns true if each URL of one list equals one of the other, or differs from it only in another name for
+/// the same address. Names are resolved only if that matters.
 pub fn lead_to_same_places(a: &[Url], b: &[Url]) -> bool {
     let has_all = |of: &[Url], others: &[Url]| {
         of.iter().all(|url| others.iter().any(|other| is_same_place(url, other)))

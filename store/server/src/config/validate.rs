@@ -16,7 +16,8 @@ impl Config {
         self.validate_cluster()
     }
 
-    /// [`Config::validate`] for a member that has run before: the settings of the initial cluster are ignored then.
+    /// Like [`Config::validate`], for a member that has run before: the settings of the initial cluster are
+    /// ignored then.
     pub fn validate_again(&self) -> Result<(), ConfigError> {
         if self.name.is_empty() {
             return Err(ConfigError::NoName);
@@ -162,7 +163,7 @@ impl Config {
         }
     }
 
-    /// Every election quorum must intersect every write quorum.
+    /// Checks that every election quorum intersects every write quorum.
     fn validate_quorums(&self) -> Result<(), ConfigError> {
         let Some(write) = self.write_quorum else { return Ok(()) };
         let voters = self.initial_cluster.len() as u32;
@@ -231,7 +232,8 @@ fn bind_address(flag: &'static str, url: &Url) -> Result<SocketAddr, ConfigError
     url.bind_address().ok_or_else(|| ConfigError::ListenName { flag, url: url.clone() })
 }
 
-/// There must be a URL, and others must be able to dial each. As in etcd, port 0 will do where it does no harm.
+/// Checks that there is a URL and that others can dial each one. As in etcd, port 0 is allowed where it does
+/// no harm.
 fn check_dialled(flag: &'static str, urls: &[Url], least_port: u16) -> Result<(), ConfigError> {
     check_given(flag, urls)?;
     let leads_nowhere =

@@ -1,11 +1,13 @@
-//! Which web pages may use plain HTTP: `--cors` and `--host-whitelist`.
+//! Decides which web pages may use plain HTTP: `--cors` and `--host-whitelist`.
 //!
-//! A page of another origin may send requests, but reads the answers only if these allow it. A page whose host name is made to
-//! lead to this member (DNS rebinding) is of the same origin; without TLS, only the name in its requests gives it away.
+//! A page of another origin may send requests, but reads the answers only if the answers allow it. A page
+//! whose host name is made to lead to this member (DNS rebinding) is of the same origin; without TLS, only
+//! the name in its requests reveals it.
 //!
-//! That is etcd's rule, and it holds for etcd's API. The services that etcd does not have hand out access keys and delete keyspaces, and a
-//! request does that harm whether or not its answer is read. So they refuse every page but the member's own and those that `--cors`
-//! names; `*` names none. That includes their paths for gRPC, to which a page can post a message, too.
+//! That is etcd's rule, and it holds for etcd's API. The services that etcd does not have hand out access
+//! keys and delete keyspaces, and a request does that harm whether or not its answer is read. So they refuse
+//! every page but the member's own and those that `--cors` names; `*` names none. That includes their paths
+//! for gRPC, to which a page can post a message, too.
 //!
 //! Source: etcd's `accessController` in `server/embed/serve.go`.
 
@@ -20,18 +22,19 @@ use super::routing::host;
 use super::{gateway, websocket};
 use crate::config::Config;
 
-/// In the extensions of an HTTP/1 request that came without TLS. Browsers speak HTTP/2 only over TLS.
+/// A marker in the extensions of an HTTP/1 request that came without TLS. Browsers speak HTTP/2 only over
+/// TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct InTheClear;
 
-/// How the names of the services begin that etcd does not have.
+/// The prefix of the names of the services that etcd does not have.
 const OWN_PACKAGE: &str = "quorate.";
 
 #[derive(Debug)]
 pub struct Access {
-    /// Empty for all.
+    /// The allowed origins; empty allows all.
     origins: Vec<String>,
-    /// Empty for all.
+    /// The allowed hosts; empty allows all.
     hosts: Vec<String>,
 }
 
@@ -40,7 +43,7 @@ impl Access {
         Arc::new(Access { origins: config.cors.clone(), hosts: config.host_whitelist.clone() })
     }
 
-    /// The origin that the browser is told of, if the one that asks may read the answer.
+    /// Returns the origin to report to the browser, if the requesting origin may read the answer.
     fn allowed_origin(&self, request: &Request) -> Option<HeaderValue> {
         if self.origins.is_empty() {
             return Some(HeaderValue::from_static("*"));
@@ -53,13 +56,14 @@ impl Access {
         self.origins.iter().any(|allowed| origin == allowed.as_str() || origin == without_usual_port(allowed))
     }
 
-    /// Returns true if the request comes from a page that is neither the member's own nor named.
+    /// Returns true if the request comes from a page that is neither the member's own nor named by `--cors`.
     fn is_foreign(&self, request: &Request) -> bool {
         let mut origins = request.headers().get_all(header::ORIGIN).iter();
         origins.any(|origin| !self.is_named(origin) && !is_same_origin(request, origin))
     }
 
-    /// Browsers let every page open a WebSocket and read its messages, so that it is up to the server to refuse.
+    /// Returns true if the request may open a WebSocket. Browsers let every page open one and read its
+    /// messages, so the server must refuse.
     fn may_open_socket(&self, request: &Request) -> bool {
         self.origins.is_empty() || !self.is_foreign(request)
     }
@@ -75,7 +79,7 @@ impl Access {
 }
 
 fn is_same_origin(request: &Request, origin: &HeaderValue) -> bool {
-    // No page can set this header. It holds also behind a proxy that changes the host.
+    // No page can set this header. It is reliable even behind a proxy that changes the host.
     let is_said = request.headers().get("sec-fetch-site").is_some_and(|site| site == "same-origin");
     let authority = request.uri().authority().map(|authority| authority.as_str().as_bytes());
     let own = request.headers().get(header::HOST).map(HeaderValue::as_bytes).or(authority);
@@ -83,7 +87,8 @@ fn is_same_origin(request: &Request, origin: &HeaderValue) -> bool {
     is_said || (own.is_some() && own == host.map(str::as_bytes))
 }
 
-/// It asks the gateway where the path leads, so no spelling is served that is not known here.
+/// Returns true if a path leads to a service that etcd does not have. It uses the gateway's own lookup, so
+/// every spelling that the gateway serves is recognized.
 fn is_own_service(path: &str) -> bool {
     match gateway::method(path) {
         Some(method) => method.service.starts_with(OWN_PACKAGE),
@@ -95,18 +100,18 @@ fn refuse_page() -> Response {
     (StatusCode::FORBIDDEN, "--cors does not have this page's origin\n").into_response()
 }
 
-/// Browsers leave out the scheme's own port, which etcd's flag demands.
+/// Strips the scheme's default port. Browsers omit it, but etcd's flag requires it.
 fn without_usual_port(origin: &str) -> &str {
     let port = if origin.starts_with("https://") { ":443" } else { ":80" };
     origin.strip_suffix(port).unwrap_or(origin)
 }
 
-/// A middleware for the routes of gRPC.
+/// Refuses gRPC calls from web pages that may not make them. This is a middleware for the gRPC routes.
 pub async fn check_call(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
     if access.may_call(&request) { next.run(request).await } else { refuse_page() }
 }
 
-/// A middleware for the routes of plain HTTP.
+/// Applies the rules for hosts and origins. This is a middleware for the routes of plain HTTP.
 pub async fn check(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
     if request.extensions().get::<InTheClear>().is_some() && !access.is_host_allowed(&request) {
         let host = host(request.uri(), request.headers());

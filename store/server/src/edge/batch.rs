@@ -1,7 +1,7 @@
-//! Calls in, answers out: the frequent calls of many connections, carried out together.
+//! Executes the frequent calls of many connections in batches.
 //!
-//! Every edge thread owns a [`Batch`]. Its connections put in each call that has arrived. Once all of them have been read,
-//! [`Batch::run`] takes one step for all calls:
+//! Every edge thread owns a [`Batch`]. Its connections put in each call that has arrived. Once all of them
+//! have been read, [`Batch::run`] takes one step for all calls:
 //!
 //! | step | for a batch |
 //! |---|---|
@@ -10,12 +10,12 @@
 //! | learn of outcomes | one wakeup |
 //! | read the state | one lock for [`SLICE`] reads |
 //!
-//! Nothing here knows HTTP/2, or waits. An answer goes back through the call's [`Reply`]. What a request means is in
-//! [`services::operation`](crate::services::operation).
+//! Nothing here knows HTTP/2, or waits. An answer goes back through the call's [`Reply`]. The semantics of
+//! requests are in [`services::operation`](crate::services::operation).
 //!
 //! # Invariants
 //!
-//! 1. Each call is answered once, unless its client has given it up.
+//! 1. Each call is answered once, unless its client has cancelled it.
 //! 2. A read is confirmed by a round that begins after the read has arrived.
 //! 3. A read that takes long does not delay other calls: it gets a task of its own.
 
@@ -52,16 +52,16 @@ use crate::services::operation::{KvRequest, KvResponse, Operation, Read, written
 /// Bytes of a gRPC message's prefix: compressed or not, and the length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// Reads in progress, at most.
+/// The maximum number of reads in progress.
 const MAX_READS: usize = 20_000;
 
-/// Reads under one hold of the state's lock, at most.
+/// The maximum number of reads under one hold of the state's lock.
 const SLICE: usize = 64;
 
 /// Keys that a read may return without a task of its own.
 const MAX_INLINE_KEYS: u64 = 64;
 
-/// How long a read waits before it looks again whether its client has read earlier answers.
+/// How long a read waits before it checks again whether its client has read earlier answers.
 const CONGESTION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The calls that are batched.
@@ -114,23 +114,23 @@ pub struct Batch<R: Reply> {
     unconfirmed: Vec<(Call<R>, Read)>,
     /// Reads to be answered by the next run.
     ready: Vec<(Call<R>, Read)>,
-    /// By the number of the proposal.
+    /// Writes in progress, by proposal number.
     writing: HashMap<u64, Call<R>>,
-    /// By the number of the confirmation.
+    /// Reads that wait for a confirmation, by its number.
     confirming: HashMap<u64, Vec<(Call<R>, Read)>>,
-    /// The number of all these reads.
+    /// The total number of reads in the batch.
     reads: usize,
     /// Held by every read that has a task of its own.
     apart: Arc<()>,
     proposed: Arc<Inbox<Proposed>>,
     confirmed: Arc<Inbox<bool>>,
-    /// Kept for their capacity.
+    /// Buffers for arrivals, reused to avoid allocations.
     proposed_now: Vec<Arrival<Proposed>>,
     confirmed_now: Vec<Arrival<bool>>,
 }
 
 impl<R: Reply> Batch<R> {
-    /// `outcomes` is notified when there is something for [`run`](Self::run).
+    /// Creates a batch. `outcomes` is notified when there is work for [`run`](Self::run).
     pub fn new(group: Arc<Group>, outcomes: &Arc<Notify>) -> Self {
         let rpcs = &group.node.metrics.rpcs;
         let rpcs =
@@ -153,8 +153,9 @@ impl<R: Reply> Batch<R> {
         }
     }
 
-    /// Take a call for the next run. Returns the reply if that is up to the services: the message is malformed, and the gRPC
-    /// library words the error; or the call has to wait until its token is valid here; or it asks for a consistency.
+    /// Adds a call to the next run. Returns the reply if the services must handle the call instead: its
+    /// message is malformed (the gRPC library words that error), it has to wait until its token is valid
+    /// here, or it requests a consistency level.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some() || context.headers.contains_key(&CONSISTENCY) {
             return Some(reply);
@@ -225,7 +226,7 @@ impl<R: Reply> Batch<R> {
         !self.writing.is_empty() || !self.confirming.is_empty()
     }
 
-    /// Submit what has come, and answer what is done. Writes wait while a checkpoint is behind.
+    /// Submits new calls and answers completed ones. Writes wait while checkpoints are behind.
     pub fn run(&mut self) {
         if !self.proposals.is_empty() && !self.group.unsaved.is_behind() {
             let next = Vec::with_capacity(self.proposals.len());
@@ -239,7 +240,7 @@ impl<R: Reply> Batch<R> {
         self.answer_reads();
     }
 
-    /// One confirmation for all new reads.
+    /// Requests one confirmation for all new reads.
     fn confirm(&mut self) {
         let reads = std::mem::take(&mut self.unconfirmed);
         match self.group.reads.register_batched(0, &self.confirmed) {
@@ -316,7 +317,7 @@ impl<R: Reply> Batch<R> {
         self.ready = ready;
     }
 
-    /// Give up the calls whose deadline has passed, and those that their clients have given up.
+    /// Drops the calls whose deadline has passed, and those that their clients have cancelled.
     pub fn sweep(&mut self, now: Instant) {
         let group = &self.group;
         let is_over = |call: &mut Call<R>| now >= call.deadline.at || call.reply.is_cancelled();
@@ -349,7 +350,7 @@ impl<R: Reply> Batch<R> {
 }
 
 impl<R: Reply> Drop for Batch<R> {
-    /// The group has ended here, perhaps before its last outcomes were taken.
+    /// Answers all remaining calls. The group has stopped here, perhaps before its last outcomes were taken.
     fn drop(&mut self) {
         self.answer_writes();
         for (number, call) in self.writing.drain() {
@@ -367,7 +368,7 @@ impl<R: Reply> Drop for Batch<R> {
     }
 }
 
-/// Returns true if a read takes no longer than others.
+/// Returns true if a read is small enough to be answered within the batch.
 fn is_small(read: &Read, state: &State<Store>) -> bool {
     let is_small_range = |range: &Range| {
         let is_single = range.range.end.is_empty();
@@ -382,7 +383,8 @@ fn is_small(read: &Read, state: &State<Store>) -> bool {
     }
 }
 
-/// Answer a large read, one whose client must first read what it has, or one that waits for a transaction.
+/// Answers a read in its own task: a large read, one whose client is behind with reading answers, or one that
+/// waits for a transaction.
 async fn answer_apart<R: Reply>(
     group: Arc<Group>,
     mut call: Call<R>,
@@ -407,7 +409,7 @@ async fn answer_apart<R: Reply>(
     call.reply.send(answer.map(|answer| encode(&answer)).map_err(Status::from));
 }
 
-/// A message with its gRPC prefix.
+/// Encodes a message with its gRPC prefix.
 fn encode(answer: &KvResponse) -> Bytes {
     fn framed(message: &impl Message) -> Bytes {
         let length = message.encoded_len();

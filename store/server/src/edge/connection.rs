@@ -1,19 +1,20 @@
 //! An HTTP/2 connection, driven by the one task that owns it.
 //!
 //! Each time the task runs, it takes all calls that have arrived. The frequent ones go into the thread's
-//! [`Batch`](super::batch::Batch), the others to the services, each in a task of its own on the main runtime. Answers are only
-//! queued, so the connection writes all of them with its next run.
+//! [`Batch`](super::batch::Batch), the others to the services, each in a task of its own on the main runtime.
+//! Answers are only queued, so the connection writes all of them with its next run.
 //!
 //! # Limits
 //!
-//! A client's misbehaviour costs its own connection or stream at most, and what other clients do on the same connection is
-//! not misbehaviour. So the limits here are those that a client reaches only on purpose:
+//! A client's misbehaviour costs its own connection or stream at most, and the traffic of other clients on
+//! the same connection is not misbehaviour. So the limits here are those that a client reaches only on
+//! purpose:
 //!
 //! | what | bound |
 //! |---|---|
 //! | calls cancelled before they were taken | those that fit into one turn of reading |
-//! | request bytes that nobody has taken | the windows |
-//! | small DATA frames that nobody has taken | [`SMALL_FRAMES_BUDGET`], beyond what fits into a stream's window |
+//! | request bytes not yet consumed | the windows |
+//! | small DATA frames not yet consumed | [`SMALL_FRAMES_BUDGET`], beyond what fits into a stream's window |
 //! | headers of a request | [`MAX_HEADERS_BYTES`] |
 //! | answers that the client does not read | see [`reply`](super::reply) |
 
@@ -41,10 +42,11 @@ use crate::services::connection::ConnectionInfo;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
-/// The HTTP/2 library's budget for small DATA frames, at 256 bytes each. A stream's window is full of keep-alives before.
+/// The HTTP/2 library's budget for small DATA frames, at 256 bytes each. Keep-alives fill a stream's window
+/// before they exhaust this budget.
 const SMALL_FRAMES_BUDGET: usize = 64 << 20;
 
-/// A request's headers, at most: etcd's clients send tokens and traces of many kilobytes.
+/// The maximum size of a request's headers. etcd's clients send tokens and traces of many kilobytes.
 const MAX_HEADERS_BYTES: u32 = 256 << 10;
 
 /// Calls that may be cancelled before they are taken. A call is at least two frames of 9 bytes.
@@ -65,7 +67,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Serve a connection until it ends. Its preface has been read.
+    /// Serves a connection until it ends. Its preface must have been read already.
     pub async fn serve(
         self,
         mut socket: impl AsyncRead + AsyncWrite + Unpin,
@@ -113,7 +115,7 @@ impl Connection {
         .await
     }
 
-    /// Take all calls that have arrived. Ready when the connection has ended.
+    /// Takes all calls that have arrived. Returns `Ready` when the connection has ended.
     fn take_calls<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         worker: &Arc<Worker>,
@@ -149,7 +151,7 @@ impl Connection {
         end
     }
 
-    /// Take a call to another keyspace than the port's own.
+    /// Takes a call to a keyspace other than the port's own.
     fn take_other(&self, group: &Arc<Group>, request: Request<RecvStream>, reply: StreamReply) {
         let worker = self.workers.of(group);
         let has_batched = take_call(&worker, &mut worker.batch.lock(), request, reply);
@@ -159,7 +161,7 @@ impl Connection {
     }
 }
 
-/// Returns true if the call went into the batch.
+/// Adds a call to the batch, or hands it to a task. Returns true if it went into the batch.
 fn take_call(
     worker: &Arc<Worker>,
     batch: &mut Batch<StreamReply>,
@@ -188,7 +190,7 @@ fn take_call(
             }
         }
         Poll::Ready(None) => worker.spawn_forward(request, Bytes::new(), reply),
-        // The client has given up.
+        // The client has cancelled the call.
         Poll::Ready(Some(Err(_))) => {}
         Poll::Pending => {
             drop(tokio::spawn(receive(Arc::clone(worker), method, request, BytesMut::new(), reply)));
@@ -201,7 +203,7 @@ fn context(request: &Request<RecvStream>) -> CallContext<'_> {
     CallContext { headers: request.headers(), extensions: request.extensions() }
 }
 
-/// The method of a call that can be batched: the services take care of everything unusual.
+/// Returns the method of a call that can be batched. The services handle all unusual calls.
 fn batched_method(request: &Request<RecvStream>) -> Option<Method> {
     let method = Method::of(request.uri().path())?;
     let is_plain = request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");
@@ -213,7 +215,7 @@ fn batched_method(request: &Request<RecvStream>) -> Option<Method> {
 enum Message {
     Part,
     Whole,
-    /// It is compressed or too large, or something follows it.
+    /// The message is compressed or too large, or more data follows it.
     Unusual,
 }
 
@@ -229,7 +231,7 @@ impl Message {
     }
 }
 
-/// Receive the rest of a message that comes in parts.
+/// Receives the rest of a message that comes in parts.
 async fn receive(
     worker: Arc<Worker>,
     method: Method,
@@ -243,7 +245,7 @@ async fn receive(
                 let _ = request.body_mut().flow_control().release_capacity(more.len());
                 data.extend_from_slice(&more);
             }
-            // The client has given up.
+            // The client has cancelled the call.
             Some(Err(_)) => return,
             None => return worker.spawn_forward(request, data.freeze(), reply),
         }
@@ -264,7 +266,7 @@ async fn receive(
     }
 }
 
-/// Asks a client now and then whether it is still there.
+/// Pings a client periodically to check that it is still there.
 struct Pings {
     pings: PingPong,
     is_waiting: bool,

@@ -1,10 +1,11 @@
 //! The console: a page for operators under `/console/` (`docs/console.md`).
 //!
-//! Its files are in the binary. All that it shows comes from the [gateway](super::gateway), `/metrics` and `/version`, with the
-//! rights of whoever looks at it, so that nothing here answers for it.
+//! The console's files are in the binary. All that it shows comes from the [gateway](super::gateway),
+//! `/metrics` and `/version`, with the rights of the user who views it, so this module needs no permission
+//! checks.
 //!
-//! The policy in every answer lets a browser run and show these files alone: nothing that is written into the page, and nothing
-//! from elsewhere. The page may connect to the members, and to nobody else.
+//! The Content Security Policy in every answer lets a browser run and show only these files: no inline
+//! content, and nothing from elsewhere. The page may connect only to the members.
 
 use std::sync::{Arc, LazyLock};
 
@@ -34,7 +35,7 @@ struct File {
     content: &'static [u8],
 }
 
-/// The path of each file, its type, and where it is under `web`.
+/// Builds the list of files from each file's path, media type and source under `web`.
 macro_rules! files {
     ($($path:literal $media_type:ident $source:literal)*) => {
         &[$(File {
@@ -80,7 +81,7 @@ const FILES: &[File] = files! {
     "views/record.js" SCRIPT "console/views/record.js"
 };
 
-/// The same for all files, since each release replaces all of them.
+/// The `ETag`, which is the same for all files, since each release replaces all of them.
 static TAG: LazyLock<String> = LazyLock::new(|| {
     let hash = FILES.iter().fold(Sha1::new(), |hash, file| hash.chain_update(file.content)).finalize();
     format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(hash))
@@ -90,7 +91,7 @@ pub fn routes(group: &Arc<Group>) -> Router {
     route(Router::new(), get(serve)).with_state(Arc::clone(group))
 }
 
-/// Let this answer the console's paths.
+/// Routes the console's paths to `answer`.
 pub fn route<S: Clone + Send + Sync + 'static>(router: Router<S>, answer: MethodRouter<S>) -> Router<S> {
     let paths = ["/console", ROOT, "/console/{*file}"];
     paths.into_iter().fold(router, |router, path| router.route(path, answer.clone()))
@@ -105,7 +106,7 @@ async fn serve(State(group): State<Arc<Group>>, request: Request) -> Response {
     };
     let headers = [
         (header::ETAG, TAG.clone()),
-        // A browser asks each time whether it has the newest.
+        // Browsers must revalidate the file on every use.
         (header::CACHE_CONTROL, "no-cache".into()),
         (header::CONTENT_SECURITY_POLICY, policy(&members(&group, request.extensions().get()))),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
@@ -123,14 +124,14 @@ fn has_newest(request: &Request) -> bool {
     tags.any(|tag| matches!(tag.trim(), tag if tag == "*" || tag.trim_start_matches("W/") == *TAG))
 }
 
-/// Where the members serve their clients.
+/// Returns the client URLs of all members.
 fn members(group: &Group, asked: Option<&AskedHost>) -> Vec<String> {
     members_for_clients(group, asked).into_iter().flat_map(|member| member.client_ur_ls).collect()
 }
 
-/// The permissions of the page (Content Security Policy, level 3).
+/// Returns the permissions of the page (Content Security Policy, level 3).
 fn policy(members: &[String]) -> String {
-    // Anything else would end the directive. Brackets are those of IPv6.
+    // Any other character could end the directive. The brackets are for IPv6 addresses.
     let is_source = |url: &&String| {
         url.starts_with("http")
             && url.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/.-_[]".contains(&byte))

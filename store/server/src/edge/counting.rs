@@ -18,7 +18,7 @@ use super::reply::Reply;
 use crate::group::Group;
 use crate::node::metrics::rpcs::Rpc;
 
-/// A middleware for the services' routes.
+/// Counts a call. This is a middleware for the services' routes.
 pub async fn count(State(group): State<Arc<Group>>, request: Request, next: Next) -> Response {
     let Some(rpc) = group.node.metrics.rpcs.get(request.uri().path()).map(Arc::clone) else {
         return next.run(request).await;
@@ -27,7 +27,7 @@ pub async fn count(State(group): State<Arc<Group>>, request: Request, next: Next
     let mut ending = Ending::new(&rpc);
     let response = next.run(request.map(|body| Counted::body(body, rpc, None))).await;
     match Status::from_header_map(response.headers()) {
-        // There is no body.
+        // A response with the status in its headers has no body.
         Some(status) => {
             ending.code = status.code();
             response
@@ -40,7 +40,7 @@ pub async fn count(State(group): State<Arc<Group>>, request: Request, next: Next
 struct Ending {
     rpc: Arc<Rpc>,
     code: Code,
-    /// If calls are measured.
+    /// When the call began, if durations are measured.
     begun: Option<Instant>,
 }
 
@@ -60,14 +60,14 @@ impl Drop for Ending {
     }
 }
 
-/// The way back to the client of a batched call, which has one message in each direction.
+/// The counted reply to a batched call, which has one message in each direction.
 pub struct CountedReply<R> {
     reply: R,
     ending: Ending,
 }
 
 impl<R> CountedReply<R> {
-    /// `bytes`: of the request's message.
+    /// Counts the start of a call whose request message has `bytes` bytes.
     pub fn new(reply: R, rpc: &Arc<Rpc>, bytes: usize) -> Self {
         rpc.started.fetch_add(1, Ordering::Relaxed);
         rpc.received.add(1, bytes);
@@ -102,7 +102,7 @@ struct Counted {
     body: Body,
     rpc: Arc<Rpc>,
     prefixes: Prefixes,
-    /// Of a response.
+    /// The end of the call; set only for a response.
     ending: Option<Ending>,
 }
 
@@ -135,7 +135,8 @@ impl http_body::Body for Counted {
     }
 }
 
-/// Finds the messages in a body that arrives in pieces. Each has a prefix: a byte of flags, and its length in four.
+/// Finds the messages in a body that arrives in pieces. Each has a prefix: a byte of flags, and four bytes of
+/// length.
 #[derive(Default)]
 struct Prefixes {
     /// The part of a prefix that has arrived.
@@ -145,7 +146,7 @@ struct Prefixes {
 }
 
 impl Prefixes {
-    /// The number of messages that begin in the next piece.
+    /// Returns the number of messages that begin in the next piece.
     fn count(&mut self, mut data: &[u8]) -> u64 {
         let mut begun = 0;
         loop {

@@ -1,4 +1,4 @@
-//! Which connections are open, and that they are to end.
+//! Tracks open connections, and tells them when to close.
 
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
@@ -8,12 +8,12 @@ use std::time::Duration;
 use quorate_budget::{Busy, Client, Slot};
 use tokio::sync::{mpsc, watch};
 
-/// Held by everything that must end before the ports are closed.
+/// A guard held by everything that must end before the ports are closed.
 #[derive(Clone, Debug)]
 pub struct DrainGuard {
     closing: watch::Receiver<bool>,
     held: mpsc::Sender<Infallible>,
-    /// The room that a connection takes.
+    /// The connection's slot in its port's limit.
     slot: Option<Arc<Slot>>,
     _busy: Option<Arc<Busy>>,
 }
@@ -23,32 +23,33 @@ impl DrainGuard {
         WeakDrainGuard { closing: self.closing.clone(), open: self.held.downgrade() }
     }
 
-    /// For a connection that takes this room until it has ended.
+    /// Returns a guard for a connection that holds `slot` until it ends.
     pub fn with_slot(&self, slot: Slot) -> DrainGuard {
         DrainGuard { slot: Some(Arc::new(slot)), ..self.clone() }
     }
 
-    /// The connection counts as busy until it has ended.
+    /// Marks the connection as busy until it ends.
     pub fn hold(&mut self, busy: Busy) {
         self._busy = Some(Arc::new(busy));
     }
 
-    /// Of a connection with a slot; otherwise one that no bound knows.
+    /// Returns the client of the connection's slot, or a client outside all limits if there is no slot.
     pub fn client(&self) -> Client {
         self.slot.as_ref().map_or_else(Client::default, |slot| slot.client().clone())
     }
 
-    /// Completes when the holder is to end.
+    /// Completes when the holder must close.
     pub async fn closing(&mut self) {
-        // An error means that nobody is left to say so.
+        // An error means that the `Drain` is gone.
         let _ = self.closing.wait_for(|&closing| closing).await;
     }
 
-    /// Run a connection to its end. If the holder is to end before, `shut_down` tells the connection so.
+    /// Runs a connection to its end. If the holder must close earlier, calls `shut_down` to tell the
+    /// connection.
     pub async fn run<C: Future>(&mut self, connection: C, shut_down: impl FnOnce(Pin<&mut C>)) -> C::Output {
         let mut connection = pin!(connection);
         tokio::select! {
-            // The connection first: it must know of a request that has begun.
+            // Poll the connection first: it must know of a request that has begun.
             biased;
             result = &mut connection => result,
             () = self.closing() => {
@@ -59,7 +60,7 @@ impl DrainGuard {
     }
 }
 
-/// Makes a [`DrainGuard`] as long as there are others. Nobody waits for it.
+/// Creates a [`DrainGuard`] as long as other guards exist. Draining does not wait for this weak guard.
 #[derive(Clone, Debug)]
 pub struct WeakDrainGuard {
     closing: watch::Receiver<bool>,
@@ -91,7 +92,7 @@ pub fn open() -> (Drain, DrainGuard) {
 }
 
 impl Drain {
-    /// Tell all holders to end, and wait for them. Returns false if some have not after `timeout`.
+    /// Tells all holders to close, and waits for them. Returns false if some are still open after `timeout`.
     pub async fn close(&mut self, timeout: Duration) -> bool {
         self.closing.send_replace(true);
         tokio::time::timeout(timeout, self.open.recv()).await.is_ok()

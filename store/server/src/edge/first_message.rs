@@ -1,7 +1,7 @@
-//! Calls with one request are answered once that has arrived, although the client may leave its stream open.
+//! Calls with one request are answered as soon as it has arrived, even if the client leaves its stream open.
 //!
-//! The gRPC library reads such a request's stream to its end before it calls the service, and clients need not end it before they
-//! have their answer. So here the stream ends with its first message.
+//! The gRPC library reads such a request's stream to its end before it calls the service, and clients need
+//! not end it before they have their answer. So here the stream ends with its first message.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use http_body::Frame;
 use super::batch::PREFIX_BYTES;
 use crate::group::Group;
 
-/// A middleware for the services' routes.
+/// Ends the body of a call with one request after its first message. This is a middleware for the services'
+/// routes.
 pub async fn end_after(State(group): State<Arc<Group>>, request: Request, next: Next) -> Response {
     let rpc = group.node.metrics.rpcs.get(request.uri().path());
     let has_one_request = rpc.is_some_and(|rpc| !rpc.method.client_streaming);
@@ -51,11 +52,11 @@ impl http_body::Body for FirstMessage {
     }
 }
 
-/// The received part of a message, with its prefix: a byte of flags, and its length in four.
+/// The received part of a message, with its prefix: a byte of flags, and four bytes of length.
 #[derive(Default)]
 struct Message {
     received: usize,
-    /// Complete once the prefix has arrived.
+    /// The message's length, complete once the prefix has arrived.
     length: u32,
 }
 
@@ -64,7 +65,7 @@ impl Message {
         self.received >= PREFIX_BYTES && self.received - PREFIX_BYTES == self.length as usize
     }
 
-    /// The part of the next piece that belongs to the message.
+    /// Returns the part of the next piece that belongs to the message.
     fn take(&mut self, mut data: Bytes) -> Bytes {
         let prefix = PREFIX_BYTES.saturating_sub(self.received).min(data.len());
         // The flags are shifted out.

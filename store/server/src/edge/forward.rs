@@ -1,7 +1,7 @@
 //! Passes a request from an HTTP/2 stream to the services, and their response back.
 //!
-//! Both bodies are streams of their own: what the service has not read stays within the stream's window, and the service is
-//! asked for more only while the client reads.
+//! Both bodies are streams of their own: data that the service has not read stays within the stream's window,
+//! and the service is asked for more only while the client reads.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -16,7 +16,8 @@ use tower::Service;
 use super::http::App;
 use super::reply::{Outgoing, StreamReply, Unread};
 
-/// Small pieces of a body are joined up to this size: a stream of keep-alives has one for each.
+/// Small pieces of a body are joined up to this size: a stream of keep-alives has one piece for each
+/// keep-alive.
 const JOINED_BYTES: usize = 16 << 10;
 
 /// A request's body.
@@ -28,7 +29,7 @@ struct Incoming {
 }
 
 impl Incoming {
-    /// The data that has arrived, joined as long as it is small.
+    /// Returns the data that has arrived, joined as long as it is small.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         if !self.first.is_empty() {
             return Poll::Ready(Some(Ok(std::mem::take(&mut self.first))));
@@ -51,7 +52,7 @@ impl Incoming {
                     }
                     joined.extend_from_slice(&next);
                 }
-                // An error comes again with the next call.
+                // An error is returned again by the next poll.
                 _ => break,
             }
         }
@@ -70,7 +71,7 @@ impl http_body::Body for Incoming {
         if !self.has_ended {
             match ready!(self.poll_data(cx)) {
                 Some(Ok(data)) => return Poll::Ready(Some(Ok(Frame::data(data)))),
-                // The client has given up, which ends the body but is no error of it.
+                // The client has cancelled the call, which ends the body but is not an error.
                 Some(Err(error)) if matches!(error.reason(), Some(Reason::NO_ERROR | Reason::CANCEL)) => {
                     return Poll::Ready(None);
                 }
@@ -82,7 +83,8 @@ impl http_body::Body for Incoming {
     }
 }
 
-/// Serve a request. `first` is what was read of its body. If the client gives up, the service's work is dropped.
+/// Serves a request. `first` is the part of its body that was already read. If the client cancels, the
+/// service's work is dropped.
 pub async fn forward(mut app: App, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
     let StreamReply { mut respond, unread } = reply;
     let request = request.map(|stream| Body::new(Incoming { first, stream, has_ended: false }));
@@ -125,7 +127,7 @@ async fn send_body(
             Pin::new(&mut body).poll_frame(cx).map(|frame| Ok(Some(frame)))
         });
         match frame.await? {
-            // The client has given up.
+            // The client has cancelled the call.
             None => return Ok(()),
             Some(None) => return stream.send_data(Outgoing::new(Bytes::new(), unread), true),
             Some(Some(Ok(frame))) => match frame.into_data() {

@@ -1,7 +1,8 @@
 //! The JSON gateway: every RPC as `POST /v3/…` (`docs/etcd.md`, JSON over HTTP).
 //!
-//! A request becomes a gRPC call to the same services, so that it passes the same admission checks, and the answer becomes
-//! JSON. The [schema](quorate_api::schema) of the proto files says how; only the [paths] are written out.
+//! A request becomes a gRPC call to the same services, so that it passes the same admission checks, and the
+//! answer becomes JSON. The [schema](quorate_api::schema) of the proto files drives the conversion; only the
+//! [paths] are listed by hand.
 //!
 //! | RPC | request | answer |
 //! |---|---|---|
@@ -40,25 +41,25 @@ struct Gateway {
     max_body_bytes: usize,
 }
 
-/// The gateway's routes, in front of these gRPC services.
+/// Returns the gateway's routes, in front of these gRPC services.
 pub fn routes(services: Router, config: &Config) -> Router {
     let gateway = Arc::new(Gateway { services, max_body_bytes: max_body_bytes(config) });
     route(Router::new(), any(serve)).with_state(gateway)
 }
 
-/// Let this answer the gateway's paths.
+/// Routes the gateway's paths to `answer`.
 pub fn route<S: Clone + Send + Sync + 'static>(router: Router<S>, answer: MethodRouter<S>) -> Router<S> {
     let routes = paths::PREFIXES.into_iter().map(|prefix| format!("{prefix}{{*rpc}}"));
     routes.fold(router, |router, path| router.route(&path, answer.clone()))
 }
 
-/// The size of a request, at most.
+/// Returns the maximum size of a request's body.
 pub fn max_body_bytes(config: &Config) -> usize {
     // Base64 takes a third more, and some encoders escape its slashes.
     max_receive_bytes(config.max_request_bytes).saturating_mul(2)
 }
 
-/// The RPC that a path leads to.
+/// Returns the RPC that a path leads to.
 pub fn method(path: &str) -> Option<&'static schema::Method> {
     static METHODS: LazyLock<HashMap<&str, &schema::Method>> =
         LazyLock::new(|| paths::methods(Schema::get()));
@@ -90,7 +91,7 @@ impl Gateway {
         let path = format!("/{}/{}", method.service, method.name);
         *call.uri_mut() = path.parse().map_err(|_| Status::internal("the path is invalid"))?;
         *call.headers_mut() = headers;
-        // What the connection says about the client.
+        // Pass on the connection's information about the client.
         *call.extensions_mut() = parts.extensions;
         let Ok(response) = self.services.clone().oneshot(call).await;
         if method.server_streaming { stream(method, response).await } else { unary(method, response).await }
@@ -105,7 +106,7 @@ impl Gateway {
     }
 }
 
-/// A single answer. Its stream of one message ends with the status.
+/// Converts the response of a unary call. Its stream of one message ends with the status.
 async fn unary(method: &schema::Method, response: Response) -> Result<Response, Status> {
     let mut answers = Answers::new(method.output, response);
     let answer = poll_fn(|context| answers.poll_json(context)).await;
@@ -117,7 +118,8 @@ async fn unary(method: &schema::Method, response: Response) -> Result<Response, 
     }
 }
 
-/// The response begins with the first answer, so that an error before it has an HTTP status of its own.
+/// Converts a streamed response. The HTTP response begins with the first answer, so that an error before it
+/// has an HTTP status of its own.
 async fn stream(method: &schema::Method, response: Response) -> Result<Response, Status> {
     let mut answers = Answers::new(method.output, response);
     match poll_fn(|context| answers.poll_json(context)).await {

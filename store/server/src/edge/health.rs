@@ -4,10 +4,11 @@
 //! |---|---|
 //! | `/health` | alarms, the leader, a linearizable read; with `serializable=true` alarms and a local read |
 //! | `/livez` | a local read: if that fails, a restart may help |
-//! | `/readyz` | the data, a local and a linearizable read, and that this is no learner |
-//! | `/livez/CHECK`, `/readyz/CHECK` | that one |
+//! | `/readyz` | the data, a local and a linearizable read, and that the member is not a learner |
+//! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
 //!
-//! `exclude=NAME` leaves out an alarm or a check, `verbose` lists the checks that succeeded. What fails is always named.
+//! `exclude=NAME` leaves out an alarm or a check, `verbose` lists the checks that succeeded. Failed checks
+//! are always listed.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -70,7 +71,7 @@ async fn health(State(group): State<Arc<Group>>, request: Request) -> Response {
     }
 }
 
-/// Why a member is not healthy.
+/// Returns why the member is not healthy, or `None` if it is.
 async fn unhealthy(group: &Group, uri: &Uri, is_local: bool) -> Option<String> {
     let is_excluded = |alarm: &&str| parameters(uri, "exclude").any(|excluded| excluded == *alarm);
     if let Some(alarm) = alarms(group).into_iter().find(|alarm| !is_excluded(alarm)) {
@@ -83,7 +84,7 @@ async fn unhealthy(group: &Group, uri: &Uri, is_local: bool) -> Option<String> {
     read.err().map(|error| format!("RANGE ERROR:{}", error.text()))
 }
 
-/// The names of the alarms that are raised.
+/// Returns the names of the alarms that are raised.
 fn alarms(group: &Group) -> Vec<&'static str> {
     group.maintenance().alarms.keys().map(|alarm| alarm.kind.name()).collect()
 }
@@ -99,7 +100,7 @@ async fn read(group: &Group, is_local: bool) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Run these checks, and tell what failed.
+/// Runs these checks, and reports those that failed.
 async fn run(State(group): State<Arc<Group>>, request: Request, checks: &[Check]) -> Response {
     if request.method() != Method::GET {
         return only_get();
@@ -147,7 +148,7 @@ impl Check {
     }
 }
 
-/// The values of a parameter of the query. One without `=` is empty.
+/// Returns the values of a parameter of the query. A parameter without `=` is empty.
 fn parameters<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a str> {
     let pairs = uri.query().unwrap_or_default().split('&');
     pairs.filter_map(move |pair| pair.strip_prefix(name)).filter_map(|rest| match rest {
@@ -156,7 +157,7 @@ fn parameters<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a str> {
     })
 }
 
-/// The answer to other methods, on the paths that only have something to read.
+/// Returns the response to methods other than `GET` on read-only paths.
 pub fn only_get() -> Response {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")], "Method Not Allowed\n").into_response()
 }

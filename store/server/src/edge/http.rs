@@ -33,7 +33,7 @@ use crate::services;
 /// Everything that is served; cheap to clone.
 pub type App = Router;
 
-/// The routes of a port with this content.
+/// Returns the routes of a port with this content.
 pub fn app(group: &Arc<Group>, content: Content) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
     let calls =
@@ -43,7 +43,7 @@ pub fn app(group: &Arc<Group>, content: Content) -> App {
         Content::Clients => calls().merge(plain(group)).fallback(not_found),
         Content::Http => plain(group).fallback(not_found),
         Content::Metrics => observation(group).fallback(not_found),
-        // Its connections never come here.
+        // S3 connections never reach this router.
         Content::S3 => Router::new().fallback(not_found),
     }
 }
@@ -56,7 +56,7 @@ fn services(group: &Arc<Group>) -> Router {
         .layer(from_fn_with_state(Arc::clone(group), counting::count))
 }
 
-/// Hold calls back until the group may answer them.
+/// Holds calls back until the group may answer them.
 async fn catch_up(State(group): State<Arc<Group>>, request: Request, next: Next) -> Response {
     match group.catch_up().await {
         Ok(()) => next.run(request).await,
@@ -64,7 +64,7 @@ async fn catch_up(State(group): State<Arc<Group>>, request: Request, next: Next)
     }
 }
 
-/// Plain HTTP.
+/// Returns the routes of plain HTTP.
 fn plain(group: &Arc<Group>) -> Router {
     let (node, config) = (&group.node, &group.node.config);
     let mut plain = observation(group).route("/version", any(version));
@@ -78,7 +78,7 @@ fn plain(group: &Arc<Group>) -> Router {
     plain.layer(from_fn_with_state(Access::new(config), access::check))
 }
 
-/// Health and metrics, which need no rights.
+/// Returns the routes for health and metrics, which need no permissions.
 fn observation(group: &Arc<Group>) -> Router {
     let metrics = Router::new().route("/metrics", any(serve_metrics)).with_state(Arc::clone(group));
     metrics.merge(health::routes(group))

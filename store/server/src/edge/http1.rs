@@ -1,8 +1,8 @@
 //! An HTTP/1 connection, on the main runtime.
 //!
-//! While the HTTP library answers a request, it looks whether the client is still there, but not if it has the beginning of
-//! another request. A watch has no end, so its connection would outlive its client for ever. Hence the socket is read here,
-//! and the library reads from a buffer.
+//! While the HTTP library answers a request, it checks whether the client is still there, but not once it has
+//! buffered the beginning of another request. A watch has no end, so its connection would outlive its client
+//! for ever. Hence the socket is read here, and the library reads from a buffer.
 
 use std::convert::Infallible;
 use std::io;
@@ -30,19 +30,19 @@ use crate::services::connection::ConnectionInfo;
 /// How long a client may take for the headers of a request.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Of the first line and the headers of a request. A token can take some kilobytes.
+/// The maximum size of the first line and the headers of a request. A token can take some kilobytes.
 const MAX_HEAD_BYTES: usize = 64 << 10;
 
-/// Bytes that are read before the library takes them.
+/// The size of the buffer between the socket and the library.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// How long the library may take none of them.
+/// How long the library may leave the buffer unread.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a client that has closed its side may still be answered.
 const LEFT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Serve a connection until it ends. `begun` was read of it.
+/// Serves a connection until it ends. `begun` has the bytes already read from it.
 pub async fn serve(
     router: KeyspaceRouter,
     content: Content,
@@ -82,7 +82,7 @@ pub async fn serve(
     let served = async {
         let result =
             open.run(connection.with_upgrades(), http1::UpgradeableConnection::graceful_shutdown).await;
-        // It may have become a WebSocket.
+        // The connection may have become a WebSocket.
         drop(held);
         let _ = holders.recv().await;
         result
@@ -95,10 +95,10 @@ pub async fn serve(
     }
 }
 
-/// Read what the client sends, until some time after it has closed its side.
+/// Reads from the client, until some time after it has closed its side.
 async fn receive(mut socket: impl AsyncRead + Unpin, mut buffer: impl AsyncWrite + Unpin) {
     let mut received = vec![0; BUFFER_BYTES];
-    // An error is an end, too.
+    // An error also ends the connection.
     while let Ok(length @ 1..) = socket.read(&mut received).await {
         let taken = timeout(STALL_TIMEOUT, buffer.write_all(&received[..length])).await;
         if !matches!(taken, Ok(Ok(()))) {

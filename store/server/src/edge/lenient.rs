@@ -2,31 +2,31 @@
 //!
 //! | sent | by | library | here |
 //! |---|---|---|---|
-//! | an `:authority` that is none (RFC 9113 section 8.3.1): a URL, a list, a socket's path | etcdctl 3.4 and 3.5, clients of local sockets | resets the stream | replaced by [`hpack::STAND_IN`] |
+//! | an invalid `:authority` (RFC 9113 section 8.3.1): a URL, a list, a socket's path | etcdctl 3.4 and 3.5, clients of local sockets | resets the stream | replaced by [`hpack::STAND_IN`] |
 //! | more than 100 empty DATA frames without END_STREAM | proxies, gRPC libraries | ends the connection | removed |
 //!
-//! [`Lenient`] wraps a client's socket. What the client sends runs through a [`Filter`], which has no socket. Most reads are
-//! passed on whole: frames other than HEADERS and DATA are only skipped, and clients send their authority once, as later
-//! requests refer to the table of header fields.
+//! [`Lenient`] wraps a client's socket. The client's bytes run through a [`Filter`], which has no socket.
+//! Most reads are passed on whole: frames other than HEADERS and DATA are only skipped, and clients send
+//! their authority once, as later requests refer to the table of header fields.
 //!
-//! A socket that always has more to read is interrupted after [`TURN_BYTES`], so that other connections of the thread have
-//! their turn.
+//! A socket that always has more to read is interrupted after [`TURN_BYTES`], so that other connections of
+//! the thread have their turn.
 //!
 //! # Invariants
 //!
-//! 1. Bytes are held back only while they are an incomplete frame header, an incomplete HEADERS frame, or an incomplete DATA
-//!    frame that may be padding only: at most 9 bytes and [`MAX_FRAME`].
+//! 1. Bytes are held back only while they are an incomplete frame header, an incomplete HEADERS frame, or an
+//!    incomplete DATA frame that may be padding only: at most 9 bytes and [`MAX_FRAME`].
 //! 2. The result does not depend on how the stream is cut into reads.
-//! 3. The two ends' tables of header fields stay consistent (RFC 7541 section 4). The stand-in is no longer than the value it
-//!    replaces, so an entry leaves the reader's table later than the writer expects, never earlier. Entries are counted from
-//!    the newest, so those that stay longer are never referenced.
+//! 3. The two ends' tables of header fields stay consistent (RFC 7541 section 4). The stand-in is no longer
+//!    than the value it replaces, so an entry leaves the reader's table later than the writer expects, never
+//!    earlier. Entries are counted from the newest, so those that stay longer are never referenced.
 //!
 //! # Caveats
 //!
-//! * An *empty* authority is shorter than the stand-in. An entry may then leave the table a byte too early, which matters only
-//!   to a client that fills its table to the last byte.
-//! * Padding counts against the flow control windows. Of DATA frames with padding only, [`MAX_PADDING`] pass and are
-//!   credited; a client that sends more of them runs out of its own windows.
+//! * An *empty* authority is shorter than the stand-in. An entry may then leave the table a byte too early,
+//!   which matters only to a client that fills its table to the last byte.
+//! * Padding counts against the flow control windows. Of DATA frames with padding only, [`MAX_PADDING`] pass
+//!   and are credited; a client that sends more of them runs out of its own windows.
 
 mod hpack;
 #[cfg(test)]
@@ -55,7 +55,7 @@ const END_STREAM: u8 = 0x1;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
-/// DATA frames with padding only that are passed on. The library accepts 100.
+/// The maximum number of DATA frames with only padding that are passed on. The library accepts 100.
 const MAX_PADDING: usize = 64;
 
 /// Bytes read from a socket before others have their turn.
@@ -67,7 +67,7 @@ struct Filter {
     skip: usize,
     /// The beginning of a frame that is still incomplete.
     held: Vec<u8>,
-    /// DATA frames with padding only, so far.
+    /// The number of DATA frames with only padding so far.
     padding: usize,
 }
 
@@ -75,12 +75,12 @@ struct Filter {
 enum FrameAction {
     Pass,
     Remove,
-    /// More of it is needed.
+    /// More bytes of the frame are needed.
     Hold,
 }
 
 impl Filter {
-    /// Process bytes from the client. Appends to `out` what can be passed on.
+    /// Process bytes from the client. Appends to `out` the bytes that can be passed on.
     fn feed(&mut self, input: &[u8], out: &mut Vec<u8>) {
         if self.held.is_empty() {
             let done = self.process(input, out);
@@ -94,14 +94,14 @@ impl Filter {
         self.held = held;
     }
 
-    /// The client has closed its side: pass on what is held.
+    /// Passes on the held bytes after the client has closed its side.
     fn finish(&mut self, out: &mut Vec<u8>) {
         out.append(&mut self.held);
     }
 
     /// Returns the number of bytes processed. The rest must be held.
     fn process(&mut self, input: &[u8], out: &mut Vec<u8>) -> usize {
-        // What lies between `passed` and `at` is passed on as it is.
+        // The bytes between `passed` and `at` are passed on unchanged.
         let (mut passed, mut at) = (0, 0);
         loop {
             let skipped = self.skip.min(input.len() - at);
@@ -154,8 +154,8 @@ impl Filter {
     }
 }
 
-/// Where in a HEADERS frame the value of `:authority` begins and ends, with its length, if it is written out and none that the
-/// library takes.
+/// Returns the start and end of the value of `:authority` in a HEADERS frame, including its length prefix, if
+/// the value is a literal that the library would refuse.
 fn authority(frame: &[u8]) -> Option<(usize, usize)> {
     let flags = frame[4];
     let (mut from, mut padding) = (FRAME_HEADER, 0);
@@ -174,7 +174,7 @@ fn authority(frame: &[u8]) -> Option<(usize, usize)> {
     Some((from + value.start, from + value.end))
 }
 
-/// Append a HEADERS frame with the stand-in in place of the string between `from` and `to`.
+/// Appends a HEADERS frame with the stand-in in place of the string between `from` and `to`.
 fn replace(frame: &[u8], from: usize, to: usize, out: &mut Vec<u8>) {
     let length = frame.len() - FRAME_HEADER - (to - from) + hpack::STAND_IN.len();
     out.extend_from_slice(&[(length >> 16) as u8, (length >> 8) as u8, length as u8]);
@@ -183,7 +183,8 @@ fn replace(frame: &[u8], from: usize, to: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(&frame[to..]);
 }
 
-/// A client's HTTP/2 connection. Writes are passed through, but never as a vector: the library then gathers small frames.
+/// A client's HTTP/2 connection. Writes are passed through, but never as a vector: the library then gathers
+/// small frames.
 #[derive(Debug)]
 pub struct Lenient<S> {
     inner: S,
@@ -196,12 +197,12 @@ pub struct Lenient<S> {
 }
 
 impl<S> Lenient<S> {
-    /// `preface` has been read from the connection.
+    /// Wraps a connection from which `preface` has already been read.
     pub fn new(inner: S, preface: &[u8]) -> Self {
         Lenient { inner, filter: Filter::default(), ready: preface.to_vec(), taken: 0, turn: 0 }
     }
 
-    /// Copy what is ready, as far as there is room. Returns true if any byte was copied.
+    /// Copies as many ready bytes as fit. Returns true if any byte was copied.
     fn copy_ready(&mut self, buf: &mut ReadBuf<'_>) -> bool {
         let ready = &self.ready[self.taken..];
         let fits = ready.len().min(buf.remaining());

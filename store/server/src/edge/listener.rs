@@ -5,10 +5,11 @@
 //! | HTTP/2's preface | an edge thread ([`worker`](super::worker)) |
 //! | anything else | HTTP/1, on the main runtime |
 //!
-//! Ports without gRPC speak HTTP/1 only. Those for clients accept nothing before the node is [ready](crate::node::readiness).
+//! Ports without gRPC speak HTTP/1 only. Client ports accept nothing before the member is
+//! [ready](crate::node::readiness).
 //!
-//! When a port's share of descriptors is used up, a connection is closed for a new one if it has not begun to speak. At the S3 ports that
-//! holds until a request has a valid signature.
+//! When a port's share of descriptors is used up, a connection that has sent nothing yet may be evicted for a
+//! new one. At the S3 ports that holds until a request has a valid signature.
 
 use std::convert::Infallible;
 use std::io;
@@ -41,17 +42,18 @@ const EDGE_THREADS: usize = 1;
 /// How long the system may take to complete connections that have begun when a port is closed: a round trip.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// How long a new client may take for its handshake and the beginning of its first request while the ports are closed.
+/// How long a new client may take for its handshake and the beginning of its first request while the ports
+/// are closing.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often S3 connections that are idle or have stalled are looked for while the ports are closed.
+/// How often idle or stalled S3 connections are ended while the ports are closing.
 const INACTIVE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The open client ports of a node. When this is dropped, they are closed at once.
+/// The open client ports of a member. When this is dropped, they are closed at once.
 pub struct ClientPorts {
     ports: Drain,
     connections: Drain,
-    /// The same of S3, which are closed before the others.
+    /// The S3 ports and connections, which are closed before the others.
     s3_ports: Drain,
     s3_connections: Drain,
     s3_slots: Arc<Connections>,
@@ -61,7 +63,7 @@ pub struct ClientPorts {
 /// The state that the ports share.
 struct Server {
     workers: Vec<mpsc::UnboundedSender<Accepted>>,
-    /// Connections so far, to distribute them.
+    /// The number of connections so far, used to distribute them among the workers.
     accepted: AtomicUsize,
 }
 
@@ -80,7 +82,8 @@ impl Service {
     }
 }
 
-/// Opens ports of keyspaces while the node runs. They are closed with the others, or when their task is aborted.
+/// Opens ports of keyspaces while the member runs. They are closed with the others, or when their task is
+/// aborted.
 pub struct PortOpener {
     server: Arc<Server>,
     router: KeyspaceRouter,
@@ -90,7 +93,7 @@ pub struct PortOpener {
 }
 
 impl PortOpener {
-    /// Serve clients of a keyspace. Returns `None` if the node is closing its ports.
+    /// Serves clients of a keyspace. Returns `None` if the member is closing its ports.
     pub fn open(&self, keyspace: &str, id: GroupId, port: Port) -> Option<AbortHandle> {
         let (ports, connections) = (self.ports.open()?, self.connections.open()?);
         let slots = Arc::clone(&self.router.cluster.node.descriptors.clients);
@@ -104,7 +107,7 @@ impl PortOpener {
 pub type EdgeThread = Box<dyn FnOnce() + Send>;
 
 impl ClientPorts {
-    /// Serve clients of all keyspaces. `group`: the first one. The caller runs each edge thread.
+    /// Serves the clients of all keyspaces. `group` is the first group. The caller runs each edge thread.
     pub fn open(
         group: &Arc<Group>,
         runtime: &Handle,
@@ -160,7 +163,8 @@ impl ClientPorts {
         )
     }
 
-    /// Close the S3 ports, and wait for the requests in progress there. Returns false if some have not finished after `timeout`.
+    /// Closes the S3 ports, and waits for the requests in progress there. Returns false if some have not
+    /// finished after `timeout`.
     pub async fn close_s3(&mut self, timeout: Duration) -> bool {
         self.s3_ports.close(BEGIN_TIMEOUT).await;
         let end_inactive = async {
@@ -175,16 +179,16 @@ impl ClientPorts {
         }
     }
 
-    /// Close the other ports gracefully: accept no more connections, tell clients to make new calls elsewhere (GOAWAY), and wait
-    /// until the running ones have finished. Returns false if some have not after `timeout`: their connections are closed when
-    /// this is dropped.
+    /// Closes the other ports gracefully: accepts no more connections, tells clients to make new calls
+    /// elsewhere (GOAWAY), and waits for the running calls. Returns false if some have not finished after
+    /// `timeout`; their connections are closed when this is dropped.
     pub async fn close(&mut self, timeout: Duration) -> bool {
         // The ports come first, or a client that is told to go elsewhere might come back.
         self.ports.close(timeout).await && self.connections.close(timeout).await
     }
 }
 
-/// Serves the connections on which other members pass calls on.
+/// Returns the handler for the tunnels on which other members pass calls on.
 fn take_tunnels(service: Service, runtime: Handle, open: WeakDrainGuard) -> TakeTunnel {
     Box::new(move |tunnel| {
         let Some(open) = open.open() else { return };
@@ -206,13 +210,14 @@ struct Accepting {
 }
 
 impl Accepting {
-    /// Accept connections until the port is to be closed. Closed too early, the system would reset those that nobody has
-    /// accepted, and their clients could not know that nobody has read their calls.
+    /// Accepts connections until the port must close. If it closed too early, the system would reset the
+    /// connections that are not accepted yet, and their clients could not know that their calls were never
+    /// read.
     async fn run(self, mut port: Port, mut open: DrainGuard) {
         if port.content != Content::Metrics {
             tokio::select! {
                 () = self.service.router.cluster.node.readiness.wait() => {}
-                // The clients that wait have sent nothing that anybody has read.
+                // No bytes of the waiting clients have been read.
                 () = open.closing() => return,
             }
         }
@@ -224,7 +229,7 @@ impl Accepting {
         while let Ok(socket) = port.accept_waiting() {
             self.serve(socket, self.slots.try_admit());
         }
-        // Before `open`: who waits for that relies on it.
+        // Drop the port before `open`: code that waits for the guard relies on the port being closed.
         drop(port);
     }
 
@@ -233,7 +238,8 @@ impl Accepting {
             match port.accept().await {
                 Ok(socket) => self.serve(socket, self.slots.admit().await),
                 Err(error) => {
-                    // Out of file descriptors, for example: existing connections continue, new ones wait a little.
+                    // Out of file descriptors, for example: existing connections continue, new ones wait a
+                    // little.
                     tracing::warn!("a client's connection cannot be accepted: {error}");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
@@ -242,7 +248,7 @@ impl Accepting {
     }
 
     fn serve(&self, socket: Socket, slot: Option<Slot>) {
-        // Without a slot it is closed.
+        // Without a slot the connection is closed.
         if let Some(slot) = slot {
             tokio::spawn(connect(self.service.clone(), socket, self.open.with_slot(slot)));
         }
@@ -268,14 +274,14 @@ async fn connect(service: Service, socket: Socket, mut open: DrainGuard) {
         () = client.ended() => return,
     };
     if content != Content::S3 {
-        // It may watch for hours, so it never counts as idle.
+        // The client may watch for hours, so it never counts as idle.
         client.set_standing(Standing::Known);
         open.hold(client.begin_request());
     }
     match begun {
         Ok((socket, info, begun)) if begun == PREFACE => {
             let turn = server.accepted.fetch_add(1, Ordering::Relaxed);
-            // An error means that the thread has ended, and the node with it.
+            // An error means that the thread has ended, and the member with it.
             let _ = server.workers[turn % server.workers.len()].send(Accepted { socket, info, open, router });
         }
         Ok((socket, ..)) if content == Content::S3 => {
@@ -288,7 +294,7 @@ async fn connect(service: Service, socket: Socket, mut open: DrainGuard) {
     }
 }
 
-/// Read HTTP/2's preface, or the beginning of something else.
+/// Reads HTTP/2's preface, or the beginning of something else.
 pub async fn read_preface(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut begun = Vec::with_capacity(PREFACE.len());
     while begun.len() < PREFACE.len() && PREFACE.starts_with(&begun) {

@@ -1,7 +1,7 @@
-//! `/metrics`: the node's counters, and values that are read when they are asked for.
+//! `/metrics`: the member's counters, and values that are read when they are asked for.
 //!
-//! Prometheus has two text formats, and a scraper names those it takes. They differ in what a counter is called: its samples
-//! end in `_total` in both, its description in the older one only.
+//! Prometheus has two text formats, and a scraper names those it takes. They differ in what a counter is
+//! called: its samples end in `_total` in both, its description in the older one only.
 
 mod budgets;
 mod calls;
@@ -22,13 +22,13 @@ use readings::Readings;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Version 0.0.4, which everything reads.
+    /// Version 0.0.4, which every scraper reads.
     Text,
     OpenMetrics,
 }
 
 impl Format {
-    /// The format that a request's `Accept` prefers.
+    /// Returns the format that a request's `Accept` prefers.
     pub fn accepted(headers: &HeaderMap) -> Format {
         let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let open_metrics = quality(accepted, "application/openmetrics-text");
@@ -46,7 +46,7 @@ impl Format {
     }
 }
 
-/// How much a client wants a media type: 0 if it does not name it.
+/// Returns the quality value that a client gives a media type; 0 if it does not name the type.
 fn quality(accepted: &str, media_type: &str) -> f32 {
     let qualities = accepted.split(',').filter_map(|range| {
         let mut parts = range.split(';').map(str::trim);
@@ -57,7 +57,7 @@ fn quality(accepted: &str, media_type: &str) -> f32 {
     qualities.fold(0.0, f32::max)
 }
 
-/// All metrics. Those of the store are those of `group`.
+/// Renders all metrics. The store's metrics are taken from `group`.
 pub fn text(group: &Group, format: Format) -> String {
     let mut now = Registry::default();
     now.register_collector(Box::new(Readings::new(group)));
@@ -72,7 +72,7 @@ pub fn text(group: &Group, format: Format) -> String {
     }
 }
 
-/// The bound of a histogram's bucket, `le`, behind the other labels, as Go's library writes it.
+/// Moves the bound of a histogram's bucket, `le`, behind the other labels, as Go's library writes it.
 fn with_bounds_last(metrics: &str) -> String {
     let mut text = String::with_capacity(metrics.len());
     for line in metrics.lines() {
@@ -91,7 +91,7 @@ fn with_bounds_last(metrics: &str) -> String {
     text
 }
 
-/// OpenMetrics in the older format.
+/// Converts OpenMetrics to the older text format.
 fn to_text(open_metrics: &str) -> String {
     let mut text = String::with_capacity(open_metrics.len() + 1024);
     let mut help = "";

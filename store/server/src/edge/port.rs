@@ -1,6 +1,6 @@
 //! A port that clients connect to.
 //!
-//! It removes the file of a local socket only if it has bound that socket itself.
+//! A port removes the file of a local socket only if it has bound that socket itself.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,16 +11,16 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use super::socket::Socket;
 use super::tls::Acceptor;
 
-/// The content of a port.
+/// The protocols that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Content {
-    /// Of `--listen-client-urls`: gRPC, and plain HTTP unless that has ports of its own.
+    /// A port of `--listen-client-urls`: gRPC, and plain HTTP unless that has ports of its own.
     Clients,
-    /// Of `--listen-client-http-urls`: plain HTTP.
+    /// A port of `--listen-client-http-urls`: plain HTTP.
     Http,
-    /// Of `--listen-metrics-urls`: metrics and health.
+    /// A port of `--listen-metrics-urls`: metrics and health.
     Metrics,
-    /// Of `--listen-s3-urls`.
+    /// A port of `--listen-s3-urls`.
     S3,
 }
 
@@ -38,7 +38,8 @@ enum Listener {
     Unix(UnixListener, PathBuf),
 }
 
-/// A program for the system's packet filter (BPF): drop what wants to open a connection, and pass the rest.
+/// A program for the system's packet filter (BPF): it drops packets that open a connection, and passes the
+/// rest.
 const REFUSE_SYN: [(u16, u8, u8, u32); 4] = [
     // Load byte 13 of the TCP header, the flags (RFC 9293, section 3.1).
     (0x30, 0, 0, 13),
@@ -54,7 +55,7 @@ impl Port {
         Port { listener: Listener::Tcp(listener), content, acceptor }
     }
 
-    /// The socket's file is removed with the port.
+    /// Creates a port on a local socket. The socket's file is removed with the port.
     pub fn unix(listener: UnixListener, path: PathBuf, content: Content, acceptor: Acceptor) -> Port {
         Port { listener: Listener::Unix(listener, path), content, acceptor }
     }
@@ -68,8 +69,8 @@ impl Port {
         }
     }
 
-    /// Let no more clients connect. One that tries before the port is closed tries again a second later, and is refused. Those
-    /// that are connecting already are still accepted.
+    /// Stops new clients from connecting. A client that tries before the port is closed retries a second
+    /// later, and is refused. Clients that are already connecting are still accepted.
     pub fn refuse(&mut self) {
         match &mut self.listener {
             Listener::Tcp(listener) => {
@@ -81,10 +82,10 @@ impl Port {
         }
     }
 
-    /// Accept a connection that waits for it. [`accept`](Self::accept) may not know of it yet.
+    /// Accepts a pending connection without waiting. [`accept`](Self::accept) may not know of it yet.
     ///
     /// # Errors
-    /// There is none.
+    /// No connection is pending.
     pub fn accept_waiting(&self) -> io::Result<Socket> {
         let accept = |listener: SockRef<'_>| {
             let (socket, _) = listener.accept()?;
@@ -100,7 +101,7 @@ impl Port {
     }
 }
 
-/// Remove a socket's file, once: another process may use the path afterwards.
+/// Removes a socket's file, once: another process may use the path afterwards.
 fn remove(path: &mut PathBuf) {
     let path = std::mem::take(path);
     if !path.as_os_str().is_empty() {

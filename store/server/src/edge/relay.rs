@@ -1,7 +1,8 @@
 //! Passes calls on to members that have a replica of their keyspace, streams included.
 //!
-//! There is one HTTP/2 connection to each such member, through a [tunnel](crate::node::peers::tunnel). What a member knows of the client
-//! and the other does not see goes in headers of our own, which are taken from nobody else.
+//! There is one HTTP/2 connection to each such member, through a [tunnel](crate::node::peers::tunnel).
+//! Information about the client that the other member cannot see is sent in Quorate's own headers, which are
+//! accepted only from members.
 
 use std::collections::HashMap;
 use std::io;
@@ -42,9 +43,9 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// The handlers of requests for a [`RemoteKeyspace`], which is in their extensions.
 pub struct Relays {
-    /// For HTTP/2.
+    /// The handler for HTTP/2.
     pub calls: App,
-    /// For HTTP/1, which browsers can be made to speak.
+    /// The handler for HTTP/1, which browsers can be made to speak.
     pub http: App,
 }
 
@@ -72,7 +73,7 @@ struct Relay {
 }
 
 impl Relay {
-    /// The connection to a member. It is made when it is first needed, and again when it has broken.
+    /// Returns the connection to a member. It is made when it is first needed, and again when it has broken.
     fn channel(&self, to: NodeId) -> Channel {
         let mut channels = self.channels.lock();
         let connect = || {
@@ -85,8 +86,8 @@ impl Relay {
         channels.entry(to).or_insert_with(connect).clone()
     }
 
-    /// The first of these members that is connected. They may be restarting, so a call waits as long as it would for a leader.
-    /// `None` after that, or when this node stops.
+    /// Returns the first of these members that is connected. They may be restarting, so a call waits as long
+    /// as it would for a leader. Returns `None` after that, or when this member stops.
     async fn first_connected(&self, members: &[NodeId]) -> Option<NodeId> {
         let deadline = Instant::now() + self.node.request_timeout();
         loop {
@@ -130,7 +131,7 @@ async fn pass_on(State(relay): State<Relay>, mut request: Request) -> Response {
     }
 }
 
-/// Say in headers what the connection has said of the client.
+/// Copies the connection's information about the client into headers.
 fn name_client(request: &mut Request) {
     let extensions = request.extensions();
     let info = extensions.get::<Arc<ConnectionInfo>>();
@@ -138,14 +139,14 @@ fn name_client(request: &mut Request) {
     let host = extensions.get::<AskedHost>().map(|AskedHost(host)| host.clone());
     for (name, value) in [(CERTIFICATE_NAME, certificate), (ASKED_HOST, host)] {
         request.headers_mut().remove(&name);
-        // A name with other characters is that of no user.
+        // A name with other characters cannot be a user's.
         if let Some(value) = value.and_then(|value| HeaderValue::from_str(&value).ok()) {
             request.headers_mut().insert(name, value);
         }
     }
 }
 
-/// The other end of [`name_client`].
+/// Restores the information that [`name_client`] has put into headers.
 pub fn recall_client<B>(request: &mut http::Request<B>) {
     let mut take = |name: HeaderName| {
         let value = request.headers_mut().remove(name)?;

@@ -9,19 +9,19 @@ use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue, Response, header};
 use tonic::Status;
 
-/// The way back to a client.
+/// The channel on which a call is answered.
 pub trait Reply: Send + 'static {
-    /// Returns true if the client has given the call up.
+    /// Returns true if the client has cancelled the call.
     fn is_cancelled(&mut self) -> bool;
 
     /// Returns true if the client is far behind with reading its answers.
     fn is_congested(&self) -> bool;
 
-    /// Answer the call, with a message that has its gRPC prefix.
+    /// Answers the call, with a message that has its gRPC prefix.
     fn send(self, answer: Result<Bytes, Status>);
 }
 
-/// Bytes of answers that one connection's client has not read, above which its reads wait.
+/// A connection's reads wait while its client has more than this many bytes of answers unread.
 const MAX_UNREAD_BYTES: usize = 64 << 20;
 
 /// Bytes that have been answered on a connection and not yet written to its socket.
@@ -64,7 +64,7 @@ impl Buf for Outgoing {
     }
 }
 
-/// The way back to the client of one stream.
+/// The reply channel of one HTTP/2 stream.
 pub struct StreamReply {
     pub respond: SendResponse<Outgoing>,
     pub unread: Unread,

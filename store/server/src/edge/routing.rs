@@ -1,12 +1,13 @@
-//! Which keyspace a request is for, and what answers it.
+//! Routes each request to its keyspace and its handler.
 //!
-//! | a client says it by | |
+//! | a client selects the keyspace by | |
 //! |---|---|
 //! | the port that it connects to | it may belong to a keyspace; then nothing else counts |
 //! | the header `quorate-keyspace: NAME` | for gRPC and plain HTTP |
 //! | the host name that it asks for: `NAME.DOMAIN` | with `--keyspace-domain DOMAIN` |
 //!
-//! Everything else is for the default keyspace. Calls to a keyspace without a replica here are [passed on](super::relay).
+//! Everything else is for the default keyspace. Calls to a keyspace without a replica here are [passed
+//! on](super::relay).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ pub const KEYSPACE: HeaderName = HeaderName::from_static("quorate-keyspace");
 #[derive(Clone)]
 pub struct KeyspaceRouter {
     pub cluster: Arc<Group>,
-    /// The keyspace whose port it is, if it is not for all.
+    /// The keyspace that owns the port; `None` if the port serves all keyspaces.
     own: Option<(Arc<str>, GroupId)>,
     /// The calls come from other members, which have no replica.
     is_tunnel: bool,
@@ -39,7 +40,7 @@ pub struct KeyspaceRouter {
 
 /// The handlers of requests.
 struct Apps {
-    /// For each keyspace and kind of port. They are made when they are first needed.
+    /// The local handlers for each keyspace and kind of port, created on first use.
     here: Mutex<HashMap<(GroupId, Content), App>>,
     relays: Relays,
 }
@@ -47,40 +48,41 @@ struct Apps {
 /// The target of a request.
 pub enum Target {
     Here(Arc<Group>),
-    /// The request's extensions say where.
+    /// Another member serves the keyspace. The request's extensions say which.
     RemoteKeyspace,
 }
 
 impl KeyspaceRouter {
-    /// To the default keyspace, and from there to all.
+    /// Creates a router for the default keyspace, through which all others can be reached.
     pub fn new(cluster: Arc<Group>) -> Self {
         let apps = Apps { here: Mutex::default(), relays: Relays::new(&cluster.node) };
         KeyspaceRouter { cluster, own: None, is_tunnel: false, apps: Arc::new(apps) }
     }
 
-    /// To a keyspace alone.
+    /// Returns a router for one keyspace only.
     pub fn to(&self, name: &str, id: GroupId) -> Self {
         KeyspaceRouter { own: Some((name.into(), id)), ..self.clone() }
     }
 
-    /// For calls that other members pass on.
+    /// Returns a router for calls that other members relay.
     pub fn for_members(&self) -> Self {
         KeyspaceRouter { is_tunnel: true, ..self.clone() }
     }
 
-    /// The group that most requests are for.
+    /// Returns the group that most requests are for.
     pub fn usual(&self) -> Arc<Group> {
         let own = self.own.as_ref().and_then(|(name, _)| self.cluster.keyspaces.get(name));
         own.unwrap_or_else(|| Arc::clone(&self.cluster))
     }
 
-    /// The target of a request. `None`: the default keyspace.
+    /// Returns the target of a request, or `None` for the default keyspace.
     ///
     /// # Errors
-    /// [`ApiError::KeyspaceNotFound`], and [`ApiError::KeyspaceUnreachable`] if the replica that another member expects has moved.
+    /// [`ApiError::KeyspaceNotFound`], and [`ApiError::KeyspaceUnreachable`] if the replica that another
+    /// member expects has moved.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some((name, id)) = &self.own {
-            // Its connections outlive it, and its name may be used again.
+            // A port's connections outlive its keyspace, whose name may be reused, so compare the id.
             let target = self.find(name, request)?.filter(|target| match target {
                 Target::Here(group) => group.id == *id,
                 Target::RemoteKeyspace => request
@@ -123,18 +125,18 @@ impl KeyspaceRouter {
         }))
     }
 
-    /// The handler of a group's requests.
+    /// Returns the handler of a group's requests.
     pub fn app(&self, group: &Arc<Group>, content: Content) -> App {
         let mut apps = self.apps.here.lock();
         apps.entry((group.id, content)).or_insert_with(|| app(group, content)).clone()
     }
 
-    /// The handlers of requests for keyspaces that other members have.
+    /// Returns the handlers of requests for keyspaces that other members have.
     pub fn relays(&self) -> &Relays {
         &self.apps.relays
     }
 
-    /// Forget what answered for keyspaces that are gone.
+    /// Drops the handlers of keyspaces that are gone.
     pub fn forget_deleted(&self) {
         let served = self.cluster.keyspaces.all();
         let is_served = |id: GroupId| id == self.cluster.id || served.iter().any(|group| group.id == id);
@@ -142,12 +144,13 @@ impl KeyspaceRouter {
     }
 }
 
-/// The label before the domain.
+/// Returns the label before the domain.
 fn keyspace_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str> {
     host.strip_suffix(domain)?.strip_suffix('.')
 }
 
-/// The host that a request names, without its port. Of an IPv6 address with a port, that is without brackets.
+/// Returns the host that a request names, without its port. An IPv6 address with a port also loses its
+/// brackets.
 pub fn host<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> &'r str {
     let header = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let host = uri.authority().map_or(header, |authority| authority.as_str());

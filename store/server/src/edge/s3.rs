@@ -13,18 +13,19 @@ use super::drain::DrainGuard;
 use super::socket::Socket;
 use crate::files::ObjectStore;
 
-/// How long a connection may be idle, or take for the headers of a request. Longer than the SDKs keep idle connections, so that they
-/// do not send a request on one that is being closed.
+/// How long a connection may be idle, or take for the headers of a request. Longer than the SDKs keep idle
+/// connections, so that they do not send a request on one that is being closed.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Of the first line and the headers of a request, which anybody can make the member keep. S3 takes 8 KiB of headers.
+/// The maximum size of the first line and the headers of a request, which any client can make the member
+/// buffer. S3 allows 8 KiB of headers.
 const MAX_HEAD_BYTES: usize = 32 << 10;
 
-/// What the system keeps for a client before it can send it. Without a bound that is megabytes, and a slow reader seems to stall
-/// while it works through them.
+/// The maximum number of unsent bytes that the kernel buffers for a client. Without a bound that is
+/// megabytes, and a slow reader seems to stall while it works through them.
 const MAX_UNSENT_BYTES: u32 = 512 << 10;
 
-/// Serve a connection until it ends.
+/// Serves a connection until it ends.
 pub fn serve(store: &Arc<ObjectStore>, socket: Socket, client: Client, mut open: DrainGuard) {
     let s3 = store.s3.clone();
     store.runtime.spawn(async move {
@@ -32,7 +33,7 @@ pub fn serve(store: &Arc<ObjectStore>, socket: Socket, client: Client, mut open:
         socket.limit_unsent(MAX_UNSENT_BYTES);
         let service = service_fn(|request| async { Ok::<_, Infallible>(s3.call_from(&client, request).await) });
         let mut builder = http1::Builder::new();
-        // Vectored writes, or every block of a download would be copied.
+        // Use vectored writes, or every block of a download would be copied.
         builder.writev(true).timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
         builder.max_header_size(MAX_HEAD_BYTES);
         let connection = builder.serve_connection(TokioIo::new(Paced::new(socket, &client)), service);

@@ -1,4 +1,4 @@
-//! A client's socket, whatever is below it.
+//! A client's socket, over any transport.
 
 use std::io;
 use std::pin::Pin;
@@ -12,8 +12,8 @@ use tokio_rustls::server::TlsStream;
 
 use crate::node::peers::tunnel::Tunnel;
 
-/// Silence after which the system asks whether the client is still there, and again after as long. Balancers and address
-/// translation forget connections that are silent for some minutes.
+/// The idle time before a TCP keep-alive probe, and the interval between probes. Load balancers and NAT drop
+/// connections that are silent for some minutes.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub enum Socket {
     Gone,
 }
 
-/// Call a method of the socket that is below.
+/// Calls a method of the underlying socket.
 macro_rules! below {
     ($socket:expr, $stream:ident => $call:expr) => {
         match $socket.get_mut() {
@@ -48,7 +48,7 @@ impl Socket {
     }
 
     /// # Errors
-    /// The runtime that calls this cannot watch it.
+    /// The socket cannot be registered with the calling runtime.
     pub fn from_tunnel(tunnel: Tunnel) -> io::Result<Socket> {
         Ok(match tunnel {
             Tunnel::Tcp(stream) => Socket::tcp(TcpStream::from_std(stream)?),
@@ -56,7 +56,8 @@ impl Socket {
         })
     }
 
-    /// Have writes wait while the system holds so many bytes that it cannot send yet. Where it has no such option, nothing changes.
+    /// Makes writes wait while the kernel holds `bytes` unsent bytes. Does nothing on systems without that
+    /// option.
     pub fn limit_unsent(&self, bytes: u32) {
         match self {
             #[cfg(target_os = "linux")]
@@ -66,10 +67,10 @@ impl Socket {
         }
     }
 
-    /// Register the socket with the runtime that calls this, so that its events cross no threads.
+    /// Registers the socket with the runtime that calls this, so that its events cross no threads.
     ///
     /// # Errors
-    /// The runtime cannot watch it.
+    /// The socket cannot be registered with the runtime.
     pub fn adopt(self) -> io::Result<Socket> {
         Ok(match self {
             Socket::Tcp(stream) => Socket::Tcp(TcpStream::from_std(stream.into_std()?)?),

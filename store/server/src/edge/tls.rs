@@ -1,8 +1,9 @@
-//! From an accepted socket to a connection that can be served: the TLS handshake, if there is one.
+//! Turns an accepted socket into a connection that can be served, with a TLS handshake if there is one.
 //!
-//! Handshakes are computed on threads of their own. A thousand clients that dial at once (or somebody who dials for the sake of
-//! it) take their share of the processor, but no request waits behind a handshake. Each has a deadline, and there is a bound on
-//! how many are open; beyond it the oldest is given up, since honest clients finish theirs within a few round trips.
+//! Handshakes are computed on threads of their own. A thousand clients that dial at once (or a deliberate
+//! flood) take their share of the processor, but no request waits behind a handshake. Each has a deadline,
+//! and there is a bound on how many are open; beyond it the oldest is aborted, since honest clients finish
+//! theirs within a few round trips.
 //!
 //! A port of a URL with `https` tells clients that speak in the clear what is wrong, in their own protocol.
 
@@ -31,13 +32,13 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_BYTES: u64 = 64 << 10;
 
-/// Open handshakes, at most.
+/// The maximum number of handshakes in progress.
 const MAX_HANDSHAKES: usize = 4096;
 
-/// Threads that compute handshakes, at most. A signature takes up to a millisecond of a core.
+/// The maximum number of threads that compute handshakes. A signature takes up to a millisecond of a core.
 const MAX_THREADS: usize = 4;
 
-/// Between two log lines about refused clients.
+/// The minimum interval between two log lines about refused clients.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first byte of a TLS connection: the type of a handshake record (RFC 8446, section 5.1).
@@ -54,13 +55,13 @@ const HTTP1_REFUSAL: &[u8] =
 const REFUSAL: &str = "this port speaks TLS: use https://";
 const INADEQUATE_SECURITY: u8 = 0xc;
 
-/// Turns accepted sockets into connections. One for each port.
+/// Turns accepted sockets into connections. Each port has one.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
     tls: Option<Arc<Handshakes>>,
     /// Clients that speak in the clear are served, too.
     takes_plain: bool,
-    /// HTTP/2 is agreed on with clients that know it.
+    /// HTTP/2 is negotiated with clients that support it.
     has_http2: bool,
 }
 
@@ -87,7 +88,7 @@ impl Acceptor {
         Acceptor { tls: None, takes_plain: true, has_http2: true }
     }
 
-    /// `takes_plain`: the port also serves clients that speak in the clear.
+    /// Creates an acceptor for TLS. With `takes_plain`, the port also serves clients that speak in the clear.
     pub fn tls(handshakes: &Arc<Handshakes>, takes_plain: bool) -> Self {
         Acceptor { tls: Some(Arc::clone(handshakes)), takes_plain, has_http2: true }
     }
@@ -143,7 +144,7 @@ impl Acceptor {
     }
 }
 
-/// Wait for the first byte, and look at it.
+/// Peeks at the first byte, and returns true if it begins a TLS handshake.
 async fn is_tls(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     match stream.peek(&mut first).await? {
@@ -152,7 +153,7 @@ async fn is_tls(stream: &TcpStream) -> io::Result<bool> {
     }
 }
 
-/// Tell the client in its own protocol what is wrong. Returns the same for the log.
+/// Tells the client in its own protocol what is wrong. Returns the same reason as an error, for the log.
 async fn refuse_plain(stream: &mut TcpStream) -> io::Error {
     let mut begun = [0; PREFACE.len()];
     let is_http2 = stream.peek(&mut begun).await.is_ok_and(|read| PREFACE.starts_with(&begun[..read]));
@@ -163,8 +164,8 @@ async fn refuse_plain(stream: &mut TcpStream) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "it does not speak TLS")
 }
 
-/// Close the connection of a client that has been told why it is refused. Closed with unread data, it would be reset, and the
-/// reason lost.
+/// Closes the connection of a client that has been told why it is refused. Closed with unread data, it would
+/// be reset, and the reason lost.
 async fn close(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     if socket.shutdown().await.is_ok() {
         let mut rest = socket.take(CLOSE_BYTES);
@@ -172,7 +173,7 @@ async fn close(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     }
 }
 
-/// Empty SETTINGS, then GOAWAY with the reason.
+/// Returns an empty SETTINGS frame, then a GOAWAY frame with the reason.
 fn goaway() -> Vec<u8> {
     let mut frames = vec![0, 0, 0, 4, 0, 0, 0, 0, 0];
     frames.extend([0, 0, 8 + REFUSAL.len() as u8, 7, 0, 0, 0, 0, 0]);
@@ -182,10 +183,11 @@ fn goaway() -> Vec<u8> {
 }
 
 impl Handshakes {
-    /// `names_users`: the common name of a client's certificate is its user.
+    /// Starts the handshake threads. With `names_users`, the common name of a client's certificate is its
+    /// user.
     ///
     /// # Errors
-    /// There are no threads to be had.
+    /// The threads cannot be started.
     pub fn new(server: quorate_tls::Server, names_users: bool) -> io::Result<Handshakes> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -197,7 +199,7 @@ impl Handshakes {
         Ok(Handshakes { server, names_users, runtime: Some(runtime), open, logged })
     }
 
-    /// Run a handshake on the threads for that.
+    /// Runs a handshake on the handshake threads.
     async fn run<T: Send + 'static>(
         &self,
         handshake: impl Future<Output = io::Result<T>> + Send + 'static,
@@ -225,7 +227,7 @@ impl Handshakes {
         HandshakeGuard { handshakes: self, id }
     }
 
-    /// Log why a client is refused, but not for each of many. Whoever only looks whether the port is open is no news.
+    /// Logs why a client is refused, at a limited rate. Port probes are logged only at debug level.
     fn log(&self, from: &str, error: &io::Error) {
         let is_gone = matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
         let mut logged = self.logged.lock();
@@ -246,13 +248,13 @@ impl fmt::Debug for Handshakes {
 impl Drop for Handshakes {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // Not simply dropped: that would block, which an asynchronous task must not.
+            // Dropping the runtime would block, which an asynchronous task must not do.
             runtime.shutdown_background();
         }
     }
 }
 
-/// Aborts an open handshake when nobody waits for it any more.
+/// Aborts an open handshake when its caller stops waiting.
 struct HandshakeGuard<'a> {
     handshakes: &'a Handshakes,
     id: u64,

@@ -1,8 +1,9 @@
-//! The JSON gateway's streams as WebSockets, as browsers can read them: `/v3/watch` and `/v3/lease/keepalive` above all.
+//! The JSON gateway's streams as WebSockets, as browsers can read them: `/v3/watch` and `/v3/lease/keepalive`
+//! above all.
 //!
-//! Each message of the client is a part of the body of a `POST`, and each line of its answer is a message. The request passes all
-//! checks of the others; [`access`](super::access) has looked at its origin. Browsers cannot send headers with it, but names
-//! of protocols: with `Bearer, TOKEN` they say who they are.
+//! Each message of the client is a part of the body of a `POST`, and each line of its answer is a message.
+//! The request passes the same checks as other requests; [`access`](super::access) has checked its origin.
+//! Browsers cannot send headers with it, only subprotocol names, so they authenticate with `Bearer, TOKEN`.
 //!
 //! Source: etcd's `createAccessController` and `github.com/tmc/grpc-websocket-proxy`.
 
@@ -45,7 +46,7 @@ const BUFFER_BYTES: usize = 8 << 10;
 /// How long a client may take for the last message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// In the extensions of an HTTP/1 request: the connection goes on until this is dropped.
+/// A guard in the extensions of an HTTP/1 request. The connection stays open until it is dropped.
 pub type ConnectionGuard = mpsc::Sender<Infallible>;
 
 /// Returns true if a request would become a WebSocket.
@@ -57,7 +58,7 @@ pub fn is_handshake(request: &Request) -> bool {
     has(header::CONNECTION, "upgrade") && has(header::UPGRADE, "websocket")
 }
 
-/// A middleware for the gateway's routes.
+/// Upgrades WebSocket handshakes. This is a middleware for the gateway's routes.
 pub async fn serve(State(node): State<Arc<NodeContext>>, mut request: Request, next: Next) -> Response {
     let method = gateway::method(request.uri().path()).filter(|_| is_handshake(&request));
     let upgrade = method.and_then(|_| request.extensions_mut().remove::<OnUpgrade>());
@@ -88,16 +89,16 @@ pub async fn serve(State(node): State<Arc<NodeContext>>, mut request: Request, n
     (StatusCode::SWITCHING_PROTOCOLS, headers, protocol, ()).into_response()
 }
 
-/// Make one request of what the client sends, until either side ends.
+/// Serves the client's messages as one request, until either side ends.
 async fn talk(node: &NodeContext, method: &Method, upgraded: Upgraded, mut request: Request, next: Next) {
-    // As the gateway takes them.
+    // Messages have the same size limit as the gateway's bodies.
     let max_bytes = gateway::max_body_bytes(&node.config);
     let mut config = WebSocketConfig::default();
     (config.read_buffer_size, config.write_buffer_size) = (BUFFER_BYTES, BUFFER_BYTES);
     (config.max_message_size, config.max_frame_size) = (Some(max_bytes), Some(max_bytes));
     let socket = Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
     let (mut answers, messages) = socket.split();
-    // What the gateway has not taken stays in the socket.
+    // Messages that the gateway has not taken stay in the socket.
     let (sender, requests) = mpsc::channel(1);
     let held = request.extensions_mut().remove::<ConnectionGuard>();
     let request = to_post(request, Body::from_stream(ReceiverStream::new(requests)));
@@ -110,7 +111,8 @@ async fn talk(node: &NodeContext, method: &Method, upgraded: Upgraded, mut reque
     drop(held);
 }
 
-/// The request that the gateway serves. Its headers are those of the handshake, apart from what concerns the connection.
+/// Returns the request that the gateway serves. Its headers are those of the handshake, apart from those that
+/// concern the connection.
 fn to_post(request: Request, body: Body) -> Request {
     let (mut parts, _) = request.into_parts();
     parts.method = http::Method::POST;
@@ -130,14 +132,15 @@ fn to_post(request: Request, body: Body) -> Request {
     Request::from_parts(parts, body)
 }
 
-/// The token in the names of protocols: `Bearer, TOKEN`.
+/// Returns the token in the subprotocol names: `Bearer, TOKEN`.
 fn token(headers: &HeaderMap) -> Option<HeaderValue> {
     let protocols = headers.get(header::SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
     let token = protocols.strip_prefix("Bearer")?.trim_start().strip_prefix(',')?;
     HeaderValue::from_str(&format!("Bearer {}", token.trim())).ok()
 }
 
-/// Pass on what the client sends, until it closes the socket. Of a call with one request, that is the first message.
+/// Passes on the client's messages until it closes the socket. For a call with one request, only the first
+/// message is passed on.
 async fn receive(
     mut messages: SplitStream<Socket>,
     requests: mpsc::Sender<Result<Bytes, Infallible>>,
@@ -152,7 +155,7 @@ async fn receive(
             _ => continue,
         };
         if let Some(sender) = &requests {
-            // An error means that the gateway takes no more. Its answers go on.
+            // An error means that the gateway takes no more requests. Its answers continue.
             if sender.send(Ok(json)).await.is_err() || !is_stream {
                 requests = None;
             }
@@ -160,7 +163,7 @@ async fn receive(
     }
 }
 
-/// Send each line of the answer. Returns when it has ended, or the client has gone.
+/// Sends each line of the answer. Returns when it has ended, or the client has gone.
 async fn send(answer: Response, socket: &mut SplitSink<Socket, Message>) {
     let (mut body, mut lines) = (answer.into_body(), Lines::default());
     loop {
@@ -183,7 +186,7 @@ async fn send(answer: Response, socket: &mut SplitSink<Socket, Message>) {
     }
 }
 
-/// Finds the lines of a body that arrives in pieces. Each byte is looked at once.
+/// Finds the lines of a body that arrives in pieces. Each byte is scanned once.
 #[derive(Default)]
 struct Lines {
     received: BytesMut,
@@ -191,7 +194,7 @@ struct Lines {
 }
 
 impl Lines {
-    /// The next line without its end; with `has_ended` also what is left.
+    /// Returns the next line without its terminator. With `has_ended`, also returns an unterminated rest.
     fn next(&mut self, has_ended: bool) -> Option<BytesMut> {
         let end = self.received[self.searched..].iter().position(|byte| *byte == b'\n');
         let Some(end) = end else {
@@ -229,7 +232,7 @@ mod tests {
             let headers = [(header::SEC_WEBSOCKET_PROTOCOL, protocols.parse().expect("a value"))];
             token(&headers.into_iter().collect()).map(|token| token.to_str().expect("text").to_owned())
         };
-        // Some browsers leave out the blank.
+        // Some browsers leave out the space.
         assert_eq!(token("Bearer, a.1"), Some("Bearer a.1".to_owned()));
         assert_eq!(token("Bearer,a.1"), Some("Bearer a.1".to_owned()));
         assert_eq!([token("Bearer"), token("chat, a.1"), token("")], [None, None, None]);

@@ -34,14 +34,14 @@ pub struct Worker {
     group: Arc<Group>,
     /// Locked by tasks of this thread only.
     pub batch: Mutex<Batch<StreamReply>>,
-    /// There is something for the batch to do.
+    /// Signals that the batch has work.
     pub work: Arc<Notify>,
     pub max_concurrent_streams: u32,
     pub max_message_bytes: usize,
     app: App,
-    /// For keyspaces that other members have.
+    /// The handler for keyspaces that other members serve.
     relay: App,
-    /// Where the services run.
+    /// The runtime in which the services run.
     services: Handle,
 }
 
@@ -59,7 +59,7 @@ pub struct Accepted {
     pub router: KeyspaceRouter,
 }
 
-/// Serve connections until nobody can send more.
+/// Serves connections until all senders of `accepted` are gone.
 ///
 /// # Errors
 /// The thread's runtime cannot be started.
@@ -82,7 +82,7 @@ pub fn run(router: KeyspaceRouter, mut accepted: mpsc::UnboundedReceiver<Accepte
     Ok(())
 }
 
-/// Free what belongs to keyspaces that are deleted.
+/// Frees the workers and handlers of deleted keyspaces.
 async fn forget_deleted(workers: Arc<Workers>) {
     let mut changed = workers.router.cluster.keyspaces.changed.subscribe();
     while changed.changed().await.is_ok() {
@@ -96,7 +96,7 @@ impl Workers {
         Workers { router, by_group: Mutex::default() }
     }
 
-    /// The worker for a keyspace.
+    /// Returns the worker for a keyspace.
     pub fn of(&self, group: &Arc<Group>) -> Arc<Worker> {
         let mut workers = self.by_group.lock();
         let worker = workers.entry(group.id).or_insert_with(|| {
@@ -136,12 +136,12 @@ impl Worker {
         Arc::ptr_eq(&self.group, group)
     }
 
-    /// Leave a request to another member, in a task of its own.
+    /// Relays a request to another member, in a task of its own.
     pub fn spawn_relay(&self, request: Request<RecvStream>, reply: StreamReply) {
         self.services.spawn(forward(self.relay.clone(), request, Bytes::new(), reply));
     }
 
-    /// Leave a request to the services, in a task of its own.
+    /// Forwards a request to the services, in a task of its own.
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
         self.services.spawn(forward(self.app.clone(), request, first, reply));
     }
@@ -149,13 +149,13 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // So that the batch's task ends.
+        // Wake the batch's task, so that it ends.
         self.work.notify_one();
     }
 }
 
-/// Run the batch whenever there is something to do, until the worker is gone. Tasks run in turn, so all connections that are
-/// ready come before.
+/// Runs the batch whenever it has work, until the worker is gone. Tasks run in turn, so all ready connections
+/// are read first.
 async fn run_batch(worker: Weak<Worker>, work: Arc<Notify>) {
     let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
     sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);

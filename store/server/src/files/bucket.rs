@@ -1,4 +1,5 @@
-//! A bucket as the host of its machine: commands are proposed and waited for, queries read its state.
+//! A bucket as the host of its machine: it proposes commands and waits for them, and answers queries from its
+//! state.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::replica::conditions::{Waited, wait_for};
 use crate::replica::waiters::Waiters;
 use crate::replica::{MAX_REQUESTS, Replica};
 
-/// Those that run on a node.
+/// The bucket replicas on this member, by group id.
 pub type BucketReplicas = RwLock<HashMap<GroupId, Arc<BucketReplica>>>;
 
 pub struct BucketReplica {
@@ -29,13 +30,13 @@ pub struct BucketReplica {
     proposals: Waiters<Result<Outcome, Error>>,
 }
 
-/// For what has certainly changed nothing.
+/// Converts the error of a request that has certainly changed nothing.
 pub fn unavailable(error: ApiError) -> Error {
     if error == ApiError::TooManyRequests { Error::Overloaded } else { Error::Unavailable }
 }
 
 impl BucketReplica {
-    /// `first_request` is random, so that it differs between the lives of a node.
+    /// Creates the replica. `first_request` is random, so that it differs between incarnations of a member.
     pub fn new(replica: &Arc<Replica>, state: State<Store>, first_request: u64) -> Self {
         BucketReplica {
             replica: Arc::clone(replica),
@@ -94,7 +95,8 @@ impl BucketReplica {
 impl Host for BucketReplica {
     type Kind = Buckets<Store>;
 
-    /// It has the bytes of small objects.
+    /// A bucket's state file holds the bytes of small objects, so it is shrunk when a compaction leaves it
+    /// nearly empty.
     const SHRINKS_FILE: bool = true;
 
     fn replica(&self) -> &Arc<Replica> {

@@ -1,6 +1,7 @@
-//! The node's blocks, for tasks: what waits for the disk runs on threads that may.
+//! Asynchronous access to the member's blocks. Calls that wait for the disk run on blocking threads.
 //!
-//! It removes only what its caller names, and only from a [`Folder`] that is known to be the node's own.
+//! This module removes only the blocks that its caller names, and only from a [`Folder`] that is known to be
+//! the member's own.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,16 +15,17 @@ use tokio::sync::Semaphore;
 use super::folder::Folder;
 use crate::config::Config;
 
-/// Blocks that are written at a time, and so share an fdatasync. The other threads remain for reads.
+/// The maximum number of concurrent block writes, which share an fdatasync. The other threads remain free for
+/// reads.
 const MAX_WRITES: usize = 32;
 
 pub struct Disk {
     pub folder: Arc<Folder>,
     runtime: Handle,
     writes: Semaphore,
-    /// Of the blocks.
+    /// The directory of the blocks.
     directory: PathBuf,
-    /// Of the log and the states.
+    /// The directories of the log and the states.
     record_directories: Vec<PathBuf>,
 }
 
@@ -56,7 +58,7 @@ impl Disk {
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        // Each block is logged once, and none of a folder that is gone.
+        // Log each unreadable block once, and none if the folder is gone.
         let is_news = self.has_block(block);
         let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
         let read = read.inspect_err(|error| {
@@ -76,7 +78,8 @@ impl Disk {
         self.change(move |folder| folder.blocks.remove(&keys)).await
     }
 
-    /// A disk that fails does not end the node: other members have the blocks, and its log may be on another one.
+    /// Runs a write or a removal. A failing disk does not stop the member: other members have the blocks, and
+    /// its log may be on another disk.
     async fn change(
         &self,
         work: impl FnOnce(&Folder) -> Result<(), BlockError> + Send + 'static,

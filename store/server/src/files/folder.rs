@@ -1,10 +1,11 @@
-//! The folder of a node's blocks: whether it is the node's own, and whether it can be used.
+//! The folder of a member's blocks. Checks that it belongs to this member and that it can be used.
 //!
-//! [`judge`] decides the first. Until it has said so the packs are not even loaded, so nothing in the folder is removed, punched or
-//! overwritten, and that includes its label. The data directory forgets its folder only if `judge` says that it has none.
+//! [`judge`] decides whether the folder belongs to the member. Until then the packs are not even loaded, so
+//! nothing in the folder is removed, punched or overwritten, including its label. The data directory forgets
+//! its folder only if `judge` says that it has none.
 //!
-//! A folder that cannot be read or written does not end the node: its keyspaces, and the other members, go on. [`Folder::check`]
-//! finds out when such a failure has passed.
+//! A folder that cannot be read or written does not stop the member: its keyspaces and the other members keep
+//! working. [`Folder::check`] finds out when such a failure has passed.
 
 use std::io;
 use std::path::PathBuf;
@@ -25,10 +26,12 @@ use crate::node::identity::Identity;
 /// The file in the data directory that has the copy of the label.
 const COPY: &str = "files-label";
 
-/// Between two generations while blocks are written. A copy of the data directory that is younger is not recognized as older.
+/// The interval between two generations of the label while blocks are written. A copy of the data directory
+/// that is younger than this is not recognized as outdated.
 const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Before packs that are left out are tried again. It doubles, up to the second: reading a bad sector can hold a disk for seconds.
+/// The delay before packs that failed to load are tried again. It doubles up to `MAX_RELOAD_INTERVAL`,
+/// because reading a bad sector can block a disk for seconds.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RELOAD_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -42,11 +45,11 @@ pub enum FolderError {
     Blocks(#[from] BlockError),
 }
 
-/// What a node knows of its cluster.
+/// A member's knowledge of its cluster.
 pub struct Known {
     pub directory: Arc<Directory>,
     pub members: Arc<Members>,
-    /// Whether it was read linearizably since the start.
+    /// Whether a linearizable read has confirmed this knowledge since the start.
     pub is_confirmed: bool,
 }
 
@@ -64,7 +67,7 @@ pub struct Folder {
     origin: Origin,
     consent: Consent,
     nonce: u64,
-    /// Locked during I/O.
+    /// The mutable state. Its lock is held during I/O.
     state: Mutex<State>,
     failure: Mutex<Option<String>>,
     is_gone: AtomicBool,
@@ -76,19 +79,19 @@ pub struct Folder {
 
 #[derive(Default)]
 struct State {
-    /// `None` until the folder is known to be the node's, and is loaded.
+    /// The folder's label; `None` until the folder is known to be this member's and is loaded.
     label: Option<Label>,
     /// When folder and data directory were last given the label, or were found to have it.
     recorded: Option<Instant>,
-    /// The verdict depends on the other members. So it is still a part of the start.
+    /// The verdict waits for the other members, so it still counts as a part of the startup.
     is_waiting: bool,
-    /// When packs were last left out, and for how long they are.
+    /// When packs last failed to load, and the delay before the next attempt.
     left_out: Option<(Instant, Duration)>,
     is_probed: bool,
 }
 
 impl Folder {
-    /// Touches nothing. `nonce` is random.
+    /// Creates the value without touching the disk. `nonce` is random.
     pub fn new(config: &Config, identity: Identity, origin: Origin, nonce: u64) -> Folder {
         let path = config.files_directory();
         Folder {
@@ -110,7 +113,7 @@ impl Folder {
     /// Judges the folder, and changes nothing.
     ///
     /// # Errors
-    /// It is refused.
+    /// The folder is refused.
     pub fn preview(&self, known: &Known) -> Result<(), FolderError> {
         match self.judge(known) {
             Ok((Verdict::Refuse(refusal), _)) => Err(self.refused(refusal)),
@@ -118,10 +121,10 @@ impl Folder {
         }
     }
 
-    /// The first [check](Self::check).
+    /// Runs the first [check](Self::check).
     ///
     /// # Errors
-    /// The folder is missing, another's, or in use.
+    /// The folder is missing, belongs to another member, or is in use.
     pub fn open(&self, known: &Known) -> Result<(), FolderError> {
         match self.maintain(&mut self.state.lock(), known) {
             Err(error @ FolderError::Undecided { .. }) => {
@@ -138,15 +141,16 @@ impl Folder {
         }
     }
 
-    /// Does what is due, and tries again what has failed. Returns true if other blocks can be read or written than before.
+    /// Does the maintenance that is due, and retries failed operations. Returns true if the set of blocks
+    /// that can be read or written has changed.
     ///
     /// # Errors
-    /// The other members have shown the folder to be another's, so the node must stop.
+    /// The other members have shown the folder to belong to another member, so the member must stop.
     pub fn check(&self, known: &Known) -> Result<bool, FolderError> {
         let mut state = self.state.lock();
         let (had_failed, had_left_out) = (self.has_failed(), state.left_out.is_some());
         match self.maintain(&mut state, known) {
-            // Lack of room is reported apart.
+            // A full disk is reported separately.
             Ok(()) | Err(FolderError::Blocks(BlockError::Full)) if had_failed => self.set_failure(None),
             Ok(()) | Err(FolderError::Blocks(BlockError::Full)) => {}
             Err(error @ FolderError::Refused { .. }) if state.is_waiting || state.label.is_some() => {
@@ -159,7 +163,8 @@ impl Folder {
         Ok(self.has_lost_packs() || has_recovered)
     }
 
-    /// Returns true if files of packs have gone since the last check. A folder that cannot be listed is reported apart.
+    /// Returns true if files of packs have gone since the last check. A folder that cannot be listed is
+    /// reported separately.
     fn has_lost_packs(&self) -> bool {
         let lost = if self.is_gone() { 0 } else { self.blocks.doubt_vanished_packs().unwrap_or(0) };
         if lost > 0 {
@@ -211,7 +216,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Loads the packs if the folder is the node's own.
+    /// Loads the packs if the folder is the member's own.
     fn decide(&self, state: &mut State, known: &Known) -> Result<Label, FolderError> {
         let (verdict, is_recorded) = self.judge(known)?;
         let label = match verdict {
@@ -241,7 +246,8 @@ impl Folder {
         Ok(label)
     }
 
-    /// Also returns true if folder and data directory have the verdict's label already.
+    /// Returns the verdict on the folder, and whether the folder and the data directory already have the
+    /// verdict's label.
     fn judge(&self, known: &Known) -> Result<(Verdict, bool), BlockError> {
         // A damaged copy still says that there was a folder.
         let parse =
@@ -313,10 +319,10 @@ impl Folder {
         data.remove(COPY).and_then(|()| data.sync_dir())
     }
 
-    /// To be called before a block is written.
+    /// Prepares for writing a block. Call it before each write.
     ///
     /// # Errors
-    /// It must not be.
+    /// The block must not be written.
     pub fn begin_write(&self) -> Result<(), BlockError> {
         if !self.has_generation.load(Ordering::Acquire) {
             let mut state = self.state.lock();
@@ -329,7 +335,7 @@ impl Folder {
         Ok(())
     }
 
-    /// To be called after the last write.
+    /// Records a last generation if blocks were written. Call it after the last write.
     pub fn close(&self) {
         if self.has_news.load(Ordering::Relaxed)
             && !self.has_failed()
@@ -339,14 +345,14 @@ impl Folder {
         }
     }
 
-    /// A write or a removal has failed. That holds until a check succeeds.
+    /// Records that a write or a removal has failed. The failure stands until a check succeeds.
     pub fn report(&self, error: &BlockError) {
         if !self.has_failed() {
             self.set_failure(Some(error.to_string()));
         }
     }
 
-    /// Logs only the beginning and the end.
+    /// Sets or clears the failure. Only its beginning and its end are logged.
     fn set_failure(&self, failure: Option<String>) {
         let before = std::mem::replace(&mut *self.failure.lock(), failure.clone());
         match (before, failure) {
@@ -360,7 +366,8 @@ impl Folder {
         self.failure.lock().is_some()
     }
 
-    /// Returns true if the folder was not in its place at the last check, so that none of its blocks can be relied on.
+    /// Returns true if the folder was not in its place at the last check, so that none of its blocks can be
+    /// relied on.
     pub fn is_gone(&self) -> bool {
         self.is_gone.load(Ordering::Relaxed)
     }

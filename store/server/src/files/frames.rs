@@ -12,13 +12,13 @@ use tokio::sync::mpsc;
 
 use crate::node::peers::tunnel::Tunnel;
 
-/// Room for a read, at least.
+/// The minimum buffer space reserved for a read.
 const READ_BYTES: usize = 4 << 10;
 
-/// Segments of one write, at most.
+/// The maximum number of segments in one write.
 const MAX_SEGMENTS: usize = 64;
 
-/// In segments: a block is not copied.
+/// A frame in segments, so that a block is not copied.
 pub type Frame = Vec<Bytes>;
 
 pub fn encode(kind: Kind, token: u64, message: &impl Encode) -> io::Result<Frame> {
@@ -34,7 +34,7 @@ pub struct Incoming {
 
 pub struct Outgoing(Box<dyn AsyncWrite + Send + Unpin>);
 
-/// Call it within the runtime that is to serve the tunnel.
+/// Splits a tunnel into its two directions. Call it within the runtime that will serve the tunnel.
 pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
     let (read, write): (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>) = match tunnel
     {
@@ -51,14 +51,15 @@ pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
 }
 
 impl Incoming {
-    /// The next message with its number. The end of the tunnel is an error, too.
+    /// Reads the next message with its number. The end of the tunnel is an error, too.
     pub async fn next<T: Decode>(&mut self) -> io::Result<(u64, T)> {
         loop {
             if let Some(frame) = self.decoder.next_frame().map_err(io::Error::other)? {
                 return Reader::whole(frame.payload).map_err(io::Error::other);
             }
             let buffer = self.decoder.buffer();
-            // The decoder makes room for a frame whose length it knows. More would move what has arrived of it.
+            // The decoder reserves room for a frame whose length it knows. Reserving more would move the
+            // bytes already received.
             if buffer.len() == buffer.capacity() {
                 buffer.reserve(READ_BYTES);
             }
@@ -70,7 +71,8 @@ impl Incoming {
 }
 
 impl Outgoing {
-    /// Write frames as they come, all that have gathered at once. What comes with one is dropped when it is written.
+    /// Writes queued frames, all that have accumulated at once. The value that comes with a frame is dropped
+    /// once the frame is written.
     pub async fn send_all<G>(mut self, mut queue: mpsc::Receiver<(Frame, G)>) -> io::Result<()> {
         let mut taken = Vec::new();
         while queue.recv_many(&mut taken, MAX_SEGMENTS).await > 0 {

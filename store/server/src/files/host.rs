@@ -1,4 +1,4 @@
-//! The node as the [`Host`] of its object store.
+//! The member as the [`Host`] of its object store.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -26,7 +26,7 @@ use crate::node::Shortage;
 use crate::node::groups::FIRST_GROUP;
 use crate::replica::ticks;
 
-/// How long a change of the directory waits for its level: that of a new cluster is still rising.
+/// How long a change of the directory waits for its level. A new cluster's level is still rising.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
 const LEVEL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -43,7 +43,7 @@ pub struct NodeHost {
 }
 
 impl NodeHost {
-    /// `first_nonce` is random.
+    /// Creates the object store with this member as its host. `first_nonce` is random.
     pub fn files(
         cluster: &Arc<Group>,
         buckets: &Arc<BucketReplicas>,

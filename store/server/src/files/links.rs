@@ -1,7 +1,8 @@
 //! Requests of the object store between members, over [tunnels](crate::node::peers::tunnel) of their own.
 //!
-//! A member has two to each other one, opened when they are first needed: one for blocks, one for all that should not wait behind
-//! them. Neither shares a connection with consensus, whose heartbeats must not wait at all.
+//! A member has two tunnels to each other member, opened on first use: one for blocks, and one for requests
+//! that should not wait behind them. Neither shares a connection with consensus, whose heartbeats must not
+//! wait at all.
 
 use std::collections::HashMap;
 use std::io;
@@ -22,14 +23,15 @@ use super::frames::{self, Frame, Incoming};
 use crate::node::peers::registry::Peers;
 use crate::node::peers::tunnel::{Purpose, Tunnel};
 
-/// Requests in flight on a tunnel, at most: with blocks, and without.
+/// The maximum number of requests in flight on a tunnel for blocks. `MAX_SMALL` is the same for the other
+/// tunnel.
 const MAX_BULK: usize = 32;
 const MAX_SMALL: usize = 1024;
 
 /// How long a request may wait for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Silence after which a tunnel with requests in flight is given up, beyond the time that a request to a group may take.
+/// A tunnel with requests in flight is closed if it is silent for the request timeout plus this margin.
 const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 
 struct Reply(Result<Response, Error>);
@@ -50,7 +52,7 @@ impl Decode for Reply {
     }
 }
 
-/// By number; `None` once the tunnel has ended.
+/// The requests that wait for replies, by number; `None` once the tunnel has ended.
 type Waiting = Mutex<Option<HashMap<u64, oneshot::Sender<Reply>>>>;
 
 struct Connection {
@@ -59,7 +61,7 @@ struct Connection {
     task: AbortHandle,
 }
 
-/// The way to a member for one sort of requests.
+/// The link to a member for one class of requests.
 struct Link {
     turns: Semaphore,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
@@ -67,7 +69,7 @@ struct Link {
 
 pub struct Links {
     peers: Arc<Peers>,
-    /// By member, and whether they are for blocks.
+    /// The links, by member and by whether they carry blocks.
     links: Mutex<HashMap<(u64, bool), Arc<Link>>>,
     next_token: AtomicU64,
     answer_timeout: Duration,
@@ -135,7 +137,7 @@ async fn take_replies(mut incoming: Incoming, waiting: &Waiting) -> io::Result<(
     }
 }
 
-/// Answer the requests on a tunnel that another member has opened, until it ends.
+/// Answers the requests on a tunnel that another member has opened, until it ends.
 pub async fn serve(files: Files, tunnel: Tunnel) {
     let served = async {
         let (incoming, outgoing) = frames::split(tunnel)?;

@@ -1,6 +1,7 @@
-//! How far the slow scrub has come, in the file `scrub` of the data directory.
+//! Stores the position of the slow scrub in the file `scrub` of the data directory.
 //!
-//! It is overwritten without a condition and never synced: if it is lost or torn, some blocks are read earlier or later than planned.
+//! The file is overwritten unconditionally and never synced: if it is lost or torn, some blocks are read
+//! earlier or later than planned.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -21,7 +22,7 @@ pub async fn load(data_dir: &Path) -> Option<ScrubPosition> {
 pub async fn save(data_dir: &Path, position: ScrubPosition) {
     let path = data_dir.join(NAME);
     let write = move || {
-        // Every position has the same length.
+        // Every position has the same length, so the file need not be truncated.
         let mut file =
             std::fs::File::options().create(true).write(true).truncate(false).mode(0o600).open(path)?;
         file.write_all(&Writer::whole(&position))

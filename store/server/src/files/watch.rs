@@ -12,12 +12,12 @@ use crate::group::Group;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Ends only with the node. `cluster`: the first group.
+/// Checks the folder until the member stops. `cluster` is the first group.
 pub async fn watch_folder(cluster: Arc<Group>, folder: Arc<Folder>, files: Files) {
     cluster.node.readiness.wait().await;
     let mut is_confirmed = false;
     loop {
-        // Only a folder that is not in use yet can be waiting for this.
+        // Only a folder that is not in use yet can be waiting for a confirmed read.
         is_confirmed = is_confirmed || (folder.has_failed() && cluster.confirm_read().await.is_ok());
         let (known, checked) = (known(&cluster, is_confirmed), Arc::clone(&folder));
         match tokio::task::spawn_blocking(move || checked.check(&known)).await {
@@ -30,7 +30,8 @@ pub async fn watch_folder(cluster: Arc<Group>, folder: Arc<Folder>, files: Files
     }
 }
 
-/// Ends once the store has an id. The leader proposes `id`, which is random, when there are volumes and the level allows it.
+/// Gives the store an id, and returns once it has one. The leader proposes `id`, which is random, when there
+/// are volumes and the level allows it.
 pub async fn identify_store(cluster: Arc<Group>, id: u64) {
     let command = Command::Keyspace(KeyspaceChange::IdentifyStore { id });
     loop {
@@ -42,7 +43,7 @@ pub async fn identify_store(cluster: Arc<Group>, id: u64) {
             && cluster.node.level.get() >= level_of(&command)
             && known.has_volumes()
         {
-            // Repeated if it fails.
+            // A failed proposal is repeated in the next iteration.
             _ = cluster.propose_as_node(&command).await;
         }
         tokio::time::sleep(INTERVAL).await;

@@ -1,7 +1,7 @@
 //! A connection to the client port, from its first byte: HTTP/1 and HTTP/2, gRPC, the JSON gateway, tokens.
 //!
-//! The node has no leader. So it answers what needs none and lets the rest wait until the client has gone, and no input changes
-//! what the next one meets.
+//! The member has no leader. So it answers the requests that need none and lets the others wait until the
+//! client has gone, and no input affects the next one.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -98,7 +98,7 @@ impl Server {
         loop {
             let read = timeout(ANSWER_TIMEOUT, client.read(&mut answer)).await;
             self.worker().batch.lock().run();
-            // Silence, or the end.
+            // The read has timed out, or the connection has ended.
             if read.map_or(0, |read| read.unwrap_or(0)) == 0 {
                 return Ok(());
             }
@@ -130,7 +130,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     http1.iter().map(|text| text.as_bytes().to_vec()).chain(http2).collect()
 }
 
-/// A connection with one gRPC call.
+/// Returns the bytes of a connection with one gRPC call.
 fn call(path: &str, message: &[u8]) -> Vec<u8> {
     let literal = |name: u8, value: &str| [&[name, value.len() as u8], value.as_bytes()].concat();
     let named = |name: &str, value: &str| [literal(0, name), literal(0, value)[1..].to_vec()].concat();

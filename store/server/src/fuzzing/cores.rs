@@ -1,7 +1,7 @@
-//! Messages of the consensus protocols, from a node that passes for a member: the decoders, and the cores that get what was
-//! decoded.
+//! Messages of the consensus protocols, from a process that poses as a member: the decoders, and the cores
+//! that get the decoded messages.
 //!
-//! The first byte selects the protocol. Then come events, each a byte and what belongs to it.
+//! The first byte selects the protocol. Then come events, each a tag byte and its arguments.
 
 use bytes::Bytes;
 use quorate_paxos::Paxos;
@@ -23,7 +23,7 @@ pub fn run(data: &[u8]) {
     };
 }
 
-/// Node 1 of three, until the input ends, or the core itself gives up.
+/// Feeds events to member 1 of three, until the input ends or the core reports itself broken.
 fn bombard<C: Consensus>(input: &mut Reader) -> Result<(), Malformed> {
     let mut core: C = start(1);
     let (mut effects, mut written) = (Vec::new(), Seq(0));
@@ -34,7 +34,7 @@ fn bombard<C: Consensus>(input: &mut Reader) -> Result<(), Malformed> {
             2 => Event::Propose(vec![Bytes::from_static(b"p")]),
             3 => Event::Read(ReadId(1)),
             4 => Event::LinkReset(NodeId(2)),
-            // Until the next election.
+            // Tick until the next election.
             5 => {
                 (0..20).for_each(|_| core.step(Event::Tick, &mut effects));
                 Event::Durable(written)
@@ -62,7 +62,8 @@ fn start<C: Consensus>(id: u64) -> C {
     C::recover(config, Recovered::default(), Random::new(id))
 }
 
-/// What node 1 sees of a group that elects a leader and replicates: once as a follower, once as the leader.
+/// Returns the events that member 1 sees in a group that elects a leader and replicates: once as a follower,
+/// once as the leader.
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for first in 1..=2 {
@@ -71,7 +72,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Runs a group without faults, in which node `first` campaigns first.
+/// Runs a group without faults, in which member `first` campaigns first.
 fn record<C: Consensus>(protocol: u8, first: u64) -> Vec<u8> {
     let mut cores: Vec<C> = (1..=NODES).map(start).collect();
     let mut seen = Writer::new();
@@ -110,7 +111,7 @@ fn note<M: Encode>(event: &Event<M>, seen: &mut Writer) {
         Event::Durable(_) => seen.u8(1),
         Event::Propose(_) => seen.u8(2),
         Event::Receive { from, message } => {
-            // The first multiple of the number of nodes that is no other event.
+            // The first multiple of the number of members that is not the tag of another event.
             seen.u8((2 * NODES + from.0 - 1) as u8);
             message.encode(seen);
         }

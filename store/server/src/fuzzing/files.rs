@@ -1,4 +1,5 @@
-//! What members send each other for the object store. The input is a list of requests, which one bucket gets in turn.
+//! Requests between members for the object store. The input is a list of requests, which one bucket gets in
+//! turn.
 
 use bytes::Bytes;
 use quorate_files::{

@@ -1,6 +1,6 @@
-//! The state's image that a peer sends. Its blocks get their checksums and numbers here.
+//! The snapshot that a peer sends. Its blocks get their checksums and numbers here.
 //!
-//! An input is a row of blocks, each its kind, its length in two bytes, and its payload.
+//! An input is a sequence of blocks, each its kind, its length in two bytes, and its payload.
 
 use bytes::Bytes;
 use quorate_kv::{KeyValue, MemoryStorage, Meta, Record, Revision, Storage};

@@ -29,7 +29,7 @@ fn written(message: TypeId, encoded: &[u8]) -> String {
     text
 }
 
-/// The requests of all methods.
+/// Returns the requests of all methods.
 fn messages() -> Vec<TypeId> {
     Schema::get().methods().iter().map(|method| method.input).collect()
 }

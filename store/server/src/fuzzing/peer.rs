@@ -1,7 +1,8 @@
 //! A connection to the peer port: the greeting, and the packets after it.
 //!
-//! The first byte says who greets; 0 is for bytes that are sent as they are. Then come packets, each its kind, its length in two
-//! bytes, and its payload. They get their checksums here. What a core's message does is in [`cores`](super::cores).
+//! The first byte selects the sender of the hello; 0 is for bytes that are sent as they are. Then come
+//! packets, each its kind, its length in two bytes, and its payload. They get their checksums here. The
+//! effects of a core's messages are fuzzed in [`cores`](super::cores).
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -30,7 +31,7 @@ pub fn run(data: &[u8]) {
     let address = listener.local_addr().expect("bound");
     let mut socket = TcpStream::connect(address).expect("connected");
     let served = listener.accept().expect("a connection").0;
-    // Without a linger time the system runs out of ports.
+    // Set the linger time to zero, or the system runs out of ports.
     [&socket, &served].iter().for_each(|end| drop(SockRef::from(*end).set_linger(Some(Duration::ZERO))));
     // The system's buffers hold more than any input.
     socket.write_all(&sent).and_then(|()| socket.shutdown(Shutdown::Write)).expect("room for the input");
@@ -39,7 +40,7 @@ pub fn run(data: &[u8]) {
     assert!(answered < 1 << 16, "{answered} bytes for {}", sent.len());
 }
 
-/// The packets, with checksums.
+/// Returns the packets, with checksums.
 fn frames(mut rest: &[u8]) -> Vec<u8> {
     use Kind::{FileTunnel, Hello, Message, Ping, Pong, Request, Response, SnapshotChunk, Tunnel};
     let kinds = [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel, FileTunnel];

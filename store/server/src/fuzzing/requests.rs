@@ -1,6 +1,7 @@
 //! The messages of the frequent calls: decoded, converted to commands, and encoded as they stand in the log.
 //!
-//! The first byte selects the message, the rest is protobuf. [`COMMAND`] is for the log's own encoding, which peers send.
+//! The first byte selects the message, the rest is protobuf. [`COMMAND`] is for the log's own encoding, which
+//! peers send.
 
 use bytes::Bytes;
 use prost::Message;
@@ -39,7 +40,7 @@ pub fn run(data: &[u8]) {
     assert_eq!(decode_request(encoded).expect("which can be read").command, command);
 }
 
-/// One value has one form: what can be read is written back as the same bytes.
+/// Checks that each value has one encoding: a request that decodes is encoded back to the same bytes.
 fn read_back(content: Bytes) {
     let origin = peek_origin(&content);
     if let Ok(read) = decode_request(content.clone()) {

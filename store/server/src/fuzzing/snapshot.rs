@@ -1,7 +1,8 @@
 //! A file for `snapshot restore`.
 //!
-//! It consists of pages that are mostly empty. So an input has each page without the zeros at its end, after its length in two
-//! bytes. The meta pages get their checksums here, and the file's hash is not checked.
+//! The file consists of pages that are mostly empty. So an input has each page without the zeros at its end,
+//! after its length in two bytes. The meta pages get their checksums here, and the file's hash is not
+//! checked.
 
 use std::fs;
 use std::io;
@@ -13,7 +14,8 @@ use quorate_snapshot::page::{self, PAGE_BYTES};
 use quorate_snapshot::{Revisions, measure, read, write};
 use quorate_storage::{Options, StorageBackend, Store};
 
-/// To make a store takes longer than to read a file. What is read stays in memory, and the next file may replace it.
+/// One store for all inputs, because creating a store takes longer than reading a file. The loaded data stay
+/// in memory, and the next file may replace them.
 static STORE: LazyLock<Mutex<Store>> = LazyLock::new(|| Mutex::new(empty()));
 
 const MAX_PENDING_BYTES: u64 = 1 << 20;
@@ -44,7 +46,7 @@ fn pages(mut rest: &[u8]) -> Vec<u8> {
     file
 }
 
-/// Make the checksum of a meta page right.
+/// Corrects the checksum of a meta page.
 fn seal(meta: &mut [u8]) {
     let word = |at: usize| page::u64_at(meta, page::HEADER_BYTES + at).unwrap_or(0);
     let (page_bytes, root, pages, transaction) = (word(8) as u32, word(16), word(40), word(48));

@@ -1,4 +1,4 @@
-//! What the fuzzer starts from, and what it has found.
+//! Runs the fuzzer's seeds, and the inputs with which it has found bugs.
 
 use std::fs;
 use std::path::Path;

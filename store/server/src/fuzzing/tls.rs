@@ -51,7 +51,7 @@ fn pem(label: &str, der: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64.encode(der))
 }
 
-/// A server's, with this file in one place.
+/// Returns a server's settings, with `path` as the file that `kind` selects.
 fn settings(kind: usize, path: &Path) -> ServerSettings {
     let good = FILES.pair.clone();
     let file = |wanted: usize| (kind == wanted).then(|| path.to_owned());

@@ -1,15 +1,17 @@
-//! Who a caller is.
+//! Identifies callers.
 //!
-//! Users, roles and permissions are part of the replicated state (`quorate_kv::Auth`), which also checks what a caller may
-//! do. Here is what the state cannot have: passwords being compared, tokens, and the names of certificates.
+//! Users, roles and permissions are part of the replicated state (`quorate_kv::Auth`), which also checks what
+//! a caller may do. This module holds what cannot be in the state: password comparison, tokens, and the names
+//! of certificates.
 //!
 //! | a caller has | and is |
 //! |---|---|
-//! | a token (metadata `token` or `authorization`) | the user who got it for a password |
+//! | a token (metadata `token` or `authorization`) | the user who obtained it with a password |
 //! | a verified client certificate | the user named by its common name |
 //! | neither | [`Principal::Anonymous`] |
 //!
-//! While authentication is off, all this costs one atomic load. The order and the errors are etcd's (`AuthInfoFromCtx`).
+//! While authentication is off, all this costs one atomic load. The order and the errors are etcd's
+//! (`AuthInfoFromCtx`).
 
 mod passwords;
 mod tokens;
@@ -28,7 +30,7 @@ use crate::node::groups::GroupId;
 pub use passwords::Passwords;
 pub use tokens::{Tokens, random_letters};
 
-/// What a call says about who makes it.
+/// The credentials that a call carries.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Credentials<'a> {
     pub token: Option<&'a [u8]>,
@@ -36,7 +38,7 @@ pub struct Credentials<'a> {
 }
 
 pub struct Authenticator {
-    /// [`Auth::is_enabled`], without a lock.
+    /// A copy of [`Auth::is_enabled`] that can be read without a lock.
     is_enabled: AtomicBool,
     /// Users and roles as last applied.
     auth: RwLock<Arc<Auth>>,
@@ -54,12 +56,12 @@ impl Authenticator {
         Authenticator { is_enabled: auth.is_enabled().into(), auth: RwLock::new(auth), tokens, passwords }
     }
 
-    /// Returns true if callers have to say who they are.
+    /// Returns true if callers must authenticate.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled.load(Ordering::SeqCst)
     }
 
-    /// Users and roles as last applied here.
+    /// Returns the users and roles as last applied here.
     pub fn auth(&self) -> Arc<Auth> {
         Arc::clone(&self.auth.read())
     }
@@ -81,12 +83,13 @@ impl Authenticator {
         }
     }
 
-    /// A node's own requests. While nobody's rights are checked they look like everybody's, which earlier releases can read.
+    /// Returns the principal for the member's own requests. While authentication is off they are anonymous,
+    /// which earlier releases can decode.
     pub fn own_principal(&self) -> Principal {
         if self.is_enabled() { Principal::Node } else { Principal::Anonymous }
     }
 
-    /// Follow the state: this change was applied.
+    /// Updates the authenticator after `change` was applied.
     pub fn follow(&self, change: &AuthChange, outcome: &Outcome, auth: &Arc<Auth>, now_ms: u64) {
         if let (AuthChange::Authenticate { name, .. }, Outcome::Authenticated { token }) = (change, outcome) {
             return self.tokens.remember(token, name, auth.revision(), now_ms);
@@ -94,7 +97,7 @@ impl Authenticator {
         self.replace(auth);
     }
 
-    /// The state has these users and roles now.
+    /// Replaces the users and roles with those of the state.
     pub fn replace(&self, auth: &Arc<Auth>) {
         *self.auth.write() = Arc::clone(auth);
         self.is_enabled.store(auth.is_enabled(), Ordering::SeqCst);

@@ -9,10 +9,10 @@ use quorate_kv::{Command, State, Storage};
 use quorate_storage::Store;
 use tokio::sync::Notify;
 
-/// The least size that clients are told. They divide by it, and an empty store is not nothing.
+/// The smallest size reported to clients. They divide by it, and even an empty store takes space.
 const MIN_SHOWN_BYTES: u64 = 4096;
 
-/// The size of the data as clients and alerts see it, in bytes.
+/// Returns the size of the data as clients and alerts see it, in bytes.
 pub fn shown_bytes(state: &State<Store>) -> i64 {
     state.storage().size().in_use.max(MIN_SHOWN_BYTES) as i64
 }
@@ -20,7 +20,7 @@ pub fn shown_bytes(state: &State<Store>) -> i64 {
 #[derive(Debug, Default)]
 pub struct Capacity {
     quota: Mutex<Quota>,
-    /// The size of the store, with writes that still count as proposed.
+    /// The size of the store, including applied writes that still count as proposed.
     staged: AtomicU64,
     /// Signals that an alarm is due, or has been raised or cleared.
     pub changed: Notify,
@@ -45,13 +45,13 @@ impl Capacity {
         self.change(|quota| quota.limit = bytes);
     }
 
-    /// The state has changed. Call it with the state's lock held.
+    /// Updates the size and the alarms after a change of the state. Call it with the state's lock held.
     pub fn update(&self, state: &State<Store>) {
         self.stage(state);
         self.count_staged();
     }
 
-    /// The same, but the size counts only from [`count_staged`](Self::count_staged) on.
+    /// Like `update`, but the size takes effect only with [`count_staged`](Self::count_staged).
     pub fn stage(&self, state: &State<Store>) {
         self.staged.store(state.storage().size().in_use, Ordering::Relaxed);
         self.change(|quota| quota.set_alarms(state.meta()));

@@ -1,8 +1,8 @@
 //! Automatic compaction.
 //!
-//! Both modes and their rules are etcd's (`docs/etcd.md`, Compaction). *Periodic* keeps a span of time: the revision is
-//! sampled, and history older than the sample from that long ago is compacted. *Revision* keeps a number of revisions. Only
-//! the leader proposes, and a compaction that has already happened counts as done.
+//! Both modes and their rules are etcd's (`docs/etcd.md`, Compaction). *Periodic* keeps a span of time: the
+//! revision is sampled, and history older than the sample from that long ago is compacted. *Revision* keeps a
+//! number of revisions. Only the leader proposes, and a compaction that has already happened counts as done.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(3600);
 
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Compact for as long as the node runs.
+/// Compacts for as long as the member runs.
 pub async fn run(group: Arc<Group>) {
     match group.node.config.auto_compaction {
         AutoCompaction::Off => {}

@@ -3,10 +3,10 @@
 //! | flag | who compares, and when | what follows |
 //! |---|---|---|
 //! | `--corrupt-check-time` | the leader, with each of its followers, in that interval | the alarm `CORRUPT` for those that differ |
-//! | `--experimental-initial-corrupt-check` | each member, before it serves clients | the member ends |
+//! | `--experimental-initial-corrupt-check` | each member, before it serves clients | the member stops |
 //!
-//! The majority is right. Where there is none, nobody can say who is wrong: the alarm is for member 0, as in etcd, which stands for
-//! all, and a member that starts ends.
+//! The majority's hash counts as correct. Without a majority, the corrupt member cannot be identified: as in
+//! etcd, the alarm is raised for member 0, which stands for all, and a starting member stops.
 //!
 //! Source: etcd 3.5, `server/etcdserver/corrupt.go`.
 
@@ -21,18 +21,18 @@ use tokio::time::Instant;
 
 use super::Group;
 
-/// Records that are hashed under one hold of the state's lock, at most.
+/// The maximum number of records hashed under one hold of the state's lock.
 const STEP_RECORDS: usize = 1000;
 
-/// Until a member is asked again that was behind.
+/// The delay before a member that was behind is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Members by what they hold.
+/// The members, grouped by the hash of their data.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Census {
-    /// All members, whether they have answered or not.
+    /// The number of members, including those that have not answered.
     members: usize,
-    /// By hash. Those that agree with this member are under its own.
+    /// Member ids by hash. Members that agree with this one are listed under its hash.
     by_hash: BTreeMap<u32, Vec<u64>>,
 }
 
@@ -41,13 +41,13 @@ impl Census {
         self.by_hash.len() <= 1
     }
 
-    /// The hash that a majority has.
+    /// Returns the hash that a majority has.
     fn right(&self) -> Option<u32> {
         let majority = |members: &Vec<u64>| members.len() > self.members / 2;
         self.by_hash.iter().find(|(_, members)| majority(members)).map(|(hash, _)| *hash)
     }
 
-    /// For whom the alarm is to be raised.
+    /// Returns the members for which the alarm must be raised.
     fn suspects(&self) -> Vec<u64> {
         match self.right() {
             _ if self.agree() => Vec::new(),
@@ -60,7 +60,8 @@ impl Census {
     }
 }
 
-/// Returns whether two members have the same data. `None`: one of them has compacted meanwhile. `theirs` is not behind.
+/// Returns whether two members have the same data, or `None` if one of them has compacted meanwhile. `theirs`
+/// must not be behind `ours`.
 fn is_equal(ours: &StateHash, theirs: &StateHash) -> Option<bool> {
     if theirs.applied == ours.applied {
         return Some(theirs == ours);
@@ -70,14 +71,15 @@ fn is_equal(ours: &StateHash, theirs: &StateHash) -> Option<bool> {
 }
 
 impl Group {
-    /// Hash the records up to a revision, or all if there are fewer. `None`: there was a compaction.
+    /// Hashes the records up to a revision, or all if there are fewer. Returns `None` if a compaction has
+    /// intervened.
     pub fn hash_state(&self, revision: i64) -> Option<StateHash> {
         let state = self.state.read();
         let (applied, last) = (state.meta().applied_index, state.revision());
         let mut hashing = state.begin_hash_kv(revision.min(last)).ok()?;
         drop(state);
         loop {
-            // The lock is released in between, for what is to be applied.
+            // The lock is released between steps, so that entries can be applied.
             let step: Result<Option<HashKv>, Error> =
                 self.state.read().continue_hash_kv(&mut hashing, STEP_RECORDS);
             if let Some(HashKv { hash, compact_revision, .. }) = step.ok()? {
@@ -86,14 +88,14 @@ impl Group {
         }
     }
 
-    /// The answer to [`PeerRequest::HashKv`].
+    /// Returns the answer to [`PeerRequest::HashKv`].
     pub fn hash_here(&self, applied: u64, revision: i64) -> PeerResponse {
         let is_behind = self.applied.load(std::sync::atomic::Ordering::SeqCst) < applied;
         let hash = if is_behind { None } else { self.hash_state(revision) };
         hash.map_or(PeerResponse::NotFound, PeerResponse::HashKv)
     }
 
-    /// Compare this member's data with those of the others. Whoever does not answer in time is left out.
+    /// Compares this member's data with the others'. Members that do not answer in time are left out.
     async fn take_census(self: &Arc<Self>) -> Option<Census> {
         let group = Arc::clone(self);
         let ours = tokio::task::spawn_blocking(move || group.hash_state(i64::MAX)).await.ok()??;
@@ -114,7 +116,7 @@ impl Group {
             else {
                 continue;
             };
-            // With other revisions, the hash may be the same.
+            // Data at different revisions can have the same hash, so force a different key.
             let hash = if is_equal { ours.hash } else { theirs.hash ^ u32::from(theirs.hash == ours.hash) };
             census.by_hash.entry(hash).or_default().push(node.0);
         }
@@ -128,16 +130,16 @@ impl Group {
             match self.node.peers.ask(self.id, node, &ask, timeout).await? {
                 PeerResponse::HashKv(hash) => return Some(hash),
                 PeerResponse::NotFound => tokio::time::sleep(RETRY_INTERVAL).await,
-                // It runs a release that cannot be asked.
+                // The member runs a release that does not know the question.
                 _ => return None,
             }
         }
     }
 
-    /// Check this member's data before it serves clients.
+    /// Checks this member's data before it serves clients.
     ///
     /// # Errors
-    /// They differ from those of others, and no majority has the same.
+    /// The data differ from other members', and no majority agrees with this member.
     pub async fn check_initially(self: &Arc<Self>) -> Result<(), String> {
         let Some(census) = self.take_census().await.filter(|census| !census.agree()) else { return Ok(()) };
         let is_right = |hash| census.by_hash[&hash].contains(&self.member());
@@ -172,7 +174,8 @@ impl Group {
     }
 }
 
-/// Check the followers of every group that this node leads, one after the other, for as long as it runs.
+/// Checks the followers of every group that this member leads, one after the other, for as long as the member
+/// runs.
 pub async fn run(cluster: Arc<Group>) {
     let interval = cluster.node.config.corrupt_check_time;
     while !interval.is_zero() {

@@ -6,13 +6,13 @@ use tokio::sync::mpsc::UnboundedSender;
 pub enum WatchInput {
     /// Events by revision, in order.
     Events(Vec<(i64, Vec<Event>)>),
-    /// The state was replaced by one at this revision.
+    /// The state was replaced by a state at this revision.
     Jump(i64),
     /// A stream begins; its messages go to the sender.
     Open(StreamId, UnboundedSender<WatchMessage>),
     Close(StreamId),
     Create(StreamId, WatchCreate),
-    /// Answer a request to watch with the reason why it is refused.
+    /// Refuse a watch request, with this reason.
     Refuse(StreamId, String),
     /// Cancel the stream's watch with this id.
     Cancel(StreamId, i64),

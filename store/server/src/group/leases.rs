@@ -1,7 +1,7 @@
-//! Leases: the leader keeps their time, and revokes them when it is up.
+//! Leases: the leader tracks their deadlines, and revokes them when they expire.
 //!
-//! Only the leader has the deadlines (see [`Lessor`](quorate_keyspace::Lessor)). The other nodes forward keep-alives and
-//! questions to it. The leader revokes expired leases by commands through the log.
+//! Only the leader has the deadlines (see [`Lessor`](quorate_keyspace::Lessor)). The other members forward
+//! keep-alives and questions to it. The leader revokes expired leases by commands through the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,17 +17,17 @@ use crate::replica::conditions::Deadline;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Leases revoked in one interval, at most.
+/// The maximum number of leases revoked in one interval.
 const MAX_REVOKED: usize = 1000;
 
 /// How long one question to the leader may take before it is repeated, perhaps to another leader.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Between two questions.
+/// The delay between two attempts to ask the leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Group {
-    /// The leader's answer to [`PeerRequest::LeaseRenew`].
+    /// Returns the leader's answer to [`PeerRequest::LeaseRenew`].
     pub fn renew_here(&self, id: LeaseId) -> PeerResponse {
         let lessor = &mut self.machine.lock().kind.lessor;
         if !lessor.is_leading() {
@@ -42,7 +42,7 @@ impl Group {
         }
     }
 
-    /// The leader's answer to [`PeerRequest::LeaseRemaining`].
+    /// Returns the leader's answer to [`PeerRequest::LeaseRemaining`].
     pub fn remaining_here(&self, id: LeaseId) -> PeerResponse {
         let lessor = &self.machine.lock().kind.lessor;
         if !lessor.is_leading() {
@@ -54,7 +54,7 @@ impl Group {
         }
     }
 
-    /// Renew a lease. Returns its time to live in seconds, or `None` if there is no such lease.
+    /// Renews a lease. Returns its time to live in seconds, or `None` if there is no such lease.
     ///
     /// # Errors
     /// There was no leader for as long as a request may take.
@@ -66,7 +66,8 @@ impl Group {
         }
     }
 
-    /// The seconds that a lease has left and those it was granted, or `None` if there is no such lease.
+    /// Returns the seconds that a lease has left and those it was granted, or `None` if there is no such
+    /// lease.
     ///
     /// # Errors
     /// There was no leader until the deadline.
@@ -78,9 +79,9 @@ impl Group {
         }
     }
 
-    /// Ask the leader about a lease, and confirm that it was still the leader when it answered: a deposed leader would renew
-    /// what its successor lets expire. A lease that the leader does not have may be one whose grant it has not applied yet;
-    /// that answer counts only once the lease is gone here too.
+    /// Asks the leader about a lease, and confirms that it was still the leader when it answered: a deposed
+    /// leader would renew a lease that its successor lets expire. A lease that the leader does not have may
+    /// be one whose grant it has not applied yet; that answer counts only once the lease is gone here too.
     async fn ask_lessor(
         &self,
         id: LeaseId,
@@ -101,7 +102,7 @@ impl Group {
         }
     }
 
-    /// Put a question to the leader, which may be this node: then `here` answers it.
+    /// Sends a question to the leader. If this member leads, `here` answers it.
     ///
     /// # Errors
     /// There was no leader until the deadline.
@@ -126,7 +127,7 @@ impl Group {
     }
 }
 
-/// Revoke expired leases for as long as the node runs.
+/// Revokes expired leases for as long as the member runs.
 pub async fn run_expiry(group: Arc<Group>) {
     let mut interval = tokio::time::interval(EXPIRY_INTERVAL);
     loop {

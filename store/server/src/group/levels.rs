@@ -1,7 +1,8 @@
-//! Raising the cluster's [level](quorate_protocol::level), once all members can do the next.
+//! Raises the cluster's [level](quorate_protocol::level), once all members support the next one.
 //!
-//! The leader asks them, learners included. One that does not answer may run any release, so it holds the rise up. So does an
-//! operator who has begun a downgrade (`quorate upgrade hold`), to be able to go back to the release before.
+//! The leader asks all members, learners included. A member that does not answer may run any release, so it
+//! blocks the raise. So does an operator who has begun a downgrade (`quorate upgrade hold`) to keep the
+//! option of returning to the previous release.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use super::Group;
 use crate::node::groups::FIRST_GROUP;
 
-/// How often a leader asks.
+/// How often a leader asks the members for their levels.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,12 +25,13 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const FOUNDING_TIME: Duration = Duration::from_secs(3);
 
 impl Group {
-    /// What this member can do. Tests let it be an earlier release.
+    /// Returns the levels that this member supports. Tests lower the maximum to simulate an earlier release.
     pub fn levels(&self) -> Levels {
         Levels { max: self.node.config.max_level, ..Levels::OWN }
     }
 
-    /// Wait a moment until a command can be proposed: a cluster that was just founded is about to raise its level.
+    /// Waits briefly until the cluster's level allows `command`. A newly founded cluster is about to raise
+    /// its level.
     pub async fn wait_for_level(&self, command: &Command) {
         let begun = Instant::now();
         while self.node.level.get() < level_of(command) && begun.elapsed() < FOUNDING_TIME {
@@ -37,7 +39,7 @@ impl Group {
         }
     }
 
-    /// What another member can do; `None` if it does not answer.
+    /// Asks a member which levels it supports. Returns `None` if it does not answer.
     async fn ask_levels(&self, member: u64) -> Option<Levels> {
         if member == self.member() {
             return Some(self.levels());
@@ -48,7 +50,7 @@ impl Group {
         }
     }
 
-    /// Returns true if the level has risen.
+    /// Tries to raise the level by one. Returns true if it has risen.
     async fn raise_level(&self) -> bool {
         if self.maintenance().downgrade.is_some() {
             return false;
@@ -65,7 +67,7 @@ impl Group {
     }
 }
 
-/// Raise the level step by step to what this release can do, whenever this member leads.
+/// Raises the level step by step to the highest that this release supports, whenever this member leads.
 pub async fn run(group: Arc<Group>) {
     while group.node.level.get() < group.levels().max {
         let has_risen = group.leadership.is_leader() && group.raise_level().await;

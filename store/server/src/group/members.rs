@@ -1,4 +1,5 @@
-//! Changes of the members table, which is replicated like any data. A request is answered once its membership is in force.
+//! Changes of the members table, which is replicated like any data. A request is answered once its membership
+//! is in force.
 //!
 //! A member that returns after it lost its disk is promoted to a voter as soon as it has caught up.
 
@@ -17,18 +18,19 @@ use crate::node::identity::{member_id, unix_seconds};
 /// How often the leader checks whether returning members have caught up.
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a member must have been connected to count as healthy. etcd takes five seconds, and refuses until then; here the
-/// change waits, and etcdctl waits for its answer no longer than that.
+/// How long a member must have been connected to count as healthy. etcd requires five seconds and refuses
+/// changes until then. Here the change waits instead, so the time must be below etcdctl's timeout of five
+/// seconds.
 const HEALTHY_AFTER: Duration = Duration::from_secs(4);
 
 impl Group {
-    /// Wait until the membership in force is the one that the table lists.
+    /// Waits until the membership in force is the one that the table lists.
     ///
-    /// The core may need a member that is being `added`, as with the second of two, and that member is started only after
-    /// the answer: then it is enough that the change has begun.
+    /// The core may need a member that is being `added`, as with the second of two, and that member is
+    /// started only after the answer: then it is enough that the change has begun.
     ///
     /// # Errors
-    /// That takes longer than a request may.
+    /// The change takes longer than the request timeout.
     async fn wait_reconciled(&self, added: bool) -> Result<(), ApiError> {
         let mut changed = self.view.changed.subscribe();
         let is_done = || {
@@ -43,7 +45,7 @@ impl Group {
         }
     }
 
-    /// Change the members, and wait until the change is in force. Returns all members.
+    /// Changes the members, and waits until the change is in force. Returns all members.
     ///
     /// # Errors
     /// The table refuses the change, or it was not carried out (or may not have been).
@@ -59,8 +61,8 @@ impl Group {
         }
     }
 
-    /// Wait for the voters that have been connected for too short a time: a client that changes members soon after a start need
-    /// not try again. Those that are not connected are not waited for.
+    /// Waits until recently connected voters count as healthy, so that a client that changes members soon
+    /// after a start need not retry. Does not wait for disconnected voters.
     pub async fn wait_for_new_connections(&self) {
         let newest = self
             .view
@@ -73,7 +75,7 @@ impl Group {
         }
     }
 
-    /// Voters that have been connected for a while, this node included.
+    /// Returns the number of voters that have been connected for a while, this member included.
     fn healthy_voters(&self) -> usize {
         let since = |id: u64| self.node.peers.connected_since(NodeId(id));
         let is_healthy = |&id: &u64| {
@@ -82,8 +84,8 @@ impl Group {
         self.view.table().voters().filter(is_healthy).count()
     }
 
-    /// etcd's check before a member is added: all voters are healthy. (The table itself checks whether enough have started;
-    /// that is repeated here only to refuse in etcd's order.)
+    /// Checks, as etcd does before a member is added, that all voters are healthy. (The table itself checks
+    /// whether enough have started; that is repeated here only to refuse in etcd's order.)
     ///
     /// # Errors
     /// A voter is not healthy, or too few have started.
@@ -105,10 +107,11 @@ impl Group {
         }
     }
 
-    /// etcd's check before a member is removed: those that remain are a healthy quorum, unless the removed one is down.
+    /// Checks, as etcd does before a member is removed, that the remaining voters are a healthy quorum,
+    /// unless the removed member is down.
     ///
     /// # Errors
-    /// They are not.
+    /// The remaining voters are not a healthy quorum.
     pub fn check_remove(&self, id: u64) -> Result<(), ApiError> {
         let table = self.view.table();
         let learner = table.get(id).is_some_and(|member| member.is_learner);
@@ -128,10 +131,10 @@ impl Group {
         }
     }
 
-    /// Ask the leader whether a member has caught up.
+    /// Asks the leader whether a member has caught up.
     ///
     /// # Errors
-    /// It has not, there is no such member, or no leader answers.
+    /// The member has not caught up, there is no such member, or no leader answers.
     pub async fn check_in_sync(&self, id: u64) -> Result<(), ApiError> {
         let (ask, deadline) = (PeerRequest::InSync { id }, self.deadline(None));
         match self.ask_leader(&ask, |group| group.in_sync_here(id), deadline).await? {
@@ -141,7 +144,7 @@ impl Group {
         }
     }
 
-    /// The leader's answer to [`PeerRequest::InSync`].
+    /// Returns the leader's answer to [`PeerRequest::InSync`].
     pub fn in_sync_here(&self, id: u64) -> PeerResponse {
         if !self.leadership.is_leader() {
             return PeerResponse::NotLeader;
@@ -152,7 +155,7 @@ impl Group {
         }
     }
 
-    /// Give a member that lost its disk a new identity.
+    /// Gives a member that lost its disk a new identity.
     pub async fn replace_lost(&self, old: u64, peer_urls: &[String]) -> PeerResponse {
         match self.try_replace_lost(old, peer_urls).await {
             Ok(id) => PeerResponse::Replaced { cluster: self.node.identity.cluster, id },
@@ -186,7 +189,7 @@ impl Group {
         Ok(new)
     }
 
-    /// Promote members that returned after they lost their disk and have caught up.
+    /// Promotes members that returned after they lost their disk and have caught up.
     async fn promote_returning(&self) {
         let table = self.view.table();
         for member in table.iter().filter(|member| member.is_learner && member.is_returning) {
@@ -202,7 +205,7 @@ impl Group {
     }
 }
 
-/// Promote returning members for as long as the node runs.
+/// Promotes returning members for as long as the member runs.
 pub async fn run_promotions(group: Arc<Group>) {
     let mut interval = tokio::time::interval(PROMOTION_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

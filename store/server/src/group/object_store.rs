@@ -1,4 +1,4 @@
-//! The way from the first group, which every service has, to the node's object store.
+//! Access to the member's object store through the first group, which every service holds.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use super::Group;
 pub struct ObjectStore {
     pub files: quorate_files::Files,
     pub s3: quorate_s3::Service,
-    /// Where its requests run.
+    /// The runtime in which the object store's requests run.
     pub runtime: tokio::runtime::Handle,
 }
 
 impl Group {
-    /// `None` in any other group, and once the node stops.
+    /// Returns the object store, or `None` in any group but the first and once the member stops.
     pub fn object_store(&self) -> Option<Arc<ObjectStore>> {
         self.object_store.read().clone()
     }

@@ -9,16 +9,16 @@ use quorate_protocol::NodeId;
 use super::Group;
 use crate::replica::conditions::Deadline;
 
-/// How often to look whether there is room again.
+/// How often to check whether there is room again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Group {
-    /// The alarms, and whether a downgrade is in progress, as applied here.
+    /// Returns the alarms, and whether a downgrade is in progress, as applied here.
     pub fn maintenance(&self) -> Maintenance {
         self.state.read().meta().maintenance.as_deref().cloned().unwrap_or_default()
     }
 
-    /// Raise or clear the alarm if that is due, and wait until it is applied.
+    /// Raises or clears the alarm if that is due, and waits until the change is applied.
     pub async fn update_alarm(&self, deadline: Deadline) {
         let (own, max_bytes) = (NodeId(self.member()), self.node.config.max_request_bytes as u64);
         let Some(change) = self.capacity.get().alarm_change(self.state.read().meta(), own, max_bytes) else {
@@ -38,7 +38,8 @@ impl Group {
     }
 }
 
-/// Run for as long as the replica does. Space becomes free without a command, when a compaction's removals reach the file.
+/// Keeps the alarm up to date for as long as the replica runs. Space becomes free without a command, when a
+/// compaction's removals reach the file.
 pub async fn run(group: Arc<Group>) {
     loop {
         let quota = group.capacity.get();

@@ -1,6 +1,7 @@
-//! Replicating a command of a keyspace, and waiting for its outcome.
+//! Replicates a command of a keyspace, and waits for its outcome.
 //!
-//! A write without an answer in time may still be committed later. The error's text tells the client so, as etcd's does.
+//! A write without an answer in time may still be committed later. The error's text tells the client so, as
+//! etcd's does.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use super::{Group, ProposalError, StateMachine};
 use crate::replica::conditions::{Deadline, Waited, wait_for};
 use crate::replica::waiters::{Inbox, Sent};
 
-/// What a proposal comes to.
+/// The result of a proposal.
 pub type Proposed = Result<Applied, ProposalError>;
 
 /// Counts a proposal as pending while it exists.
@@ -34,16 +35,17 @@ impl Drop for Pending<'_> {
 }
 
 impl Group {
-    /// [`propose_by`](Self::propose_by) with the rights of the node: for what no client has asked for.
+    /// Like [`propose_by`](Self::propose_by), with the member's own rights. Used for commands that no client
+    /// has requested.
     pub async fn propose_as_node(&self, command: &Command) -> Result<Applied, ApiError> {
         self.propose_by(&self.authenticator.own_principal(), command, self.deadline(None)).await
     }
 
-    /// Replicate a command and wait until it is applied here.
+    /// Replicates a command and waits until it is applied here.
     ///
     /// # Errors
-    /// The principal may not do that; the command was not carried out, or may not have been. Its own errors are in
-    /// [`Applied::outcome`].
+    /// The principal lacks permission, or the command was not executed, or may not have been. The command's
+    /// own errors are in [`Applied::outcome`].
     pub async fn propose_by(
         &self,
         principal: &Principal,
@@ -55,8 +57,8 @@ impl Group {
         self.replicate(principal, command, growth, deadline).await
     }
 
-    /// [`propose_by`](Self::propose_by) without a look at permissions, the quota and the alarms. `growth`: what the command
-    /// takes of the quota.
+    /// Like [`propose_by`](Self::propose_by), without checking permissions, the quota and the alarms.
+    /// `growth` is the bytes of the quota that the command takes.
     pub async fn replicate(
         &self,
         principal: &Principal,
@@ -77,8 +79,8 @@ impl Group {
         self.proposal_result(waited, deadline)
     }
 
-    /// Prepare a command for [`AnyOrderer::propose`](crate::replica::handles::AnyOrderer::propose).
-    /// Returns the request's number and its bytes. Its outcome goes to `inbox`, and then to
+    /// Prepares a command for [`AnyOrderer::propose`](crate::replica::handles::AnyOrderer::propose). Returns
+    /// the request's number and its bytes. Its outcome goes to `inbox`, and then to
     /// [`proposal_result`](Self::proposal_result).
     ///
     /// # Errors
@@ -110,7 +112,7 @@ impl Group {
         })
     }
 
-    /// What a client is told of its proposal.
+    /// Converts the end of a wait for a proposal into the client's result.
     ///
     /// # Errors
     /// The command was not carried out, or may not have been.
@@ -127,8 +129,8 @@ impl Group {
         Err(error)
     }
 
-    /// Refuse what would be refused when it is applied, so that it does not fill the log. Costs one atomic load while
-    /// authentication is off.
+    /// Refuses a command that would be refused when it is applied, so that it does not fill the log. Costs
+    /// one atomic load while authentication is off.
     ///
     /// # Errors
     /// The principal may not execute the command.
@@ -139,10 +141,10 @@ impl Group {
         Ok(())
     }
 
-    /// Read the state as soon as no transaction blocks that. `read` returns `None` while one does.
+    /// Reads the state as soon as no transaction blocks the read. `read` returns `None` while one does.
     ///
     /// # Errors
-    /// There was no decision in time.
+    /// The blocking transaction was not decided in time.
     pub async fn read_unlocked<T>(
         &self,
         deadline: Deadline,
@@ -159,7 +161,8 @@ impl Group {
         Ok(found.expect("the condition was met"))
     }
 
-    /// Refuse a write that would only queue up, or that a limit, the quota or an alarm forbids. Returns what it takes of the quota.
+    /// Refuses a write that would only queue up, or that a limit, the quota or an alarm forbids. Returns the
+    /// bytes of the quota that it takes.
     fn check_capacity(&self, command: &Command) -> Result<u64, ApiError> {
         if self.is_stopping() {
             return Err(ApiError::Stopped);

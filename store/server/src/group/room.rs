@@ -1,7 +1,8 @@
-//! Whether the members that would hold a new group can start its replica.
+//! Checks whether the members that would hold a new group can start its replica.
 //!
-//! It is asked before the group is proposed, so that the client hears the reason. The answer reserves nothing: a replica that finds no
-//! room after all waits until there is some. A member that does not answer, or whose release does not know the question, is no obstacle.
+//! The check runs before the group is proposed, so that the client learns the reason for a refusal. The
+//! answer reserves nothing: a replica that finds no room after all waits until there is some. A member that
+//! does not answer, or whose release does not know the question, does not block the creation.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::Group;
 use crate::node::Shortage;
 use crate::node::groups::FIRST_GROUP;
 
-/// The level that has the question.
+/// The level that introduced the question.
 const LEVEL: u32 = 6;
 
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -33,7 +34,7 @@ impl fmt::Display for NoRoom {
 
 impl Group {
     /// # Errors
-    /// The first of these members that has no room. That is logged.
+    /// One of these members has no room. The error names the first such member, and is logged.
     pub async fn check_room(&self, members: &[u64]) -> Result<(), NoRoom> {
         let answers = join_all(members.iter().map(|&member| async move {
             self.shortage_of(member).await.map(|shortage| NoRoom { member, shortage })
@@ -57,7 +58,7 @@ impl Group {
         }
     }
 
-    /// The answer to [`PeerRequest::Room`].
+    /// Returns the answer to [`PeerRequest::Room`].
     pub(super) fn room_here(&self) -> PeerResponse {
         let shortage = self.node.shortage_for_new_group();
         PeerResponse::Room {

@@ -1,4 +1,5 @@
-//! The keyspaces that this node knows, and who serves their clients. Only the first group has any.
+//! The keyspaces that this member knows, and where their clients are served. Only the first group holds this
+//! table.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,11 +16,11 @@ use crate::node::groups::GroupId;
 pub struct RemoteKeyspace {
     pub id: GroupId,
     pub name: String,
-    /// In this node's order of preference.
+    /// The members that serve it, in this member's order of preference.
     pub members: Vec<NodeId>,
 }
 
-/// Who serves the clients of a keyspace.
+/// The place where the clients of a keyspace are served.
 #[derive(Clone)]
 pub enum Route {
     Here(Arc<Group>),
@@ -42,12 +43,12 @@ pub struct Keyspaces {
     pub changed: watch::Sender<()>,
 }
 
-/// By name.
+/// The routes, by keyspace name.
 #[derive(Default)]
 struct Routes {
-    /// Those with a replica here.
+    /// The keyspaces with a replica on this member.
     running: HashMap<String, Arc<Group>>,
-    /// A replica that joins or leaves can be among them.
+    /// The keyspaces that other members serve. This includes those whose local replica is joining or leaving.
     elsewhere: HashMap<String, Arc<RemoteKeyspace>>,
 }
 
@@ -58,7 +59,7 @@ impl Keyspaces {
         elsewhere.or_else(|| known.running.get(name).cloned().map(Route::Here))
     }
 
-    /// The replica of a keyspace, if there is one here.
+    /// Returns the replica of a keyspace, if there is one here.
     pub fn get(&self, name: &str) -> Option<Arc<Group>> {
         self.known.read().running.get(name).cloned()
     }
@@ -67,12 +68,12 @@ impl Keyspaces {
         self.known.read().running.values().find(|group| group.id == id).cloned()
     }
 
-    /// All groups that run here.
+    /// Returns all groups that run here.
     pub fn all(&self) -> Vec<Arc<Group>> {
         self.known.read().running.values().cloned().collect()
     }
 
-    /// Where a keyspace without a replica here can be reached.
+    /// Returns where a keyspace without a replica here can be reached.
     pub fn elsewhere(&self, id: GroupId) -> Option<Arc<RemoteKeyspace>> {
         self.known.read().elsewhere.values().find(|elsewhere| elsewhere.id == id).cloned()
     }
@@ -82,7 +83,7 @@ impl Keyspaces {
         self.changed.send_replace(());
     }
 
-    /// `None`: clients are served here.
+    /// Sets the members that serve a keyspace. `None` means that its clients are served here.
     pub fn set_elsewhere(&self, name: &str, elsewhere: Option<RemoteKeyspace>) {
         let mut known = self.known.write();
         if known.elsewhere.get(name).map(|known| &**known) == elsewhere.as_ref() {
@@ -96,14 +97,14 @@ impl Keyspaces {
         self.changed.send_replace(());
     }
 
-    /// The replica here ends.
+    /// Removes a local replica that is stopping.
     pub fn remove(&self, id: GroupId) {
         let removed = self.known.write().running.extract_if(|_, group| group.id == id).next();
         drop(removed);
         self.changed.send_replace(());
     }
 
-    /// Forget all, so that they can be freed: each holds the first group.
+    /// Forgets all keyspaces, so that they can be freed: each holds the first group.
     pub fn clear(&self) {
         let removed = std::mem::take(&mut *self.known.write());
         drop(removed);

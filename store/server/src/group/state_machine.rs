@@ -1,4 +1,5 @@
-//! A keyspace as the host of its machine: outputs become answers, events for watchers, and messages to other keyspaces.
+//! A keyspace as the host of its machine: outputs become answers, events for watchers, and messages to other
+//! keyspaces.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,7 +57,7 @@ impl Host for Group {
         self.watches.send(WatchInput::Jump(state.revision()));
     }
 
-    /// Watchers get a change before its writer is answered.
+    /// Carries out the machine's outputs. Watchers get a change before its writer is answered.
     fn carry_out(&self, outputs: Vec<Output>) {
         let (metrics, own) = (&self.node.metrics, self.member());
         let (mut answers, mut batches, mut outgoing) =
@@ -93,7 +94,8 @@ impl Host for Group {
         if !batches.is_empty() && self.watch_streams.load(Ordering::SeqCst) > 0 {
             self.watches.send(WatchInput::Events(batches));
         }
-        // Before that, what was proposed would count twice; after it, what clients know to be written would not count.
+        // Count the new size exactly here. Earlier, the proposed bytes would count twice; later, writes that
+        // clients know to be complete would not count.
         self.proposals.complete_after(answers, || self.capacity.count_staged());
         outgoing.into_iter().for_each(|message| self.send_txn(message));
     }

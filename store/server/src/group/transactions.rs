@@ -1,7 +1,8 @@
-//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and repeats the requests of this
-//! member's clients.
+//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and repeats the
+//! requests of this member's clients.
 //!
-//! A result leaves the member as the protobuf that its client gets, which every release can pass on. No state stores that.
+//! A result leaves the member as the protobuf that its client gets, which every release can pass on. That
+//! form is never stored in a state.
 
 use std::time::Duration;
 
@@ -21,12 +22,12 @@ use super::Group;
 use crate::node::groups::{FIRST_GROUP, GroupId};
 use crate::replica::ticks::wall_us;
 
-/// Until a request is repeated that nobody has answered.
+/// The delay before an unanswered request is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Group {
-    /// Carry out a transaction that a keyspace coordinates. Returns `None` if nobody knows the outcome at the deadline. Called on the
-    /// first group.
+    /// Carries out a transaction that a keyspace coordinates. Returns `None` if the outcome is still unknown
+    /// at the deadline. Called on the first group.
     pub async fn transact(
         &self,
         coordinator: SiteId,
@@ -53,7 +54,7 @@ impl Group {
         }
     }
 
-    /// A message to a group without a leader is lost.
+    /// Delivers an outgoing message. A message to a group without a leader is lost.
     pub(super) fn send_txn(&self, outgoing: Outgoing) {
         let cluster = self.cluster().map_or(self, |cluster| cluster);
         match outgoing {
@@ -76,7 +77,7 @@ impl Group {
         }
     }
 
-    /// `to_leader`: pass it on to the leader.
+    /// Handles a message about a transaction. With `to_leader`, forwards it to the leader.
     pub(super) fn receive_txn(&self, message: TxnMessage, to_leader: bool) {
         match (message, self.leadership.leader()) {
             (TxnMessage::Outcome(txn, result), _) => self.transactions.complete([(txn.number, result)]),
@@ -113,12 +114,13 @@ impl Group {
     }
 }
 
-/// A keyspace's result for the client, whether it comes from a state here or from another member.
+/// Decodes a keyspace's result for the client, whether it comes from a state here or from another member.
 pub fn response_of(result: &Bytes) -> Option<pb::TxnResponse> {
     of_state(result).or_else(|| pb::TxnResponse::decode(result.clone()).ok())
 }
 
-/// The same on all members, so its header has the revision only.
+/// Converts a result in the state's encoding. It must be the same on all members, so its header has only the
+/// revision.
 fn of_state(result: &Bytes) -> Option<pb::TxnResponse> {
     let (revision, outcome) = decode_result(result)?;
     Some(response::txn(pb::ResponseHeader { revision, ..Default::default() }, outcome))

@@ -1,4 +1,5 @@
-//! A stream of watches: how a client's call, or a call that waits for other clients, reaches the watch thread.
+//! Watch streams, which connect a call to the watch thread: a client's watch call, or a call that waits for
+//! other clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +14,7 @@ use super::inputs::WatchInput;
 /// Ids of streams, unique within the process.
 static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
 
-/// Its watchers end when it is dropped.
+/// A stream of watch messages. Its watchers end when it is dropped.
 pub struct WatchStream {
     pub group: Arc<Group>,
     pub id: StreamId,
@@ -24,20 +25,20 @@ impl WatchStream {
     pub fn open(group: &Arc<Group>) -> Self {
         let id = StreamId(NEXT_STREAM.fetch_add(1, Ordering::Relaxed));
         let (sender, messages) = tokio::sync::mpsc::unbounded_channel();
-        // Counted before it is opened, so that it misses no event after that.
+        // Count the stream before it is opened, so that it misses no event after that.
         group.watch_streams.fetch_add(1, Ordering::SeqCst);
         group.watches.send(WatchInput::Open(id, sender));
         WatchStream { group: Arc::clone(group), id, messages }
     }
 
-    /// A stream with one watcher.
+    /// Opens a stream with one watcher.
     pub fn with_watcher(group: &Arc<Group>, create: WatchCreate) -> Self {
         let stream = WatchStream::open(group);
         group.watches.send(WatchInput::Create(stream.id, create));
         stream
     }
 
-    /// The next message; `None` once the node stops.
+    /// Returns the next message; `None` once the member stops.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<WatchMessage>> {
         let message = std::task::ready!(self.messages.poll_recv(context));
         if message.is_some() {
@@ -50,7 +51,7 @@ impl WatchStream {
         std::future::poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// Messages that are waiting.
+    /// Returns the number of unread messages.
     pub fn unread(&self) -> usize {
         self.messages.len()
     }

@@ -1,9 +1,10 @@
 //! The watch thread: sends events to watchers, off the apply thread.
 //!
-//! It owns the [`Hub`], which decides which watcher sees what. Events, creations, cancellations and progress requests arrive
-//! in one queue, so a progress notification can only follow the events that it covers. While no stream is open the thread
-//! gets no events, and starts at the state's revision with the next stream. Watchers that have fallen behind are served from
-//! the state's history, in batches, with the state's read lock released in between.
+//! The thread owns the [`Hub`], which decides which watcher sees what. Events, creations, cancellations and
+//! progress requests arrive in one queue, so a progress notification can only follow the events that it
+//! covers. While no stream is open the thread gets no events, and starts at the state's revision with the
+//! next stream. Watchers that have fallen behind are served from the state's history, in batches, with the
+//! state's read lock released in between.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,14 +33,14 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// A hub at the state's present revision.
+    /// Creates the thread's state, with a hub at the store's current revision.
     pub fn new(group: Arc<Group>, inputs: Receiver<WatchInput>) -> Self {
         let hub = Hub::new(group.state.read().revision(), HubOptions::default());
         let next_progress = Instant::now() + group.node.config.watch_progress_notify_interval;
         Watches { group, inputs, hub, streams: BTreeMap::new(), next_progress }
     }
 
-    /// Run until told to stop.
+    /// Runs until told to stop.
     pub fn run(mut self) {
         let mut inputs = Vec::new();
         loop {

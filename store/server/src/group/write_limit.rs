@@ -1,7 +1,8 @@
-//! How many writes a member takes per second, for keyspaces that are not to disturb others.
+//! Limits the writes per second that a member accepts for a keyspace, so that it does not disturb others.
 //!
-//! Each write is due an interval after the one before. One that comes early is taken as long as no more than a second's worth are
-//! ahead of their time, so there can be bursts: the generic cell rate algorithm, which needs a single number.
+//! This is the generic cell rate algorithm, which needs a single number. Each write is due one interval after
+//! the previous one. An early write is accepted as long as no more than a second's worth of writes are ahead
+//! of schedule, which allows bursts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,13 +20,13 @@ pub struct WriteLimit {
 }
 
 impl WriteLimit {
-    /// 0 for no limit.
+    /// Sets the limit; 0 means no limit.
     pub fn set(&self, writes_per_second: u32) {
         let interval = 1_000_000_000_u64.checked_div(writes_per_second.into()).unwrap_or(0);
         self.interval.store(interval, Ordering::Relaxed);
     }
 
-    /// Returns false if a command has to be refused. `now`: since any fixed moment.
+    /// Returns false if a command has to be refused. `now` is the time since an arbitrary fixed moment.
     pub fn allows(&self, command: &Command, now: Duration) -> bool {
         let interval = self.interval.load(Ordering::Relaxed);
         if interval == 0 || !is_limited(command) {
@@ -38,7 +39,8 @@ impl WriteLimit {
     }
 }
 
-/// What only gives something back, or concerns operators, is always taken.
+/// Returns true if the limit applies to a command. Lease revocations, compactions and operators' commands are
+/// exempt.
 fn is_limited(command: &Command) -> bool {
     matches!(
         command,

@@ -1,17 +1,18 @@
 //! A value that is run by the thread that has an input for it (*flat combining*).
 //!
-//! Waking a thread costs more than most of what the consensus core and the state machine do. So no thread owns them.
-//! Inputs go into a queue, and the thread that adds one also runs the value, unless another thread is running it already;
-//! that one then finds the new input before it leaves (Hendler, Incze, Shavit, Tzafrir, "Flat combining and the
-//! synchronization-parallelism tradeoff", SPAA 2010). Each value still has a thread of its own. It takes over when there is a
-//! lot to do, so that callers can return, and it keeps time.
+//! Waking a thread costs more than most of what the consensus core and the state machine do. So no thread
+//! owns them. Inputs go into a queue, and the thread that adds one also runs the value, unless another thread
+//! is running it already; that thread then processes the new input before it returns (Hendler, Incze, Shavit,
+//! Tzafrir, "Flat combining and the synchronization-parallelism tradeoff", SPAA 2010). Each value still has a
+//! thread of its own. It takes over when there is a lot to do, so that callers can return, and it handles
+//! timers.
 //!
 //! # Invariants
 //!
 //! 1. Every input is processed once, in the order of the calls.
 //! 2. A value that has ended is never run again; later inputs are dropped.
-//! 3. After [`Combiner::submit`] returns, the input has been processed, or a running thread will process it, or the value's
-//!    own thread has been woken for it.
+//! 3. After [`Combiner::submit`] returns, the input has been processed, or a running thread will process it,
+//!    or the value's own thread has been woken for it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -24,7 +25,7 @@ const CALLER_BATCHES: usize = 4;
 pub trait Work: Send {
     type Input: Send;
 
-    /// Process `inputs` and leave the vector empty. Returns false when the value has ended for good.
+    /// Processes `inputs` and leaves the vector empty. Returns false when the value has ended permanently.
     fn work(&mut self, inputs: &mut Vec<Self::Input>) -> bool;
 }
 
@@ -39,7 +40,7 @@ pub struct Combiner<W: Work> {
 
 struct Value<W: Work> {
     work: W,
-    /// The batch being processed; kept for its capacity.
+    /// The batch being processed; reused to avoid allocations.
     taken: Vec<W::Input>,
 }
 
@@ -54,24 +55,24 @@ impl<W: Work> Combiner<W> {
         }
     }
 
-    /// Queue inputs without running the value: the caller knows that another input will follow soon.
+    /// Queues inputs without running the value: the caller knows that another input will follow soon.
     pub fn enqueue(&self, inputs: impl IntoIterator<Item = W::Input>) {
         self.inputs.lock().extend(inputs);
     }
 
-    /// Queue an input and run the value.
+    /// Queues an input and runs the value.
     pub fn submit(&self, input: W::Input) {
         self.enqueue([input]);
         self.run_inline();
     }
 
-    /// Queue an input for the value's own thread.
+    /// Queues an input for the value's own thread.
     pub fn defer(&self, input: W::Input) {
         self.enqueue([input]);
         self.wake();
     }
 
-    /// Process what is queued on the calling thread, up to a few batches.
+    /// Processes queued inputs on the calling thread, up to a few batches.
     pub fn run_inline(&self) {
         for _ in 0..CALLER_BATCHES {
             if self.run_batch() {
@@ -81,8 +82,8 @@ impl<W: Work> Combiner<W> {
         self.wake();
     }
 
-    /// Process everything, then sleep until woken or `deadline`. For the value's own thread. Returns false when the value has
-    /// ended.
+    /// Processes all inputs, then sleeps until woken or until `deadline`. Called by the value's own thread.
+    /// Returns false when the value has ended.
     pub fn run_until(&self, deadline: Option<Instant>) -> bool {
         while !self.run_batch() {}
         let mut woken = self.woken.lock();
@@ -120,7 +121,8 @@ impl<W: Work> Combiner<W> {
         }
         taken.clear();
         drop(value);
-        // A thread that found the lock taken has left its input and gone: look again after releasing the lock.
+        // A thread that found the lock taken has queued its input and returned, so check again after
+        // releasing the lock.
         self.inputs.lock().is_empty()
     }
 }

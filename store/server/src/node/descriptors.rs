@@ -1,9 +1,10 @@
-//! File descriptors, shared out so that no number of connections can take those that the log and the state need.
+//! Budgets file descriptors, so that no number of connections can take those that the log and the state need.
 //!
-//! A node that cannot open the next segment of its log must stop. So everything that takes descriptors in numbers is counted against the
-//! process's limit. Fixed shares go to the node itself, to threads that read blocks, to peers and to monitors. Of the rest the groups take
-//! what they need, up to three quarters, and connections get what they leave. The S3 ports have half of that, so that their clients and
-//! those of the keyspaces cannot shut each other out.
+//! A member that cannot open the next segment of its log must stop. So everything that takes descriptors in
+//! numbers is counted against the process's limit. Fixed shares go to the member itself, to threads that read
+//! blocks, to peers and to monitors. Of the rest the groups take what they need, up to three quarters, and
+//! connections get what they leave. The S3 ports have half of that, so that their clients and those of the
+//! keyspaces cannot shut each other out.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,43 +14,45 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;
 
-/// For the log, the state, images, links to peers, listeners and the runtime.
+/// Descriptors reserved for the log, the state, snapshots, links to peers, listeners and the runtime.
 const RESERVED: usize = 64;
 
-/// Peers' connections, at most.
+/// The maximum number of connections from peers.
 const MAX_PEERS: usize = 256;
 
-/// A connection of a peer is also held by whoever may have to close it.
+/// Descriptors for each peer connection: a copy of the socket is kept so that another thread can close it.
 const PER_PEER: usize = 2;
 
-/// Connections to the ports for metrics and health, at most. They have a share of their own, so that a member whose clients
-/// have taken theirs is not restarted for its silence.
+/// The maximum number of connections to the metrics and health ports. They have their own share, so that a
+/// member whose clients have used up theirs still answers health checks and is not restarted.
 const MAX_MONITORS: usize = 64;
 
-/// Blocks that are read at a time, at most. Each read opens a file.
+/// The maximum number of concurrent block reads. Each read opens a file.
 const MAX_FOR_DISK: usize = 64;
 
-/// Connections to the S3 ports without a verified signature, at most. Each can make the node keep some 100 KB.
+/// The maximum number of connections to the S3 ports without a verified signature. Each can make the member
+/// hold about 100 KB.
 const MAX_S3_STRANGERS: usize = 2048;
 
-/// A node that no client can reach is of no use, whatever the limit.
+/// The minimum number of client connections, whatever the limit: a member that no client can reach is
+/// useless.
 const MIN_CONNECTIONS: usize = 8;
 
 #[derive(Debug)]
 pub struct Descriptors {
     pub clients: Arc<Connections>,
     pub s3: Arc<Connections>,
-    /// Whoever asks for metrics and health on `--listen-metrics-urls`.
+    /// Connections for metrics and health on `--listen-metrics-urls`.
     pub monitors: Arc<Connections>,
     pub peers: Arc<Slots>,
-    /// For groups, clients and S3.
+    /// The number of descriptors shared by groups, clients and S3.
     pool: usize,
     has_s3: bool,
     of_groups: AtomicUsize,
 }
 
 impl Descriptors {
-    /// Raise the process's limit as far as it may, and take the share of one of its nodes.
+    /// Raises the process's limit as far as allowed, and returns the share of one of its members.
     pub fn of_process(config: &Config) -> Self {
         let mut timeouts = Timeouts::default();
         if !config.files.limits.s3_stall_timeout.is_zero() {
@@ -75,10 +78,11 @@ impl Descriptors {
         descriptors
     }
 
-    /// The groups other than the first have so many files and ports open.
+    /// Records how many files and ports the groups other than the first have open, and adjusts the connection
+    /// limits.
     pub fn set_of_groups(&self, count: usize) {
         self.of_groups.store(count, Ordering::Relaxed);
-        // Kept free, so that a new group need not wait until connections have ended.
+        // Keep some descriptors free, so that a new group need not wait until connections have ended.
         let spare = (self.pool / 32).max(8);
         let connections = self.pool.saturating_sub(count + spare);
         let s3 = if self.has_s3 { (connections / 2).max(MIN_CONNECTIONS) } else { 0 };
@@ -90,14 +94,14 @@ impl Descriptors {
         Usage { used: self.of_groups.load(Ordering::Relaxed), limit: self.pool / 4 * 3, ..Usage::default() }
     }
 
-    /// Returns true if the groups may open so many more.
+    /// Returns true if the groups may open `more` further descriptors.
     pub fn has_room(&self, more: usize) -> bool {
         let Usage { used, limit, .. } = self.of_groups();
         used + more <= limit && used + more + self.clients.usage().used + self.s3.usage().used <= self.pool
     }
 }
 
-/// Blocks that one of the process's `nodes` may read at a time.
+/// Returns how many blocks each of the process's `nodes` may read at a time.
 pub fn for_disk(nodes: usize) -> usize {
     disk_share(limit_of_node(nodes))
 }
@@ -110,7 +114,7 @@ fn limit_of_node(nodes: usize) -> usize {
     raise_file_limit() / nodes.max(1)
 }
 
-/// The soft limit of open files becomes the hard one, as in programs written in Go. Returns it.
+/// Raises the soft limit of open files to the hard limit, as Go programs do. Returns the resulting limit.
 pub fn raise_file_limit() -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised =
@@ -119,7 +123,7 @@ pub fn raise_file_limit() -> usize {
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// Room for a number of connections that threads serve.
+/// A limit on the number of connections that are served by threads.
 #[derive(Debug)]
 pub struct Slots {
     of: &'static str,
@@ -128,7 +132,7 @@ pub struct Slots {
     has_warned: AtomicBool,
 }
 
-/// Room for one connection, until it is dropped.
+/// A permit for one connection, released on drop.
 #[derive(Debug)]
 pub struct Slot(Arc<Slots>);
 
@@ -137,10 +141,11 @@ impl Slots {
         Arc::new(Slots { of, max, taken: AtomicUsize::new(0), has_warned: AtomicBool::new(false) })
     }
 
-    /// Returns `None` if the connection must be closed. The first time, and again once a quarter was free, that is logged.
+    /// Takes a slot. Returns `None` if the connection must be closed. That is logged the first time, and
+    /// again after a quarter of the slots has been free.
     pub fn take(self: &Arc<Self>) -> Option<Slot> {
         let slot = Slot(Arc::clone(self));
-        // Counted already: dropping the slot takes it back.
+        // The connection is counted even if it is refused: dropping the slot undoes the count.
         let taken = self.taken.fetch_add(1, Ordering::Relaxed);
         if taken < self.max {
             return Some(slot);

@@ -1,7 +1,8 @@
-//! The groups of a node, as the floors below them see them.
+//! The groups of a member, as the lower layers (the log and the peers) see them.
 //!
-//! The log and the peers work for every group and know none of them: they look a group up by its id and call its
-//! [`GroupHandle`]. A handle holds its group, which holds the node; [`Groups::clear`] breaks that circle at the end.
+//! The log and the peers work for every group and know none of them: they look a group up by its id and call
+//! its [`GroupHandle`]. A handle holds its group, which holds the `NodeContext`; [`Groups::clear`] breaks
+//! that reference cycle at shutdown.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,26 +15,27 @@ use quorate_protocol::{NodeId, Seq};
 use quorate_storage::{Image, ImageWriter, StorageError};
 use quorate_wire::{PeerRequest, PeerResponse, Roster};
 
-/// What the log and the peers tell a group.
+/// The interface through which the log and the peers call a group.
 pub trait GroupHandle: Send + Sync {
-    /// All writes up to `seq` are on disk. `more_to_write`: the log thread has other work, so the group's own thread should
-    /// take this up.
+    /// Reports that all writes up to `seq` are durable. `more_to_write` means that the log thread has other
+    /// work, so the group's own thread should handle the report.
     fn durable(&self, seq: Seq, more_to_write: bool);
 
-    /// Send all entries after the base of this group's log in a [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite).
+    /// Asks the group to send all entries after the base of its log in a
+    /// [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite).
     fn rewrite_log(&self);
 
-    /// A peer's message, still encoded.
+    /// Delivers a peer's message, still encoded.
     ///
     /// # Errors
-    /// It is malformed; the connection ends.
+    /// The message is malformed; the connection is closed.
     fn receive(&self, from: NodeId, message: Bytes) -> io::Result<()>;
 
-    /// A peer's message that carries an image of the state. Calls `accept` once the message is taken, before the image is
-    /// installed.
+    /// Delivers a peer's message that carries a snapshot. Calls `accept` once the message is accepted, before
+    /// the snapshot is installed.
     ///
     /// # Errors
-    /// The message is malformed or the image is not the one it names; the connection ends.
+    /// The message is malformed or names another snapshot; the connection is closed.
     fn receive_snapshot(
         &self,
         from: NodeId,
@@ -42,31 +44,32 @@ pub trait GroupHandle: Send + Sync {
         accept: &mut dyn FnMut() -> io::Result<()>,
     ) -> io::Result<()>;
 
-    /// Where an image from a peer is written.
+    /// Returns a writer for a snapshot from a peer.
     ///
     /// # Errors
-    /// The disk's.
+    /// The disk has failed.
     fn image_writer(&self) -> Result<ImageWriter, StorageError>;
 
-    /// A connection to this peer began or ended: messages in flight may be gone.
+    /// Reports that a connection to this peer opened or closed, so messages in flight may be lost.
     fn link_reset(&self, peer: NodeId);
 
-    /// This peer is connected, and has stopped answering pings.
+    /// Reports that this peer is connected but has stopped answering pings.
     fn peer_silent(&self, peer: NodeId);
 
-    /// An image was handed over to this peer, or could not be.
+    /// Reports whether a snapshot was delivered to this peer.
     fn snapshot_sent(&self, peer: NodeId, ok: bool);
 
-    /// May take as long as a write: the thread of the connection waits.
+    /// Answers a peer's question. This may take as long as a write, and the connection's thread waits
+    /// meanwhile.
     fn answer(&self, ask: PeerRequest) -> PeerResponse;
 
-    /// The members that this node has applied.
+    /// Returns the members according to the entries applied here.
     fn roster(&self) -> Roster;
 
-    /// A peer has sent its roster.
+    /// Merges a roster that a peer has sent.
     fn merge_roster(&self, roster: &Roster);
 
-    /// A peer says that this node has been removed from the cluster.
+    /// Reports that, according to a peer, this member has been removed from the cluster.
     fn removed_by_peers(&self);
 }
 
@@ -100,7 +103,7 @@ impl Groups {
         self.by_id.read().values().cloned().collect()
     }
 
-    /// Forget all groups, so that they can be freed.
+    /// Forgets all groups, so that they can be freed.
     pub fn clear(&self) {
         let groups = std::mem::take(&mut *self.by_id.write());
         drop(groups);

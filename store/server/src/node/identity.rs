@@ -1,19 +1,21 @@
-//! Ids of members and clusters: derived from the flags, so that every member computes the same without a message.
+//! Ids of members and clusters: derived from the flags, so that every member computes the same without a
+//! message.
 //!
-//! The derivation is etcd's (`docs/etcd.md`, Members). A member's id is the first eight bytes, big-endian, of the SHA-1 of
-//! its sorted peer URLs, concatenated, followed by the cluster token; for a member added to a running cluster, by the decimal
-//! unix seconds of that moment instead of the token. The cluster's id is the same hash of all initial member ids, sorted,
-//! eight bytes each, and of the write quorum if one was set (etcd has none), so that members started with different
-//! quorums do not form a cluster. SHA-1 serves as a name here, not as a defence.
+//! The derivation is etcd's (`docs/etcd.md`, Members). A member's id is the first eight bytes, big-endian, of
+//! the SHA-1 of its sorted peer URLs, concatenated, followed by the cluster token; for a member added to a
+//! running cluster, by the decimal unix seconds of that moment instead of the token. The cluster's id is the
+//! same hash of all initial member ids, sorted, eight bytes each, and of the write quorum if one was set
+//! (etcd has none), so that members started with different quorums do not form a cluster. SHA-1 serves as a
+//! name here, not as a defence.
 //!
-//! Invariants: an id is never 0, which means "none" on the wire. Two members with a common peer URL are refused by
-//! [`crate::config`], so ids within a cluster differ.
+//! Invariants: an id is never 0, which means "none" on the wire. Two members with a common peer URL are
+//! refused by [`crate::config`], so ids within a cluster differ.
 
 use sha1::{Digest, Sha1};
 
 use crate::config::{Config, Url};
 
-/// The id of a member of the initial cluster, or of one added at `added_at` (unix seconds).
+/// Returns the id of a member of the initial cluster, or of one added at `added_at` (unix seconds).
 pub fn member_id(peer_urls: &[Url], cluster_token: &str, added_at: Option<u64>) -> u64 {
     let mut texts: Vec<String> = peer_urls.iter().map(Url::to_string).collect();
     texts.sort();
@@ -28,7 +30,7 @@ pub fn member_id(peer_urls: &[Url], cluster_token: &str, added_at: Option<u64>) 
     first_eight(hash)
 }
 
-/// The id of the cluster with these initial members, in any order. `write_quorum`: 0 for a majority.
+/// Returns the id of the cluster with these initial members, in any order. `write_quorum`: 0 for a majority.
 pub fn cluster_id(members: &[u64], write_quorum: u32) -> u64 {
     let mut sorted = members.to_vec();
     sorted.sort_unstable();
@@ -46,7 +48,7 @@ pub fn cluster_id(members: &[u64], write_quorum: u32) -> u64 {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialMember {
     pub id: u64,
-    /// In `--initial-cluster`.
+    /// The member's name in `--initial-cluster`.
     pub name: String,
     pub peer_urls: Vec<Url>,
 }
@@ -60,17 +62,17 @@ pub struct Identity {
 /// A cluster about to be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialCluster {
-    /// This node's.
+    /// This member's identity.
     pub identity: Identity,
-    /// In ascending order of id.
+    /// The initial members, in ascending order of id.
     pub members: Vec<InitialMember>,
     /// The number of members that must accept a write; 0 for a majority.
     pub write_quorum: u32,
 }
 
 impl InitialCluster {
-    /// The cluster that `config` implies, or `None` when its own name is not in the initial cluster, which
-    /// [`Config::validate`] refuses.
+    /// Returns the cluster that `config` implies, or `None` if this member's name is not in the initial
+    /// cluster, which [`Config::validate`] refuses.
     pub fn of(config: &Config) -> Option<InitialCluster> {
         let token = &config.initial_cluster_token;
         let mut members: Vec<InitialMember> = config
@@ -91,7 +93,7 @@ impl InitialCluster {
     }
 }
 
-/// The first eight bytes of a digest; never 0.
+/// Returns the first eight bytes of a digest; never 0.
 fn first_eight(hash: Sha1) -> u64 {
     let digest = hash.finalize();
     let mut bytes = [0; 8];
@@ -99,7 +101,7 @@ fn first_eight(hash: Sha1) -> u64 {
     u64::from_be_bytes(bytes).max(1)
 }
 
-/// Seconds since 1970.
+/// Returns the seconds since 1970.
 pub fn unix_seconds() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |since| since.as_secs())
@@ -113,7 +115,7 @@ mod tests {
         Url::parse_list(text).expect(text)
     }
 
-    /// What a genuine etcd 3.5.1 reports with its default flags.
+    /// These are the ids that a real etcd 3.5.1 reports with its default flags.
     #[test]
     fn a_lone_default_member_has_etcds_ids() {
         let id = member_id(&urls("http://localhost:2380"), "etcd-cluster", None);
@@ -121,7 +123,7 @@ mod tests {
         assert_eq!(cluster_id(&[id], 0), 0xcdf8_1819_4e3a_8c32);
     }
 
-    /// What a genuine etcd 3.5.1 reports for a cluster of three.
+    /// These are the ids that a real etcd 3.5.1 reports for a cluster of three.
     #[test]
     fn three_members_have_etcds_ids() {
         let ids: Vec<u64> = ["http://127.0.0.1:12380", "http://127.0.0.1:22380", "http://127.0.0.1:32380"]

@@ -1,8 +1,9 @@
 //! Signed tokens: JSON Web Tokens (RFC 7519), as `header.claims.signature`.
 //!
-//! The claims are etcd's: `username`, `revision` (the auth revision at which the token was issued) and `exp`. Tokens may come
-//! from another issuer who has the key. A token for a keyspace also has the claim `keyspace`, the id of its group. A token that
-//! is signed by another method than the configured one is refused, `none` included.
+//! The claims are etcd's: `username`, `revision` (the auth revision at which the token was issued) and `exp`.
+//! Tokens may come from another issuer that has the key. A token for a keyspace also has the claim
+//! `keyspace`, the id of its group. A token that is signed by another method than the configured one is
+//! refused, `none` included.
 //!
 //! `jsonwebtoken` is not used: it would build a second cryptographic library beside `ring`.
 
@@ -24,7 +25,7 @@ pub use signing_key::KeyError;
 
 pub struct Jwt {
     key: SigningKey,
-    /// The name of the method.
+    /// The name of the signing method.
     algorithm: &'static str,
     ttl: Duration,
 }
@@ -33,14 +34,14 @@ pub struct Jwt {
 pub struct Claims {
     pub user: Bytes,
     pub revision: u64,
-    /// The group whose user it is.
+    /// The group to which the user belongs.
     pub group: GroupId,
-    /// Unix seconds; `None` for a token without an end.
+    /// The expiry in unix seconds; `None` for a token that never expires.
     pub expires: Option<u64>,
 }
 
 impl Jwt {
-    /// Read the keys.
+    /// Reads the keys.
     ///
     /// # Errors
     /// See [`KeyError`].
@@ -66,13 +67,13 @@ impl Jwt {
         Ok(token)
     }
 
-    /// The claims of a valid token.
+    /// Returns the claims of a valid token.
     pub fn verify(&self, token: &[u8], now: u64) -> Option<Claims> {
         let token = str::from_utf8(token).ok()?;
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header = object(header)?;
-        // An extension that must be understood is not.
+        // `crit` lists extensions that must be understood, and none is supported.
         if header.get("alg")?.as_str()? != self.algorithm || header.get("crit").is_some() {
             return None;
         }
@@ -135,7 +136,7 @@ mod tests {
         }
     }
 
-    /// The example of RFC 7515, A.1, has no user; a token without a method has no signature.
+    /// The example of RFC 7515, A.1, has no user; a token with the method `none` has no signature.
     #[test]
     fn other_tokens_are_refused() {
         let directory = tempfile::tempdir().expect("a directory");

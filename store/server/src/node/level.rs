@@ -1,7 +1,8 @@
-//! The cluster's [level](quorate_protocol::level), as far as this node has heard of it.
+//! The cluster's [level](quorate_protocol::level), as far as this member knows it.
 //!
-//! It is in the state of the first group. Before this node proposes anything of a new level, its log says so on disk; so an earlier
-//! release that is started again refuses the directory, and does not misread it.
+//! The level is stored in the state of the first group. Before this member proposes anything of a new level,
+//! its log records that level on disk. So an earlier release that is started again refuses the data directory
+//! instead of misreading it.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -23,7 +24,8 @@ impl Level {
         self.0.fetch_max(level, Ordering::Relaxed);
     }
 
-    /// What this node says in a greeting: nothing as long as there may be members that do not know of levels.
+    /// Returns the levels that this member announces in a hello: none while there may be members that do not
+    /// know about levels.
     pub fn greeting(&self) -> Option<Levels> {
         (self.get() > Levels::UNSAID.max).then_some(Levels::OWN)
     }

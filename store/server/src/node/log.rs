@@ -1,14 +1,17 @@
-//! The log thread: makes the writes of all groups durable, many with one fdatasync, and sends what waited for them.
+//! The log thread: makes the writes of all groups durable, many with one fdatasync, and sends the messages
+//! that waited for them.
 //!
-//! While one fdatasync runs, everything that arrives gathers and shares the next one: the batch grows with the load by
-//! itself. Nothing waits for a timer, which would delay every write of an idle node, or until a batch is full. A message that
-//! waits for a write leaves from here, without a detour over the consensus core.
+//! While one fdatasync runs, new writes accumulate and share the next one: the batch grows with the load by
+//! itself. Nothing waits for a timer, which would delay every write of an idle member, or until a batch is
+//! full. A message that waits for a write is sent by this thread, without going back through the consensus
+//! core.
 //!
-//! Groups take no turns. An fdatasync takes about as long whatever it covers, so a bound on what a busy group writes with one
-//! does not make the writes of others faster: measured with 256 KiB for each group, beside one that writes values of 100 KB.
+//! There is no fair scheduling between groups. An fdatasync takes about as long whatever it covers, so a
+//! bound on what a busy group writes with one does not make the writes of others faster: measured with 256
+//! KiB for each group, beside one that writes values of 100 KB.
 //!
-//! A segment is reused once no group needs it. An idle group would keep every segment since its last write, so it is asked
-//! for its entries from time to time, and they are written again.
+//! A segment is reused once no group needs it. An idle group would keep every segment since its last write,
+//! so it is asked for its entries from time to time, and they are written again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,10 +30,11 @@ use super::peers::link::cork;
 use super::peers::registry::GroupMessage;
 use super::scrubbing::Scrubber;
 
-/// After this long without a write the log is sealed: the last commit gets its witness.
+/// After this long without a write the log is sealed: a further frame is written, which proves that the last
+/// commit was durable.
 const IDLE: Duration = Duration::from_millis(10);
 
-/// Size of one commit above which it is not filled further, in bytes.
+/// A commit takes no further writes once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
 
 /// An idle group may keep this many of the newest segments.
@@ -66,7 +70,7 @@ impl LogWriter {
         LogWriter { node, wal, inputs, pending: BTreeMap::new(), written: Vec::new(), prepare }
     }
 
-    /// Run until [`LogInput::Stop`]. A failure of the disk ends the node.
+    /// Runs until [`LogInput::Stop`]. A failure of the disk stops the member.
     pub fn run(mut self) {
         if let Err(error) = self.serve() {
             self.node.stop_signal.fail(error.to_string());
@@ -97,7 +101,7 @@ impl LogWriter {
         }
     }
 
-    /// Buffer a write or hold a message back. Returns true if the thread is to stop.
+    /// Buffers a write or holds a message back. Returns true if the thread is to stop.
     fn take(&mut self, input: LogInput) -> Result<bool, WalError> {
         match input {
             LogInput::Write { group, seq, ops } => {
@@ -116,7 +120,7 @@ impl LogWriter {
             LogInput::Leave { group, kept } => {
                 let promises = self.wal.start_over(group)?;
                 self.pending.remove(&group);
-                // Nobody waits when the node is stopping.
+                // No receiver waits when the member is stopping.
                 let _ = kept.send(promises);
             }
             LogInput::Forget(group) => {
@@ -158,7 +162,7 @@ impl LogWriter {
             }
             durable.push((group, seq));
         }
-        // Other members wait for these: a busy group must not delay those of another.
+        // Other members wait for these messages: a busy group must not delay those of another.
         drop(messages);
         let _cork = cork();
         for (group, seq) in durable {
@@ -173,7 +177,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Ask groups that keep old segments for their entries. A group that has the log to itself keeps what it needs.
+    /// Asks the groups that pin old segments for their entries. A group that has the log to itself is not
+    /// asked.
     fn request_rewrites(&mut self) {
         if self.pending.len() < 2 {
             return;
@@ -190,7 +195,7 @@ impl LogWriter {
     fn rewrite(&mut self, group: GroupId, entries: Option<Vec<Entry>>) -> Result<(), WalError> {
         self.pending.entry(group).or_default().rewriting = false;
         let Some(entries) = entries else { return Ok(()) };
-        // The writes before it are reported first.
+        // The writes before the rewrite are reported first.
         self.commit()?;
         match self.wal.rewrite(group, entries) {
             // Nothing has changed; the group is asked again at the next segment.
@@ -201,7 +206,7 @@ impl LogWriter {
     }
 }
 
-/// Make segments ready before they are needed, off the log thread, each time `requested` has a message.
+/// Prepares segments before they are needed, off the log thread, each time `requested` has a message.
 pub fn prepare_segments(
     node: &NodeContext,
     preparer: &quorate_wal::Preparer<RealDisk>,

@@ -1,39 +1,39 @@
-//! What a group asks of the log thread.
+//! Requests from the groups to the log thread.
 
 use quorate_protocol::{Entry, NodeId, Recovered, Seq, WriteOp};
 
 use super::groups::GroupId;
 use super::peers::registry::GroupMessage;
 
-/// Each group numbers its writes itself.
+/// An input of the log thread. Each group numbers its own writes.
 pub enum LogInput {
     Write {
         group: GroupId,
         seq: Seq,
         ops: Vec<WriteOp>,
     },
-    /// Send this once the group's write `after` is durable.
+    /// Send this message once the group's write `after` is durable.
     Send {
         group: GroupId,
         to: NodeId,
         message: GroupMessage,
         after: Seq,
     },
-    /// All entries after the base of an idle group's log: write them again, so that old segments can be reused. `None`: the group
-    /// has too many, and its next checkpoint frees the segments.
+    /// Write all entries after the base of an idle group's log again, so that old segments can be reused.
+    /// `None` means that the group has too many, and its next checkpoint frees the segments.
     Rewrite {
         group: GroupId,
         entries: Option<Vec<Entry>>,
     },
-    /// This node has no replica of the group any more, but may get one again: its entries are dropped, and what the replica has
-    /// promised is kept, also on disk. Answers with that.
+    /// This member no longer has a replica of the group, but may get one again. The entries are dropped; the
+    /// replica's promises are kept, also on disk, and are sent to `kept`.
     Leave {
         group: GroupId,
         kept: crossbeam_channel::Sender<Recovered>,
     },
     /// The cluster has reached this level.
     Level(u32),
-    /// A group has ended for ever.
+    /// A group has been deleted permanently.
     Forget(GroupId),
     Stop,
 }

@@ -1,10 +1,11 @@
-//! The queues between a node's threads.
+//! The queues between a member's threads.
 //!
-//! Many senders, one receiver. The receiver takes *everything* that has gathered at once, so batches grow with the load.
-//! What shares a batch depends on timing, so no result may depend on that.
+//! Many senders, one receiver. The receiver takes *everything* that is queued at once, so batches grow with
+//! the load. Which items share a batch depends on timing, so no result may depend on that.
 //!
-//! The receiver sleeps as soon as the queue is empty. The usual channel libraries spin for a while first, which pays where there are
-//! more processors than busy threads; on small machines spinning cost a seventh of all processor time (`docs/benchmarks.md`).
+//! The receiver sleeps as soon as the queue is empty. The usual channel libraries spin for a while first,
+//! which pays where there are more processors than busy threads; on small machines spinning cost a seventh of
+//! all processor time (`docs/benchmarks.md`).
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -45,12 +46,12 @@ impl<T> Clone for Sender<T> {
 }
 
 impl<T> Sender<T> {
-    /// Add an item. It is dropped if the receiver is gone.
+    /// Adds an item. It is dropped if the receiver is gone.
     pub fn send(&self, item: T) {
         self.offer(item, usize::MAX);
     }
 
-    /// Add an item unless `max` items are waiting. Returns true if it was added.
+    /// Adds an item unless `max` items are waiting. Returns true if it was added.
     pub fn offer(&self, item: T, max: usize) -> bool {
         let mut queue = self.0.queue.lock();
         if queue.closed || queue.items.len() >= max {
@@ -67,8 +68,8 @@ impl<T> Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// Wait for an item, or until `deadline`, and move all of them into `items`, which must be empty. Its capacity is
-    /// reused, so that a busy mailbox allocates nothing.
+    /// Waits for an item, or until `deadline`, and moves all queued items into `items`, which must be empty.
+    /// Its capacity is reused, so that a busy mailbox allocates nothing.
     pub fn take_all(&self, items: &mut Vec<T>, deadline: Option<Instant>) {
         debug_assert!(items.is_empty(), "the items taken before must be processed first");
         let mut queue = self.0.queue.lock();

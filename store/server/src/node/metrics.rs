@@ -1,7 +1,7 @@
-//! What a node counts, under etcd's names, so that existing dashboards and alerts work.
+//! A member's metrics, under etcd's names, so that existing dashboards and alerts work.
 //!
-//! The counters are the node's, over all groups. Values that are read at the time of the request are in
-//! [`edge::metrics`](crate::edge::metrics).
+//! The counters are totals over all groups of the member. Values that are read at the time of the request are
+//! in [`edge::metrics`](crate::edge::metrics).
 
 pub mod rpcs;
 
@@ -21,7 +21,7 @@ pub struct Metrics {
     pub rpcs: Rpcs,
     /// Seconds a log fdatasync took.
     pub wal_fsync: Histogram,
-    /// Seconds for which a checkpoint held up requests. Most of its work holds up nothing.
+    /// Seconds for which a checkpoint held up requests. Most of a checkpoint's work does not block requests.
     pub backend_commit: Histogram,
     /// Seconds a checkpoint took.
     pub checkpoint: Histogram,
@@ -36,7 +36,7 @@ pub struct Metrics {
     pub leases_expired: Counter,
     pub leases_granted: Counter,
     pub leases_revoked: Counter,
-    /// Renewals that this node has granted as the leader.
+    /// Renewals that this member has granted as the leader.
     pub leases_renewed: Counter,
     /// Bytes written to the log.
     pub wal_bytes: AtomicU64,
@@ -44,7 +44,7 @@ pub struct Metrics {
     pub wal_damaged_places: AtomicU64,
     /// Bytes of the log read again to look for damage.
     pub wal_scrubbed_bytes: AtomicU64,
-    /// Complete passes of that.
+    /// Complete scrubbing passes over the log.
     pub wal_scrub_rounds: AtomicU64,
     /// Answers to `/health`.
     pub health_success: AtomicU64,
@@ -58,7 +58,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// `measures_calls`: with histograms of how long each RPC takes.
+    /// Creates the metrics. `measures_calls` enables histograms of the duration of each RPC.
     pub fn new(measures_calls: bool) -> Self {
         let mut registry = Registry::default();
         let millis = || Histogram::new(exponential_buckets(0.001, 2.0, 14));
@@ -136,7 +136,7 @@ impl Metrics {
         }
     }
 
-    /// Count the events of applied commands, given by revision.
+    /// Counts the events of applied commands, given by revision.
     pub fn count_applied(&self, batches: &[(i64, Vec<Event>)]) {
         let all = batches.iter().flat_map(|(_, events)| events);
         let (mut puts, mut deletes) = (0, 0);

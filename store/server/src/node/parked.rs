@@ -11,11 +11,12 @@ pub struct Parked {
 }
 
 impl Parked {
-    /// Sleep while `is_idle`. Always called by the same thread.
+    /// Sleeps while `is_idle` returns true. Must always be called by the same thread.
     pub fn wait_while(&self, is_idle: impl Fn() -> bool) {
         self.thread.get_or_init(std::thread::current);
         loop {
-            // Before the look: who changes what it sees finds this set afterwards.
+            // Set the flag before checking `is_idle`, so that a thread that changes the condition afterwards
+            // sees it.
             self.is_parked.store(true, Ordering::SeqCst);
             if !is_idle() {
                 self.is_parked.store(false, Ordering::SeqCst);
@@ -25,7 +26,7 @@ impl Parked {
         }
     }
 
-    /// Something has changed. Costs an atomic load if the thread is awake.
+    /// Wakes the thread after a change of its condition. Costs an atomic load if the thread is awake.
     pub fn wake(&self) {
         if self.is_parked.load(Ordering::SeqCst)
             && self.is_parked.swap(false, Ordering::SeqCst)

@@ -1,18 +1,20 @@
-//! The connections between the nodes of a cluster, one pair of them for all groups.
+//! The connections between the members of a cluster, one pair of them for all groups.
 //!
-//! Each node dials every other and uses that connection for what it sends; it receives on the connections that others
-//! have dialled. Each connection has a thread, but a message does not wait for it: the sending thread writes to the socket at
-//! once (see [`link`]), and the connection's thread writes only what the socket did not take. A message for which there is no
-//! room is dropped, as the protocols allow. A lost connection is reported to every group, so that what was in flight is
-//! sent again.
+//! Each member dials every other and uses that connection for what it sends; it receives on the connections
+//! that others have dialled. Each connection has a thread, but a message does not wait for it: the sending
+//! thread writes to the socket at once (see [`link`]), and the connection's thread writes only what the
+//! socket did not take. A message for which there is no room is dropped, as the protocols allow. A lost
+//! connection is reported to every group, so that what was in flight is sent again.
 //!
-//! Four kinds of traffic: messages of consensus cores; questions (about leases, members, promotions) with their answers;
-//! snapshots, each on a connection of its own so that heartbeats never wait behind one (see [`images`]); and clients' calls
-//! to keyspaces that only the other member has, and the object store's requests (see [`tunnel`]).
+//! Four kinds of traffic: messages of consensus cores; questions (about leases, members, promotions) with
+//! their answers; snapshots, each on a connection of its own so that heartbeats never wait behind one (see
+//! [`images`]); and clients' calls to keyspaces that only the other member has, and the object store's
+//! requests (see [`tunnel`]).
 //!
-//! Links follow the members tables ([`Peers::follow`](registry::Peers::follow)). A node that is not in the table may still
-//! dial: this node may not have applied its addition yet. It is accepted, and since both ends first send their roster, it can
-//! be answered too. Only nodes known to have been removed are turned away, with the reason.
+//! Links follow the members tables ([`Peers::follow`](registry::Peers::follow)). A peer that is not in the
+//! table may still dial: this member may not have applied its addition yet. It is accepted, and since both
+//! ends first send their roster, it can be answered too. Only members known to have been removed are refused,
+//! with the reason.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod any_group;

@@ -13,11 +13,11 @@ pub struct Usage {
     /// When the process was started, in unix time.
     pub start_seconds: f64,
     pub open_files: i64,
-    /// Files that may be open.
+    /// The limit on open files.
     pub max_files: i64,
 }
 
-/// Reads Linux's `/proc`.
+/// Reads the usage from Linux's `/proc`.
 pub fn usage() -> Usage {
     let field = stat();
     let seconds = |ticks: i64| ticks as f64 / rustix::param::clock_ticks_per_second().max(1) as f64;
@@ -37,7 +37,7 @@ pub fn thread_count() -> usize {
     usize::try_from(stat()(20)).unwrap_or(0)
 }
 
-/// The fields of `/proc/self/stat`, by their numbers in proc(5), from the third on.
+/// Returns the fields of `/proc/self/stat`, by their numbers in proc(5), from the third on.
 fn stat() -> impl Fn(usize) -> i64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The second field is the command in parentheses and may hold spaces.
@@ -46,7 +46,7 @@ fn stat() -> impl Fn(usize) -> i64 {
     move |n| fields.get(n - 3).copied().unwrap_or(0)
 }
 
-/// When the system was started, in unix time.
+/// Returns when the system was started, in unix time.
 fn boot_seconds() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     stat.lines().find_map(|line| line.strip_prefix("btime ")?.parse().ok()).unwrap_or(0.0)

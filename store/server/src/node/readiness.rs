@@ -1,9 +1,9 @@
-//! The moment from which a node serves clients.
+//! The moment from which a member serves clients.
 
 use tokio::sync::watch;
 
-/// Clients may have seen everything that the node had applied before it ended. So it serves them only once it has applied that
-/// again.
+/// Signals that the member may serve clients. Clients may have seen every entry that it had applied before it
+/// stopped, so it serves them only once it has applied those entries again.
 #[derive(Debug)]
 pub struct Readiness(watch::Sender<bool>);
 
@@ -14,7 +14,7 @@ impl Default for Readiness {
 }
 
 impl Readiness {
-    /// From now on clients are served.
+    /// Marks the member as ready to serve clients.
     pub fn set(&self) {
         self.0.send_replace(true);
     }

@@ -1,11 +1,13 @@
-//! Reading the log again for damage, a little every second, while the peers can still make up for what is lost.
+//! Scrubs the log: rereads a little of it every second, to find damage while the peers can still replace the
+//! lost entries.
 //!
-//! Disks damage data at rest. A start repairs from the peers what it finds damaged, but months may lie between two starts,
-//! and by then two members may have lost the same entries. So the log thread calls [`Wal::scrub`] when it is idle, or after
-//! ten seconds at the latest. One call reads for a few hundred microseconds, so a write that arrives meanwhile hardly waits.
+//! Disks damage data at rest. A starting member repairs from its peers any damage that it finds, but months
+//! may lie between two starts, and by then two members may have lost the same entries. So the log thread
+//! calls [`Wal::scrub`] when it is idle, or after ten seconds at the latest. One call reads for a few hundred
+//! microseconds, so a write that arrives meanwhile hardly waits.
 //!
-//! Nothing is repaired here. An operator sees `quorate_wal_damaged_places`, reads in the node's output what to do, and
-//! restarts this member at a convenient time.
+//! Nothing is repaired here. An operator sees `quorate_wal_damaged_places`, reads in the member's output what
+//! to do, and restarts this member at a convenient time.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -19,7 +21,7 @@ const EVERY: Duration = Duration::from_secs(1);
 /// The interval on a log that is never idle.
 const EVERY_WHEN_BUSY: Duration = Duration::from_secs(10);
 
-/// Read in one step, about: a log of 64 MiB takes four minutes.
+/// The approximate number of bytes read in one step. A log of 64 MiB takes four minutes.
 const BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]
@@ -28,13 +30,13 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
-    /// The first step is due in a second.
+    /// Creates a scrubber whose first step is due in a second.
     pub fn new(wal: &Wal<RealDisk>, metrics: &Metrics) -> Self {
         update_metrics(wal, metrics);
         Scrubber { last_run: Instant::now() }
     }
 
-    /// When an idle log thread should call [`run_if_due`](Self::run_if_due).
+    /// Returns when an idle log thread should call [`run_if_due`](Self::run_if_due).
     pub fn next_at(&self) -> Instant {
         self.last_run + EVERY
     }
@@ -52,7 +54,8 @@ impl Scrubber {
                      more is found damaged, replace the disk and start with --replace-lost-disk"
                 );
             }),
-            // Too few descriptors, perhaps. If it is the disk, the next write says so, and that ends the node.
+            // The cause may be a lack of descriptors. If the disk has failed, the next write fails too, and
+            // stops the member.
             Err(error) => tracing::warn!("the log could not be checked for damage: {error}"),
         }
         update_metrics(wal, metrics);

@@ -1,10 +1,11 @@
-//! The end of a node in order, as its parts see it.
+//! The graceful shutdown of a member, as its parts see it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 
-/// First clients are asked to leave, and what they have requested is still answered. Then everything ends.
+/// The phase of a shutdown. First clients are asked to leave, while their pending requests are still
+/// answered. Then everything stops.
 #[derive(Debug)]
 pub struct Shutdown {
     is_draining: watch::Sender<bool>,
@@ -18,7 +19,8 @@ impl Default for Shutdown {
 }
 
 impl Shutdown {
-    /// From now on the listeners accept nothing, connections say GOAWAY, and streams end. Calls are answered.
+    /// Starts draining: listeners accept no more connections, connections send GOAWAY, and streams end. Calls
+    /// are still answered.
     pub fn drain(&self) {
         self.is_draining.send_replace(true);
     }
@@ -33,7 +35,7 @@ impl Shutdown {
         *self.is_draining.borrow()
     }
 
-    /// From now on requests fail.
+    /// Starts the final phase, in which requests fail.
     pub fn stop(&self) {
         self.drain();
         self.is_stopping.store(true, Ordering::SeqCst);

@@ -1,15 +1,15 @@
-//! How a thread of the node tells the process that the node must end.
+//! Lets any thread tell the process that the member must stop.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_channel::Sender;
 
-/// Why a node ends although nobody has stopped it.
+/// The reason why a member stops without having been asked to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// It cannot continue. Nothing more may be written or acknowledged.
+    /// The member cannot continue. Nothing more may be written or acknowledged.
     Failed(String),
-    /// It has been removed from the cluster. It may be shut down in order.
+    /// The member has been removed from the cluster. It may be shut down gracefully.
     Removed,
 }
 
@@ -24,7 +24,7 @@ impl StopSignal {
         StopSignal { sender, failed: AtomicBool::new(false) }
     }
 
-    /// The node cannot continue. Only the first reason is reported: the others follow from it.
+    /// Reports that the member cannot continue. Only the first reason is reported: the others follow from it.
     pub fn fail(&self, reason: String) {
         if !self.failed.swap(true, Ordering::SeqCst) {
             tracing::error!("this node must stop: {reason}");
@@ -32,7 +32,7 @@ impl StopSignal {
         }
     }
 
-    /// The node is no longer a member of its cluster.
+    /// Reports that this member has been removed from its cluster.
     pub fn removed(&self) {
         let _ = self.sender.send(StopReason::Removed);
     }

@@ -1,7 +1,8 @@
-//! Threads, shared out so that replicas cannot take those that peers and disks need.
+//! Budgets threads, so that replicas cannot take those that peers and disks need.
 //!
-//! The system has several limits, and some are shared with other processes. So the lowest that can be read is divided, and then a few
-//! threads are really started to see whether it holds. The limits are read each time: one that is raised needs no restart.
+//! The system has several limits, and some are shared with other processes. So the lowest that can be read is
+//! divided, and then a few threads are really started to see whether it holds. The limits are read each time:
+//! raising one needs no restart.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,16 +13,17 @@ use rustix::process::{Resource, getrlimit};
 
 use super::process;
 
-/// Of a replica, at most.
+/// The maximum number of threads of one replica.
 const PER_REPLICA: usize = 4;
 
-/// For the log, peers, images and the runtimes, beside one for each processor and those for the disk.
+/// Threads reserved for the log, peers, snapshots and the runtimes, in addition to one for each processor and
+/// those for the disk.
 const RESERVED: usize = 64;
 
-/// Threads that wait for the disk with the blocks, at most.
+/// The maximum number of threads that wait for the block storage's disk.
 const MAX_FOR_DISK: usize = 64;
 
-/// How many are promised to replicas at a time. As many again must be free beyond them.
+/// The number of threads granted to replicas at a time. As many again must be free beyond them.
 const BATCH: usize = 4 * PER_REPLICA;
 
 /// A thread has a stack and a stack for signals, each with a guard page.
@@ -30,16 +32,17 @@ const OTHER_MAPPINGS: usize = 4096;
 
 #[derive(Debug)]
 pub struct ThreadBudget {
-    /// Of the process.
+    /// The number of members that run in this process.
     nodes: usize,
     of_replicas: AtomicUsize,
-    /// That further replicas may take, as last measured.
+    /// The number of threads that further replicas may take, as last measured.
     spare: AtomicUsize,
     is_near_limit: AtomicBool,
 }
 
 impl ThreadBudget {
-    /// The share of one of the process's `nodes`. It has no room before it is [measured](Self::measure).
+    /// Creates the budget for one of the process's `nodes`. It has no room before it is
+    /// [measured](Self::measure).
     pub fn new(nodes: usize) -> Self {
         ThreadBudget {
             nodes: nodes.max(1),
@@ -49,7 +52,7 @@ impl ThreadBudget {
         }
     }
 
-    /// What all replicas together may have.
+    /// Returns the number of threads that all replicas together may have.
     pub fn limit(&self) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let limit = system_limit() / self.nodes;
@@ -60,7 +63,7 @@ impl ThreadBudget {
         self.of_replicas.load(Ordering::Relaxed)
     }
 
-    /// Takes a millisecond or two.
+    /// Measures how many more threads replicas may take. Takes a millisecond or two.
     pub fn measure(&self) {
         let allowed = self.limit().saturating_sub(self.used()).min(BATCH);
         let spare = if allowed == 0 { 0 } else { probe(allowed + BATCH).saturating_sub(BATCH) };
@@ -68,7 +71,8 @@ impl ThreadBudget {
         self.is_near_limit.store(spare < BATCH, Ordering::Relaxed);
     }
 
-    /// Returns true if the last measurement found room for only a few replicas. That is kept for those that are being created.
+    /// Returns true if the last measurement found room for only a few replicas. That room is kept for the
+    /// replicas that are being created.
     pub fn is_near_limit(&self) -> bool {
         self.is_near_limit.load(Ordering::Relaxed)
     }
@@ -77,7 +81,8 @@ impl ThreadBudget {
         self.spare.load(Ordering::Relaxed) >= PER_REPLICA
     }
 
-    /// Only the thread that starts and ends replicas calls this, [`give_back`](Self::give_back) and [`measure`](Self::measure).
+    /// Counts threads that a replica takes. Only the thread that starts and stops replicas calls this,
+    /// [`give_back`](Self::give_back) and [`measure`](Self::measure).
     pub fn take(&self, threads: usize) {
         self.of_replicas.fetch_add(threads, Ordering::Relaxed);
         self.spare.store(self.spare.load(Ordering::Relaxed).saturating_sub(threads), Ordering::Relaxed);
@@ -88,7 +93,7 @@ impl ThreadBudget {
     }
 }
 
-/// Threads that may wait for the disk with the blocks, for one of the process's `nodes`.
+/// Returns how many threads may wait for the block storage's disk, for each of the process's `nodes`.
 pub fn for_disk(nodes: usize) -> usize {
     disk_share(system_limit() / nodes.max(1))
 }
@@ -97,10 +102,11 @@ fn disk_share(limit: usize) -> usize {
     (limit / 8).clamp(4, MAX_FOR_DISK)
 }
 
-/// Start a thread that nobody waits for. Unlike the standard library's function, this does not panic if the system has none.
+/// Starts a detached thread. Unlike the standard library's function, this does not panic if the system is out
+/// of threads.
 ///
 /// # Errors
-/// It has none; `work` is dropped.
+/// The system is out of threads; `work` is dropped.
 pub fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let explain = |error: io::Error| {
         io::Error::new(error.kind(), format!("cannot start a thread: {error}: raise the limit of threads"))
@@ -108,7 +114,7 @@ pub fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().spawn(work).map(drop).map_err(explain)
 }
 
-/// How many of `wanted` threads can run at the same time now.
+/// Returns how many of `wanted` threads can run at the same time now.
 fn probe(wanted: usize) -> usize {
     let gate = RwLock::new(());
     std::thread::scope(|scope| {
@@ -122,7 +128,8 @@ fn number(path: impl AsRef<Path>) -> Option<usize> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// The lowest limit on the threads of this process. That of the user counts for root, too, whom Linux exempts.
+/// Returns the lowest limit on the threads of this process. The per-user limit is applied to root too,
+/// although Linux exempts root.
 fn system_limit() -> usize {
     let of_user = getrlimit(Resource::Nproc).current.and_then(|limit| usize::try_from(limit).ok());
     let mappings = number("/proc/sys/vm/max_map_count");
@@ -132,7 +139,8 @@ fn system_limit() -> usize {
     [of_user, of_mappings, of_groups].into_iter().flatten().min().unwrap_or(usize::MAX)
 }
 
-/// What the control groups of the process leave it (cgroups(7), versions 1 and 2), if it has `own` threads now.
+/// Returns the thread limit that the process's control groups leave it (cgroups(7), versions 1 and 2), given
+/// that it has `own` threads now.
 fn control_group_limit(root: &Path, groups: &str, own: usize) -> Option<usize> {
     let limits = groups.lines().filter_map(|line| {
         let (controller, path) = line.split_once(':')?.1.split_once(':')?;

@@ -1,8 +1,9 @@
 //! Runs a replica's [`Machine`], and carries out its outputs.
 //!
 //! Small batches are applied by the thread that brings them, large ones by the apply thread (see
-//! [`combiner`](crate::node::combiner)). Either way entries are decoded without a lock, and applied under the state's write lock in
-//! slices short enough for readers. All other inputs take the read lock. Outputs are carried out without any.
+//! [`combiner`](crate::node::combiner)). Either way entries are decoded without a lock, and applied under the
+//! state's write lock in slices short enough for readers. All other inputs take the read lock. Outputs are
+//! carried out without a lock.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -23,21 +24,23 @@ use crate::node::KeyspacesInput;
 use crate::node::combiner::{Combiner, Work};
 use crate::node::log_input::LogInput;
 
-/// Commands applied under one hold of the state's lock, at most.
+/// The maximum number of commands applied under one hold of the state's lock.
 const SLICE: usize = 128;
 
-/// Committed entries that are applied by the thread that runs the orderer, at most; more are left to the apply thread.
+/// The maximum number of committed entries that the thread running the orderer applies itself. More are left
+/// to the apply thread.
 const MAX_APPLIED_INLINE: usize = 64;
 
 type StateOf<H> = <<H as Host>::Kind as Kind>::State;
 type InputOf<H> = <<H as Host>::Kind as Kind>::Input;
 type OutputOf<H> = <<H as Host>::Kind as Kind>::Output;
 
-/// The server's side of a kind of group: it has the clients.
+/// The server's side of a kind of group, which serves its clients.
 pub trait Host: Sized + Send + Sync + 'static {
     type Kind: Kind<State: Replicated<Storage = Store>, Input: Send, Output: Send>;
 
-    /// A state file that a compaction leaves nearly empty gives its space back, for which clients wait some fsyncs.
+    /// Whether a state file that a compaction leaves nearly empty is shrunk. Clients wait for a few fsyncs
+    /// meanwhile.
     const SHRINKS_FILE: bool = false;
 
     fn replica(&self) -> &Arc<Replica>;
@@ -46,30 +49,31 @@ pub trait Host: Sized + Send + Sync + 'static {
 
     fn machine(&self) -> &SharedMachine<Self>;
 
-    /// Entries were applied. The state is still locked, and nobody knows of them yet.
+    /// Called after entries were applied, while the state is still locked and no other thread can see them.
     fn on_applied(&self, _state: &StateOf<Self>, _outputs: &[OutputOf<Self>]) {}
 
-    /// The same for an image that has replaced the state.
+    /// Like `on_applied`, after a snapshot has replaced the state.
     fn on_installed(&self, _state: &StateOf<Self>) {}
 
     fn carry_out(&self, outputs: Vec<OutputOf<Self>>);
 
-    /// The orderer has refused these proposals.
+    /// Called when the orderer has refused these proposals.
     fn on_dropped(&self, _proposals: &[Bytes], _reason: DropReason) {}
 
     /// See [`Output::NewLeader`].
     fn on_new_leader(self: &Arc<Self>, _leader: NodeId) {}
 
-    /// A request of another member. It may take as long as a write: the thread of the connection waits.
+    /// Answers another member's request. This may take as long as a write, and the connection's thread waits
+    /// meanwhile.
     fn answer(&self, _request: PeerRequest) -> PeerResponse {
         PeerResponse::Unsupported
     }
 
-    /// The replica stops: end all requests with an error, now and later.
+    /// Called when the replica stops. It must fail all current and future requests.
     fn on_stop(&self) {}
 }
 
-/// A machine that its host can look into and give inputs to.
+/// A machine that its host can inspect and send inputs to.
 pub struct SharedMachine<H: Host> {
     machine: Mutex<Machine<H::Kind>>,
     applier: OnceLock<Weak<Running<H>>>,
@@ -80,12 +84,13 @@ impl<H: Host> SharedMachine<H> {
         SharedMachine { machine: Mutex::new(Machine::new(kind, state)), applier: OnceLock::new() }
     }
 
-    /// Whoever needs the state, too, locks that first.
+    /// Locks the machine. A caller that also needs the state must lock the state first.
     pub fn lock(&self) -> MutexGuard<'_, Machine<H::Kind>> {
         self.machine.lock()
     }
 
-    /// The input is lost before the replica runs, and after it has ended.
+    /// Submits an input to the machine. The input is dropped before the replica has started and after it has
+    /// stopped.
     pub fn submit(&self, input: InputOf<H>) {
         if let Some(running) = self.applier.get().and_then(Weak::upgrade) {
             running.applier.submit(Queued::Kind(input));
@@ -93,7 +98,7 @@ impl<H: Host> SharedMachine<H> {
     }
 }
 
-/// Set a host's machine up.
+/// Sets up a host's machine.
 pub fn start<H: Host>(host: &Arc<H>) -> Arc<dyn AnyMachine> {
     let mut applier = Applier { host: Arc::clone(host), outputs: Vec::new() };
     applier.step(Input::Restored);
@@ -151,7 +156,7 @@ enum Queued<I> {
 
 struct Applier<H: Host> {
     host: Arc<H>,
-    /// Kept for its capacity.
+    /// A buffer for the machine's outputs, reused to avoid allocations.
     outputs: Vec<Output<OutputOf<H>>>,
 }
 
@@ -176,7 +181,7 @@ impl<H: Host> Work for Applier<H> {
 }
 
 impl<H: Host> Applier<H> {
-    /// Returns why the node must end, if it must.
+    /// Processes one input. An error is the reason why the member must stop.
     fn take(&mut self, input: ApplyInput) -> Result<(), String> {
         match input {
             ApplyInput::Entries(entries) => {
@@ -189,7 +194,8 @@ impl<H: Host> Applier<H> {
                 self.step(Input::Dropped(proposals));
             }
             ApplyInput::Ticks(count) => (0..count).for_each(|_| self.step(Input::Tick)),
-            // The orderer goes on once `done` is dropped: by then it must be able to see that the node has failed.
+            // The orderer continues once `done` is dropped: by then it must be able to see that the member
+            // has failed.
             ApplyInput::Install(image, done) => match self.install(&image) {
                 Ok(()) => _ = done.send(()),
                 Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),
@@ -274,7 +280,7 @@ impl<H: Host> Applier<H> {
         let old = std::mem::replace(&mut *state, new);
         self.host.on_installed(&state);
         replica.unsaved.set(state.store().storage().unsaved_bytes());
-        // The old state, with its file, is freed after the lock.
+        // The old state, with its file, is freed after the lock is released.
         drop((state, old, no_checkpoint));
         replica.set_applied(index);
         tracing::info!(index, "a snapshot from the leader is installed");

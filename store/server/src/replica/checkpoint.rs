@@ -1,7 +1,8 @@
-//! The checkpoint thread: writes what has been applied to the state's file, and advances compactions.
+//! The checkpoint thread: writes applied changes to the state's file, and advances compactions.
 //!
-//! A checkpoint is written when enough has gathered, enough time has passed, or a compaction is complete. Writing it needs no
-//! lock on the state. Once it is durable, the log may be shortened. Shrinking a nearly empty file does hold the lock.
+//! A checkpoint is written when enough changes have accumulated, enough time has passed, or a compaction is
+//! complete. Writing it needs no lock on the state. Once it is durable, the log may be compacted. Shrinking a
+//! nearly empty file does hold the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,13 +26,15 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Index steps of a compaction under one hold of the state's lock.
 const COMPACT_STEP: usize = 500;
 
-/// Bytes in use up to which a file is shrunk, since its clients wait meanwhile. A larger one only uses its space again.
+/// A file is shrunk only if it has at most this many bytes in use, because its clients wait meanwhile. A
+/// larger file just reuses its free space.
 const MAX_SHRUNK_BYTES: u64 = 4 << 20;
 
-/// Unused bytes from which that is worth it.
+/// The minimum number of unused bytes that makes shrinking a file worthwhile.
 const MIN_UNUSED_BYTES: u64 = 8 << 20;
 
-/// What a checkpoint has to save: the last entry applied, and the last compaction whose removals are complete.
+/// The progress that a checkpoint saves: the last entry applied, and the last compaction whose removals are
+/// complete.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Progress {
     applied: u64,
@@ -44,11 +47,11 @@ impl Progress {
     }
 }
 
-/// Run until the replica stops.
+/// Runs until the replica stops.
 pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     let (mut saved, mut last) = (machine.read(Progress::of), Instant::now());
     let has_ended = || replica.is_stopping() || replica.node.stop_signal.has_failed();
-    // The last life may have left a compaction unfinished.
+    // The previous incarnation may have left a compaction unfinished.
     let mut has_more = true;
     while !has_ended() {
         let is_saved = || replica.applied.load(Ordering::SeqCst) == saved.applied;
@@ -57,7 +60,7 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
         let is_compacting = machine.read(|store| store.meta().finished_compaction < store.compact_revision());
         has_more = is_compacting && continue_compaction(replica, machine);
         let (progress, bytes) = machine.read(|store| (Progress::of(store), store.storage().pending_bytes()));
-        // What a compaction has removed takes space until the file is written.
+        // Records that a compaction has removed take space until the file is written.
         let has_compacted = progress.compacted != saved.compacted;
         let is_due = bytes >= MAX_PENDING_BYTES || last.elapsed() >= MAX_PENDING_AGE || has_compacted;
         if progress != saved && is_due {
@@ -68,13 +71,13 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
             if has_compacted && machine.shrinks_file() {
                 shrink_if_nearly_empty(replica, machine);
             }
-            // The last entry in it may be a compaction, which has yet to begin.
+            // The last entry in the checkpoint may be a compaction, which has yet to begin.
             has_more = true;
         }
     }
 }
 
-/// Several steps of a compaction, with the lock released in between. Returns true if there are more.
+/// Runs several steps of a compaction, with the lock released in between. Returns true if there are more.
 fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool {
     let has_more = (0..100).all(|_| {
         std::thread::yield_now();
@@ -86,17 +89,18 @@ fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool
 
 fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     let Size { total, in_use } = machine.read(|store| store.storage().size());
-    // The engine's pages may be half empty, and it doubles the file when that grows.
+    // The engine's pages may be half empty, and it doubles the file to grow it.
     if in_use <= MAX_SHRUNK_BYTES && total >= 4 * in_use + MIN_UNUSED_BYTES {
         let _files = replica.files_lock.lock();
         machine.write(false, |store| store.storage_mut().shrink());
     }
 }
 
-/// Write everything applied so far to the state's file, durably. Returns the index of the last entry in it; 0 if the replica has ended.
+/// Writes everything applied so far to the state's file, durably. Returns the index of the last entry in it;
+/// 0 if the replica has ended.
 ///
 /// # Errors
-/// The disk's; the node must end.
+/// The disk has failed; the member must stop.
 pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let Some(machine) = replica.machine() else { return Ok(0) };
     let (files, began) = (replica.files_lock.lock(), Instant::now());
@@ -115,7 +119,7 @@ pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     drop((retired, files));
     replica.node.metrics.backend_commit.observe(held_up.as_secs_f64());
     replica.node.metrics.checkpoint.observe(began.elapsed().as_secs_f64());
-    // Without any lock held: the core may be about to replace the state's files.
+    // No lock may be held here: the core may be about to replace the state's files.
     replica.orderer().checkpointed(Index(applied));
     Ok(applied)
 }

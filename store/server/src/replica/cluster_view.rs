@@ -1,10 +1,11 @@
-//! The members of a group as this node sees them.
+//! The members of a group as this member sees them.
 //!
-//! [`ClusterView`] holds the cluster's members table, the group's [`Target`] and its membership as last applied, and what its orderer
-//! has reported last.
+//! [`ClusterView`] holds the cluster's members table, the group's [`Target`] and its membership as last
+//! applied, and the status that its orderer last reported.
 //!
-//! A node that has just joined has no table yet, and one that was away may have an old one. The addresses it learned from
-//! other nodes' rosters (*unconfirmed peers*) get it links until its own table lists them.
+//! A member that has just joined has no table yet, and one that was away may have an old one. The addresses
+//! it learned from other members' rosters (*unconfirmed peers*) provide its links until its own table lists
+//! them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub struct ClusterView {
     known: RwLock<View>,
     /// Signals every change.
     pub changed: watch::Sender<()>,
-    /// This node has been removed and is about to end.
+    /// This member has been removed and is about to stop.
     removed: AtomicBool,
     repairing: AtomicBool,
 }
@@ -39,15 +40,16 @@ struct View {
     applied: Membership,
     /// The membership in force in the core, committed or not.
     in_force: Membership,
-    /// The followers' progress, if this node leads.
+    /// The followers' progress, if this member leads.
     progress: Vec<PeerStatus>,
-    /// The last entry of this node's log.
+    /// The last entry of this member's log.
     last: LogId,
     unconfirmed_peers: PeerAddresses,
 }
 
 impl ClusterView {
-    /// `meta`: of the group's state at its start. `first`: the first group's view, for all others.
+    /// Creates the view. `meta` is from the group's state at startup. `first` is the first group's view, and
+    /// is given for all other groups.
     pub fn new(meta: &Meta, first: Option<&ClusterView>, unconfirmed_peers: PeerAddresses) -> Self {
         let table = first.map_or_else(|| Arc::clone(&meta.members), ClusterView::table);
         let target = first.map_or_else(|| Target::of_members(&table), |_| Target::default());
@@ -61,32 +63,33 @@ impl ClusterView {
         }
     }
 
-    /// The write quorum as last applied; 0 for a majority.
+    /// Returns the write quorum as last applied; 0 for a majority.
     pub fn write_quorum(&self) -> u32 {
         self.known.read().applied.write_quorum()
     }
 
-    /// The members that have the group's data, learners included.
+    /// Returns the members that have the group's data, learners included.
     pub fn replicas(&self) -> BTreeSet<NodeId> {
         self.known.read().applied.nodes()
     }
 
-    /// The members table, as applied.
+    /// Returns the members table, as applied.
     pub fn table(&self) -> Arc<Members> {
         Arc::clone(&self.known.read().table)
     }
 
-    /// Every request asks this, so the table is not shared for it as in [`table`](Self::table).
+    /// Returns true if the member is a learner. Every request calls this, so it does not clone the table's
+    /// `Arc` as [`table`](Self::table) does.
     pub fn is_learner(&self, id: u64) -> bool {
         self.known.read().table.get(id).is_some_and(|member| member.is_learner)
     }
 
-    /// The membership was applied.
+    /// Records the membership that was applied.
     pub fn set_membership(&self, membership: &Membership) {
         self.known.write().applied = membership.clone();
     }
 
-    /// Passed over if a later one is known.
+    /// Sets the members table and the target, unless a later target is known.
     pub fn set_target(&self, table: &Arc<Members>, target: Target) {
         let mut known = self.known.write();
         if known.target.version <= target.version {
@@ -100,7 +103,7 @@ impl ClusterView {
         self.known.read().settled
     }
 
-    /// Returns true if a node belongs to the membership in force.
+    /// Returns true if a member belongs to the membership in force.
     pub fn is_configured(&self, node: NodeId) -> bool {
         self.known.read().in_force.contains(node)
     }
@@ -110,7 +113,7 @@ impl ClusterView {
         self.known.read().in_force.has_election_quorum(holds)
     }
 
-    /// Take over what the core reports. Returns true if another membership is in force.
+    /// Records the core's status. Returns true if the membership in force has changed.
     pub fn set_status(&self, status: &Status, settled: Option<u64>) -> bool {
         self.repairing.store(status.repairing, Ordering::Relaxed);
         let mut known = self.known.write();
@@ -126,7 +129,7 @@ impl ClusterView {
         is_new
     }
 
-    /// Add the peers of a roster that this node does not know. Returns true if there were any.
+    /// Adds the peers of a roster that this member does not know. Returns true if there were any.
     pub fn add_unconfirmed(&self, roster: &Roster) -> bool {
         let mut known = self.known.write();
         let is_new = |node: &NodeId, at: &Vec<String>| {
@@ -139,20 +142,21 @@ impl ClusterView {
         any
     }
 
-    /// The membership in force is what the table says, settled and committed.
+    /// Returns true if the membership that the table lists is in force, settled and committed.
     pub fn is_reconciled(&self) -> bool {
         let known = self.known.read();
         known.target.is_reached(&known.applied)
     }
 
-    /// The change to what the table says has at least begun.
+    /// Returns true if the change to the membership that the table lists has at least begun.
     pub fn is_reconciling(&self) -> bool {
         let known = self.known.read();
         known.in_force.leave_joint() == known.target.membership(&known.in_force)
     }
 
-    /// The peers that this node needs links to, and the former members that it does not talk to any more. A removed member
-    /// keeps its link until the membership without it is committed; its address is then only in `linked`.
+    /// Returns the peers that this member needs links to, and the former members that it does not talk to any
+    /// more. A removed member keeps its link until the membership without it is committed; its address is
+    /// then only in `linked`.
     pub fn peers(&self, linked: PeerAddresses) -> (PeerAddresses, Vec<NodeId>) {
         let known = self.known.read();
         let mut wanted = known.unconfirmed_peers.clone();
@@ -173,8 +177,8 @@ impl ClusterView {
         known.target.successor(&known.in_force, &known.progress)
     }
 
-    /// Returns true if a member has nine tenths of the log, etcd's measure; `None` if there is no such member. Meaningful
-    /// only while this node, `own`, leads.
+    /// Returns true if a member has nine tenths of the log, etcd's measure; `None` if there is no such
+    /// member. Meaningful only while this member, `own`, leads.
     pub fn is_in_sync(&self, id: u64, own: u64) -> Option<bool> {
         let known = self.known.read();
         known.table.get(id)?;
@@ -183,22 +187,22 @@ impl ClusterView {
         Some(id == own || peer.is_some_and(|peer| enough(peer.matched.0)))
     }
 
-    /// The last entry of this node's log.
+    /// Returns the last entry of this member's log.
     pub fn last_index(&self) -> Index {
         self.known.read().last.index
     }
 
-    /// The log lacks entries that its disk has lost and the peers have not sent yet.
+    /// Returns true while the log lacks entries that its disk has lost and the peers have not sent yet.
     pub fn is_repairing(&self) -> bool {
         self.repairing.load(Ordering::Relaxed)
     }
 
-    /// This node has been removed and is about to end.
+    /// Returns true if this member has been removed and is about to stop.
     pub fn is_removed(&self) -> bool {
         self.removed.load(Ordering::SeqCst)
     }
 
-    /// Returns true the first time.
+    /// Marks this member as removed. Returns true on the first call.
     pub fn set_removed(&self) -> bool {
         !self.removed.swap(true, Ordering::SeqCst)
     }

@@ -1,6 +1,8 @@
-//! Waiting until something is true of a group: a revision has arrived, a transaction is decided, a compaction is complete.
+//! Waits for a condition on a group: a revision has arrived, a transaction is decided, a compaction is
+//! complete.
 //!
-//! Every such wait has a deadline that its caller knows, and ends when the group stops. A client that goes away drops it.
+//! Every such wait has a deadline that its caller knows, and ends when the group stops. A client that goes
+//! away drops its wait.
 
 use std::time::Duration;
 
@@ -9,11 +11,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Replica;
 
-/// When a request is given up.
+/// The time at which a request times out.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline {
     pub at: Instant,
-    /// The client has set it; otherwise it is the server's own limit.
+    /// True if the client has set the deadline; false if it is the server's own limit.
     pub is_clients: bool,
 }
 
@@ -21,7 +23,7 @@ pub struct Deadline {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Waited<T> {
     Done(T),
-    /// The node stops.
+    /// The member stops.
     Stopped,
     /// The deadline passed.
     Expired,
@@ -36,7 +38,7 @@ pub async fn wait_for<T>(deadline: Deadline, outcome: impl Future<Output = Optio
 }
 
 impl Replica {
-    /// The deadline of a request that starts now, whose client waits no longer than `timeout`.
+    /// Returns the deadline of a request that starts now, whose client waits no longer than `timeout`.
     pub fn deadline(&self, timeout: Option<Duration>) -> Deadline {
         let limit = self.node.request_timeout();
         let (timeout, is_clients) = match timeout {
@@ -46,7 +48,7 @@ impl Replica {
         Deadline { at: Instant::now() + timeout, is_clients }
     }
 
-    /// What a client is told when its request takes too long.
+    /// Returns the error for a request whose deadline has passed.
     pub fn expiry_error(&self, deadline: Deadline) -> ApiError {
         match deadline.is_clients {
             true => ApiError::DeadlineExceeded,
@@ -54,7 +56,7 @@ impl Replica {
         }
     }
 
-    /// etcd's error for a request that took too long, by the likely reason.
+    /// Returns etcd's error for a request that took too long, by the likely reason.
     pub fn timeout_error(&self) -> ApiError {
         let window_ms = self.node.request_timeout().as_millis() as u64;
         let peers = &self.node.peers;
@@ -67,8 +69,8 @@ impl Replica {
         }
     }
 
-    /// Wait until a condition is met. It is checked whenever entries have been applied, a compaction has advanced or a checkpoint
-    /// is written.
+    /// Waits until a condition is met. It is checked whenever entries have been applied, a compaction has
+    /// advanced or a checkpoint is written.
     ///
     /// # Errors
     /// The deadline has passed, or the group stops.
@@ -78,7 +80,7 @@ impl Replica {
         mut is_met: impl FnMut() -> bool,
     ) -> Result<(), ApiError> {
         loop {
-            // From here on it knows of changes, so that none is missed.
+            // Subscribe before checking the condition, so that no change is missed.
             let changed = self.changed.notified();
             if is_met() {
                 return Ok(());
@@ -88,7 +90,7 @@ impl Replica {
         }
     }
 
-    /// Wait before something is tried again: until the leader changes, but no longer than this.
+    /// Waits before a retry: until the leader changes, but no longer than `interval`.
     ///
     /// # Errors
     /// The deadline has passed, or the group stops.

@@ -1,12 +1,13 @@
 //! Runs a replica's [`Orderer`], and carries out its outputs.
 //!
-//! The thread that has an input runs it (see [`combiner`](crate::node::combiner)): a peer's receiver its message, the log
-//! thread its completion, a client its proposal. A run takes everything that has arrived, merges the proposals into one batch
-//! and the reads into another, and never waits for a disk or a socket. The one exception is the installation of a snapshot,
-//! during which the replica has nothing else to do.
+//! The thread that has an input runs it (see [`combiner`](crate::node::combiner)): a peer's receiver thread
+//! for a message, the log thread for a completed write, a client's thread for a proposal. A run takes
+//! everything that has arrived, merges the proposals into one batch and the reads into another, and never
+//! waits for a disk or a socket. The one exception is the installation of a snapshot, during which the
+//! replica has nothing else to do.
 //!
-//! While a write is in progress, or a round of reads, clients only queue their requests: its completion takes all of them
-//! together. So requests are batched all the way from the client's connection.
+//! While a write is in progress, or a round of reads, clients only queue their requests: its completion takes
+//! all of them together. So requests are batched all the way from the client's connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,15 +26,16 @@ use crate::node::combiner::{Combiner, Work};
 use crate::node::log_input::LogInput;
 use crate::node::peers::registry::GroupMessage;
 
-/// Size of a log above which it is not written again for the sake of old segments: all groups would wait for that.
+/// A log above this size is not rewritten to free old segments, because all groups would wait for the
+/// rewrite.
 const MAX_REWRITTEN_BYTES: usize = 64 << 20;
 
-/// A consensus core that threads can share the work on.
+/// A consensus core that any thread can run.
 pub trait Core: Consensus<Message: Send + 'static> + Send + 'static {}
 
 impl<C: Consensus<Message: Send + 'static> + Send + 'static> Core for C {}
 
-/// What the core is waiting for. Its completion will process what has been queued until then.
+/// The operations that the core is waiting for. Their completion processes all inputs queued until then.
 #[derive(Debug, Default)]
 pub struct InProgress {
     pub write: AtomicBool,
@@ -42,7 +44,7 @@ pub struct InProgress {
 
 pub enum ConsensusInput<M> {
     Orderer(Input<M>),
-    /// A peer's message with the image that came before it.
+    /// A peer's message with the snapshot that came before it.
     WithImage(Input<M>, Box<Image>),
     /// Ticks may be due.
     Clock,
@@ -59,20 +61,21 @@ impl<M> From<Event<M>> for ConsensusInput<M> {
     }
 }
 
-/// The orderer, and what its outputs need.
+/// The orderer, and the handles needed to carry out its outputs.
 pub struct Driver<C: Core> {
     replica: Arc<Replica>,
     orderer: Orderer<C>,
     machine: Arc<dyn AnyMachine>,
     in_progress: Arc<InProgress>,
-    /// The image that came with the message being stepped.
+    /// The snapshot that came with the message being stepped.
     staged: Option<Image>,
-    /// Kept for its capacity.
+    /// A buffer for the orderer's outputs, reused to avoid allocations.
     outputs: Vec<Output<C::Message>>,
     ticks: Ticks,
 }
 
-/// The core's own thread: keeps time, and takes over what other threads leave to it. `has_clock`: somebody else keeps time.
+/// Runs the core's own thread, which generates ticks and takes over work that other threads leave to it. With
+/// `has_clock`, another thread generates the ticks.
 pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
     let mut next = Instant::now() + TICK;
     while core.run_until((!has_clock).then_some(next)) {
@@ -84,7 +87,8 @@ pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
     }
 }
 
-/// Keep time for all groups but the first, unless they rest, until the node ends. Threads of their own would be woken too often.
+/// Generates ticks for all groups but the first, except quiescent ones, until the member stops. Separate
+/// threads for each group would be woken too often.
 pub fn run_clock(first: &Replica) {
     let mut turn = 0;
     while !first.is_stopping() {
@@ -128,7 +132,8 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Stop => return false,
             }
         }
-        // Last: an input above may have ended this node's leadership, and the leader's commands with it.
+        // Check this last: an input above may have ended this member's leadership, and the leader's commands
+        // with it.
         if self.orderer.is_leader_of(own.0) {
             proposals.extend(own.1);
         }
@@ -174,19 +179,19 @@ impl<C: Core> Driver<C> {
         }
     }
 
-    /// Step an input that is not batched.
+    /// Steps an input that is not batched.
     fn take(&mut self, input: Input<C::Message>) {
         let (peers, id) = (&self.replica.node.peers, self.replica.id);
         match input {
-            // The follower will need the entries after its image.
+            // The follower will need the entries after its snapshot.
             Input::Core(Event::Compact(_)) if peers.is_sending_image(id) => {}
             Input::Core(Event::SnapshotReady { to, .. }) => self.offer_image(to, input),
             _ => self.step(input),
         }
     }
 
-    /// Tell the core of a staged image, and drop that unless the core sends it. The role does not decide: under Zab, a candidate
-    /// synchronises its followers before it is the leader.
+    /// Tells the core about a staged snapshot, and drops the snapshot unless the core sends it. The role
+    /// cannot decide this: under Zab, a candidate synchronises its followers before it is the leader.
     fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
         self.orderer.step(ready, &mut self.outputs);
         let sends_it = |output: &Output<C::Message>| match output {
@@ -202,7 +207,7 @@ impl<C: Core> Driver<C> {
     fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {
         self.staged = Some(image);
         self.step(input);
-        // The core had no use for it: it has what the image contains.
+        // The core did not use the snapshot, because it already has its content.
         if let Some(Err(error)) = self.staged.take().map(Image::discard) {
             tracing::warn!("a snapshot that is not needed stays: {error}");
         }
@@ -256,7 +261,7 @@ impl<C: Core> Driver<C> {
                 entries.last().inspect(|last| replica.committed.store(last.id.index.0, Ordering::SeqCst));
                 self.machine.submit(ApplyInput::Entries(entries));
             }
-            // The machine would say the same, after whatever it is busy with.
+            // Bypass the machine: it would give the same answer, but only after its current work.
             Output::ReadsConfirmed { ids, index } if replica.applied.load(Ordering::SeqCst) >= index.0 => {
                 replica.reads.complete(ids.into_iter().map(|id| (id.0, true)));
             }
@@ -282,7 +287,7 @@ impl<C: Core> Driver<C> {
         }
     }
 
-    /// The image must be in place, durably, before the log is reset.
+    /// Installs the staged snapshot and waits for it: it must be durable before the log is reset.
     fn install(&mut self, id: LogId) {
         let Some(image) = self.staged.take() else {
             return self
@@ -293,7 +298,7 @@ impl<C: Core> Driver<C> {
         };
         let (done, installed) = crossbeam_channel::bounded(1);
         self.machine.submit(ApplyInput::Install(image, done));
-        // An error means that the installation has failed and the node stops.
+        // An error means that the installation has failed and the member stops.
         let _ = installed.recv();
         self.replica.committed.store(id.index.0, Ordering::SeqCst);
     }

@@ -1,4 +1,4 @@
-//! The ways to a replica's orderer: for the group's clients, and for the node's log and peers.
+//! Handles to a replica's orderer: for the group's clients, and for the member's log and peers.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use super::handles::{AnyMachine, AnyOrderer};
 use crate::node::combiner::Combiner;
 use crate::node::groups::GroupHandle;
 
-/// Connect an orderer with its replica and its machine, and with the log and the peers.
+/// Connects an orderer with its replica and its machine, and with the log and the peers.
 pub fn connect<C: Core>(
     replica: &Arc<Replica>,
     orderer: Orderer<C>,
@@ -37,7 +37,8 @@ pub fn connect<C: Core>(
     core
 }
 
-/// For the replica itself, so it must not hold the replica. Does nothing once the core has ended.
+/// The replica's own handle to its orderer, which therefore must not hold the replica. It does nothing once
+/// the core has stopped.
 struct ConsensusHandle<C: Core> {
     core: Weak<Combiner<Driver<C>>>,
     in_progress: Arc<InProgress>,
@@ -62,11 +63,12 @@ impl<C: Core> ConsensusHandle<C> {
         }
     }
 
-    /// Queue an input, and run the core unless it `will_run` soon anyway.
+    /// Queues an input, and runs the core unless it `will_run` soon anyway.
     fn submit_unless(&self, will_run: &AtomicBool, input: Input<C::Message>) {
         let Some(core) = self.core.upgrade() else { return };
         core.enqueue([ConsensusInput::Orderer(input)]);
-        // Read after the input is queued: a run that clears the flag takes the queue once more afterwards.
+        // Read the flag after the input is queued: a run that clears the flag takes the queue once more
+        // afterwards.
         if !will_run.load(Ordering::SeqCst) {
             core.run_inline();
         }
@@ -104,7 +106,7 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     }
 }
 
-/// For the node's log and peers.
+/// The handle through which the member's log and peers call the replica.
 struct NodeHandle<C: Core> {
     replica: Arc<Replica>,
     machine: Arc<dyn AnyMachine>,
@@ -149,7 +151,7 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
     }
 
     fn image_writer(&self) -> Result<ImageWriter, StorageError> {
-        // Two connections may begin to send an image at the same time.
+        // Two connections may begin to send a snapshot at the same time.
         let _files = self.replica.files_lock.lock();
         ImageWriter::create(&self.replica.files.directory, &self.replica.files.options)
     }
@@ -173,7 +175,7 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
             round,
             last: Index(last),
         }));
-        // Nobody waits for it.
+        // The sender does not wait for this answer.
         PeerResponse::InSync { ready: true }
     }
 

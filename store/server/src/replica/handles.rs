@@ -1,4 +1,4 @@
-//! A replica's orderer without the type of its protocol, and its machine without that of its kind.
+//! Type-erased interfaces to a replica's orderer (for any protocol) and its machine (for any kind).
 
 use bytes::Bytes;
 use quorate_group::Target;
@@ -7,7 +7,8 @@ use quorate_protocol::{DropReason, Entry, Index, LogId, Membership, NodeId, Read
 use quorate_storage::{Image, Store};
 use quorate_wire::{PeerRequest, PeerResponse};
 
-/// Each method gives the orderer an [`Input`](quorate_group::orderer::Input). None waits for the outcome.
+/// An orderer of any protocol. Each method gives the orderer an [`Input`](quorate_group::orderer::Input).
+/// None waits for the outcome.
 pub trait AnyOrderer: Send + Sync {
     fn propose(&self, commands: Vec<Bytes>);
 
@@ -21,16 +22,17 @@ pub trait AnyOrderer: Send + Sync {
 
     fn suspend(&self, is_suspended: bool);
 
-    /// Ticks may be due.
+    /// Tells the orderer that ticks may be due.
     fn tick(&self);
 
     fn transfer_leadership(&self, to: NodeId);
 
-    /// An image for this peer is staged, with this last entry and this membership; `None` if none can be sent now.
+    /// Reports that a snapshot with this last entry and membership is staged for a peer; `None` if none can
+    /// be sent now.
     fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>);
 }
 
-/// From the orderer to the machine.
+/// An input that the orderer sends to the machine.
 pub enum ApplyInput {
     Entries(Vec<Entry>),
     ReadsConfirmed(Vec<ReadId>, Index),
@@ -40,7 +42,7 @@ pub enum ApplyInput {
     },
     Dropped(Vec<Bytes>, DropReason),
     Ticks(u32),
-    /// Replace the state by this image, then answer.
+    /// Replace the state by this snapshot, then answer.
     Install(Image, crossbeam_channel::Sender<()>),
     Stop,
 }
@@ -48,13 +50,14 @@ pub enum ApplyInput {
 pub trait AnyMachine: Send + Sync {
     fn submit(&self, input: ApplyInput);
 
-    /// Run as the machine's own thread, until it ends.
+    /// Runs as the machine's own thread, until it ends.
     fn run(&self);
 
-    /// Call `read` under the state's read lock.
+    /// Calls `read` under the state's read lock.
     fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>));
 
-    /// Call `write` under the write lock. With `is_saving`, the store then has everything that a checkpoint must have.
+    /// Calls `write` under the write lock. With `is_saving`, the store then has everything that a checkpoint
+    /// must have.
     fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>));
 
     /// See [`Host::answer`](super::apply::Host::answer).

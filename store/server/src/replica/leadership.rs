@@ -1,4 +1,4 @@
-//! What a node knows of its group's leader, readable from every thread.
+//! A member's knowledge of its group's leader, readable from every thread.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -7,11 +7,11 @@ use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
 pub struct Leadership {
-    /// 0 for none.
+    /// The leader's id; 0 for none.
     leader: AtomicU64,
     round: AtomicU64,
     is_leader: AtomicBool,
-    /// When the last leader was lost, in milliseconds of the node's clock, plus one; 0 for never.
+    /// When the last leader was lost, in milliseconds of the member's clock, plus one; 0 for never.
     lost_ms: AtomicU64,
     pub changed: Notify,
 }
@@ -27,12 +27,12 @@ impl Leadership {
         self.changed.notify_waiters();
     }
 
-    /// The leader, if known.
+    /// Returns the leader, if known.
     pub fn leader(&self) -> Option<u64> {
         Some(self.leader.load(Ordering::SeqCst)).filter(|&leader| leader != 0)
     }
 
-    /// The round of the ballot (Raft's term); never decreases.
+    /// Returns the round of the ballot (Raft's term); never decreases.
     pub fn round(&self) -> u64 {
         self.round.load(Ordering::SeqCst)
     }

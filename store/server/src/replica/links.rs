@@ -1,8 +1,9 @@
-//! The consequences of a group's members for its replica:
+//! Updates the parts of a replica that depend on its group's members:
 //!
-//! - the links to peers: to everyone in the cluster's members table, and to everyone whom the core still needs;
+//! - the links to peers: to every member in the cluster's members table, and to every peer that the core
+//!   still needs;
 //! - the orderer's [`Target`];
-//! - the end of this node: it has been removed, and either it has applied that or a peer says so.
+//! - the shutdown of this member, once it has applied its own removal or a peer reports it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,10 +21,11 @@ use crate::node::peers::registry::PeerAddresses;
 /// How long a removed member keeps running so that its last answers get out, as in etcd.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
-/// How long it keeps running for keyspaces that have not removed it yet, and may need its vote for that.
+/// How long a removed member keeps running for keyspaces that have not removed it yet, and may need its vote
+/// for that.
 const KEYSPACES_GRACE: Duration = Duration::from_secs(5);
 
-/// Between two attempts to confirm the members of the cluster.
+/// The delay between two attempts to confirm the members of the cluster.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Replica {
@@ -43,7 +45,7 @@ impl Replica {
         }
     }
 
-    /// Give the orderer its target: that of the directory, once a linearizable read has confirmed it.
+    /// Gives the orderer its target. A target from the directory is first confirmed by a linearizable read.
     pub fn update_target(self: &Arc<Self>) {
         let at = Index(self.applied.load(Ordering::SeqCst));
         let Some(first) = self.first.clone() else {
@@ -63,7 +65,7 @@ impl Replica {
         });
     }
 
-    /// Take over what the consensus core reports.
+    /// Records the status that the consensus core reports.
     pub fn update_status(&self, status: &Status, settled: Option<u64>) {
         if !self.view.set_status(status, settled) {
             return;
@@ -81,7 +83,7 @@ impl Replica {
         self.view.changed.send_replace(());
     }
 
-    /// Keep links to the peers that this group needs: to none if the node's replica of a keyspace has ended.
+    /// Keeps links to the peers that this group needs. A stopped replica of a keyspace needs none.
     pub fn update_links(&self) {
         let peers = &self.node.peers;
         peers.follow(self.id, |linked| {
@@ -96,7 +98,7 @@ impl Replica {
         });
     }
 
-    /// This member has been removed from the cluster: end the node, once the last answers are out.
+    /// Stops this member after its removal from the cluster, once the last answers are sent.
     pub fn end_removed(&self) {
         if !self.view.set_removed() {
             return;
@@ -131,7 +133,7 @@ impl Replica {
         }
     }
 
-    /// A peer has sent its roster: it may list members that this node has not heard of yet.
+    /// Merges a peer's roster, which may list members that this one does not know yet.
     pub fn merge_roster(&self, roster: &Roster) {
         if roster.cluster == self.node.identity.cluster && self.view.add_unconfirmed(roster) {
             self.update_links();

@@ -1,4 +1,4 @@
-//! What the hosts of all kinds do about their clients' proposals.
+//! The handling of clients' proposals that the hosts of all kinds share.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use super::waiters::Waiters;
 /// How long an earlier leader may still hand back proposals after a new leader's first entry.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
-/// Entries committed and not yet applied above which new writes are refused.
+/// New writes are refused while more than this many entries are committed but not applied.
 const MAX_UNAPPLIED: u64 = 5_000;
 
 impl Replica {
@@ -21,13 +21,14 @@ impl Replica {
         self.committed.load(Ordering::Relaxed) > self.applied.load(Ordering::Relaxed) + MAX_UNAPPLIED
     }
 
-    /// A new leader's first entry is applied, and with it everything that its predecessors have committed. A proposal that
-    /// was sent to one of them and is not among that is probably lost: its client gets `error`, without waiting for the
-    /// request timeout.
+    /// Fails the proposals that were probably lost in a leader change. Called when a new leader's first entry
+    /// is applied, and with it everything that its predecessors have committed. A proposal that was sent to a
+    /// predecessor and is not applied by then is probably lost: its client gets `error` without waiting for
+    /// the request timeout.
     ///
-    /// But a leader that has transferred its leadership hands back what it has not taken, and that is proposed again. So there
-    /// is a short grace period, and then `barrier` replicates a command that does nothing. It is ordered after what has been
-    /// proposed again by then, however long that takes to commit.
+    /// But a leader that has transferred its leadership hands back the proposals that it has not accepted,
+    /// and they are proposed again. So there is a short grace period, and then `barrier` replicates a no-op.
+    /// The no-op is ordered after all proposals repeated by then, however long they take to commit.
     pub fn fail_lost_proposals<H, T, E, F>(
         &self,
         host: &Arc<H>,

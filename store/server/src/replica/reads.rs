@@ -9,15 +9,15 @@ use super::conditions::{Deadline, Waited, wait_for};
 use super::{Replica, ticks};
 
 impl Replica {
-    /// [`confirm_read_by`](Self::confirm_read_by) for requests of the node itself.
+    /// Like [`confirm_read_by`](Self::confirm_read_by), for the member's own requests.
     pub async fn confirm_read(&self) -> Result<(), ApiError> {
         self.confirm_read_by(self.deadline(None)).await
     }
 
-    /// Wait until a read of this node's state is linearizable.
+    /// Waits until a read of this member's state is linearizable.
     ///
     /// # Errors
-    /// That could not be confirmed.
+    /// The read could not be confirmed.
     pub async fn confirm_read_by(&self, deadline: Deadline) -> Result<(), ApiError> {
         let waiter = self.reads.register(0).ok_or(ApiError::TooManyRequests)?;
         let begun = now_ms();
@@ -28,7 +28,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns true if this node has applied again what it had applied before it started: clients may have seen all of that.
+    /// Returns true if this member has applied again all entries that it had applied before it started:
+    /// clients may have seen them.
     pub fn has_caught_up(&self) -> bool {
         match self.first {
             None => self.node.readiness.is_set(),
@@ -36,8 +37,8 @@ impl Replica {
         }
     }
 
-    /// Wait for [`has_caught_up`](Self::has_caught_up). A keyspace's group begins to find out when its first client asks: there may
-    /// be thousands of them, at rest.
+    /// Waits for [`has_caught_up`](Self::has_caught_up). A keyspace's group checks this only when its first
+    /// client asks, because there may be thousands of quiescent groups.
     ///
     /// # Errors
     /// The group has no majority, for example.
@@ -45,13 +46,13 @@ impl Replica {
         if self.has_caught_up() { Ok(()) } else { self.confirm_read().await }
     }
 
-    /// How long ago this node's state was last known to be current. `None`: never.
+    /// Returns how long ago this member's state was last known to be current, or `None` if it never was.
     pub fn lag(&self) -> Option<Duration> {
         let current_at = self.current_at.load(Ordering::Relaxed).checked_sub(1)?;
         Some(Duration::from_millis(now_ms().saturating_sub(current_at)))
     }
 
-    /// What a client is told of the confirmation of its read, which is `true` if it succeeded.
+    /// Converts the end of a wait for a read's confirmation (`true` on success) into the client's result.
     ///
     /// # Errors
     /// The read could not be confirmed.

@@ -1,8 +1,8 @@
-//! Sending a follower the whole state.
+//! Sends a follower a snapshot of the whole state.
 //!
-//! When the log no longer reaches back to what a follower needs, the leader writes a checkpoint, pins its image and sends it
-//! over a connection of its own, so that heartbeats are not delayed. The core's message follows on the same connection: the
-//! receiver accepts it only with the complete image.
+//! When the log no longer reaches back to the entries that a follower needs, the leader writes a checkpoint,
+//! pins it as a snapshot and sends it over a connection of its own, so that heartbeats are not delayed. The
+//! core's message follows on the same connection: the receiver accepts it only with the complete snapshot.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,11 +16,11 @@ use super::checkpoint::checkpoint;
 use super::handles::AnyMachine;
 use crate::node::threads;
 
-/// How long to wait for a disconnected peer before the core is told that no image can be sent.
+/// How long to wait for a disconnected peer before the core is told that no snapshot can be sent.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Stage an image for a peer, on a thread of its own, and tell the core which entry it ends with.
+/// Stages a snapshot for a peer, on a thread of its own, and tells the core which entry it ends with.
 pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId) {
     let (asking, replica, machine) = (replica, Arc::clone(replica), Arc::clone(machine));
     let started = threads::spawn(move || {
@@ -44,7 +44,8 @@ pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId
     }
 }
 
-/// Without this, every new entry would cost a checkpoint for as long as a peer is down that needs a snapshot.
+/// Waits briefly for a peer to connect, and returns true if it has. Without this, every new entry would cost
+/// a checkpoint for as long as a peer that needs a snapshot is down.
 fn wait_connected(replica: &Replica, to: NodeId) -> bool {
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
     while !replica.node.peers.is_connected(to) {

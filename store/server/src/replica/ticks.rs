@@ -1,14 +1,16 @@
-//! When a tick of the consensus core is due.
+//! Decides when a tick of the consensus core is due.
 //!
-//! The core's thread wakes for every tick, but any thread with an input runs the core, and may do so while the core's thread
-//! is delayed: the machine is busy, or the process was suspended (SIGSTOP, a paused virtual machine) and continues with a
-//! message in hand. Where reads are served by lease, that would be unsafe: a leader that slept past the end of its lease
-//! would answer from an outdated state. So with leases every run of the core reads the clock first, *after* it has taken its
-//! inputs, and processes the due ticks before everything else. A read in hand was requested before the clock was read, so
-//! that moment lies within the read, and a lease valid then covers it.
+//! The core's thread wakes for every tick, but any thread with an input runs the core, and may do so while
+//! the core's thread is delayed: the machine is busy, or the process was suspended (SIGSTOP, a paused virtual
+//! machine) and continues with a message that it has already received. Where reads are served by lease, that
+//! would be unsafe: a leader that slept past the end of its lease would answer from an outdated state. So
+//! with leases every run of the core reads the clock first, *after* it has taken its inputs, and processes
+//! the due ticks before everything else. A read among those inputs was requested before the clock was read,
+//! so that moment lies within the read, and a lease valid then covers it.
 //!
-//! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the core's thread wakes, and all
-//! but a few missed ticks are dropped: after a suspension a whole election timeout must not pass in one step.
+//! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the core's thread
+//! wakes, and all but a few missed ticks are dropped: after a suspension a whole election timeout must not
+//! pass in one step.
 //!
 //! The clock continues while the machine sleeps, where the system has such a clock.
 
@@ -20,23 +22,23 @@ pub const TICK: Duration = Duration::from_millis(10);
 /// A keyspace that has a leader gets this many ticks at once, to be woken less often.
 pub const TICKS_OF_KEYSPACE: u32 = 5;
 
-/// Ticks processed at once without leases, at most.
+/// The maximum number of ticks processed at once without leases.
 const MAX_TICKS: u32 = 3;
 
-/// Ticks processed at once with leases, at most: many times the longest election timeout, after which more make no
-/// difference.
+/// The maximum number of ticks processed at once with leases: many times the longest election timeout, after
+/// which more make no difference.
 const MAX_TICKS_WITH_LEASES: u32 = 100_000;
 
 #[derive(Debug)]
 pub struct Ticks {
     next_at: Duration,
     leases: bool,
-    /// Processed at once.
+    /// The maximum number of ticks processed at once.
     max: u32,
 }
 
 impl Ticks {
-    /// `is_keyspace`: [`TICKS_OF_KEYSPACE`] come at once.
+    /// Starts counting ticks. With `is_keyspace`, [`TICKS_OF_KEYSPACE`] ticks arrive at once.
     pub fn begin(leases: bool, is_keyspace: bool) -> Self {
         let max = match (leases, is_keyspace) {
             (true, _) => MAX_TICKS_WITH_LEASES,
@@ -46,7 +48,8 @@ impl Ticks {
         Ticks { next_at: now() + TICK, leases, max }
     }
 
-    /// The number of ticks to process before the inputs in hand. `woken`: the core's thread woke for the clock.
+    /// Returns the number of ticks to process before the current inputs. `woken` means that the core's thread
+    /// woke for the clock.
     pub fn due(&mut self, woken: bool) -> u32 {
         match woken || self.leases {
             true => self.due_at(now()),
@@ -62,7 +65,7 @@ impl Ticks {
     }
 }
 
-/// The time since a fixed moment in the past.
+/// Returns the time since a fixed moment in the past.
 pub fn now() -> Duration {
     #[cfg(target_os = "linux")]
     const CLOCK: rustix::time::ClockId = rustix::time::ClockId::Boottime;
@@ -72,7 +75,7 @@ pub fn now() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Microseconds since 1970.
+/// Returns the microseconds since 1970.
 pub fn wall_us() -> u64 {
     std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64
 }

@@ -1,11 +1,12 @@
-//! Back pressure from checkpoints. Without it, clients that write faster than the disk takes checkpoints would fill the memory.
+//! Back pressure from checkpoints. Without it, clients that write faster than the disk takes checkpoints
+//! would fill the memory.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Bytes of changes in memory only above which writes wait for a checkpoint.
+/// Writes wait for a checkpoint while more than this many bytes of changes are only in memory.
 const MAX_UNSAVED_BYTES: u64 = 128 << 20;
 
 #[derive(Debug, Default)]
@@ -15,8 +16,8 @@ pub struct Unsaved {
 }
 
 impl Unsaved {
-    /// Call it with the state's lock held, or the last call may not know the latest. Returns how long writes have waited, if they need
-    /// not any more.
+    /// Records the number of unsaved bytes. If that ends the back pressure, returns how long it lasted. Call
+    /// it with the state's lock held, or the last call may carry a stale value.
     pub fn set(&self, bytes: u64) -> Option<Duration> {
         let is_behind = bytes > MAX_UNSAVED_BYTES;
         if self.is_behind.swap(is_behind, Ordering::Relaxed) == is_behind {

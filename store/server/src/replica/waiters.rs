@@ -1,11 +1,11 @@
 //! Clients that wait for an outcome.
 //!
-//! A request that goes through the log is named by (node, number). The node that proposed it keeps a waiter under the
-//! number until the entry is applied here or the client gives up. Reads wait the same way. The number of waiters is bounded:
-//! a node refuses what it could not answer in time.
+//! A request that goes through the log is named by (member, number). The member that proposed it keeps a
+//! waiter under the number until the entry is applied here or the client gives up. Reads wait the same way.
+//! The number of waiters is bounded: a member refuses requests that it could not answer in time.
 //!
-//! A client waits in a task of its own, by a [`Waiter`], or as one of many whose outcomes gather in an [`Inbox`]. The inbox
-//! wakes its owner once for all outcomes that come together.
+//! A client waits in a task of its own, by a [`Waiter`], or as one of many whose outcomes gather in an
+//! [`Inbox`]. The inbox wakes its owner once for all outcomes that come together.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-/// The outcome of a request by its number; `None` if the node stops first.
+/// The outcome of a request by its number; `None` if the member stops first.
 pub type Arrival<T> = (u64, Option<T>);
 
 /// Outcomes for the owner of many requests.
@@ -25,12 +25,12 @@ pub struct Inbox<T> {
 }
 
 impl<T> Inbox<T> {
-    /// `owner` is notified of arrivals.
+    /// Creates an inbox that notifies `owner` of arrivals.
     pub fn new(owner: Arc<Notify>) -> Self {
         Inbox { arrivals: Mutex::default(), owner }
     }
 
-    /// Move everything that has arrived into `arrivals`, which must be empty. Its capacity is reused.
+    /// Moves everything that has arrived into `arrivals`, which must be empty. Its capacity is reused.
     pub fn take_all(&self, arrivals: &mut Vec<Arrival<T>>) {
         debug_assert!(arrivals.is_empty(), "the arrivals taken before must be processed first");
         std::mem::swap(&mut *self.arrivals.lock(), arrivals);
@@ -51,17 +51,17 @@ enum Client<T> {
     Batched(Arc<Inbox<T>>),
 }
 
-/// What is known of a request while its client waits.
+/// The data kept about a request while its client waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Sent {
-    /// The leader that it was sent to; 0 if unknown, or none in particular.
+    /// The leader that the request was sent to; 0 if unknown, or none in particular.
     pub leader: u64,
-    /// What it will take of the quota.
+    /// The bytes of the quota that the request will take.
     pub bytes: u64,
 }
 
 impl From<u64> for Sent {
-    /// A request to `leader` that takes nothing.
+    /// Describes a request to `leader` that takes none of the quota.
     fn from(leader: u64) -> Self {
         Sent { leader, bytes: 0 }
     }
@@ -72,9 +72,9 @@ pub struct Waiters<T> {
     next: AtomicU64,
     max: usize,
     closed: AtomicBool,
-    /// By number.
+    /// The waiting requests, by number.
     waiting: Mutex<HashMap<u64, (Sent, Client<T>)>>,
-    /// The sum over `waiting`.
+    /// The sum of the quota bytes in `waiting`.
     bytes: AtomicU64,
 }
 
@@ -88,7 +88,8 @@ pub struct Waiter<'a, T> {
 }
 
 impl<T> Waiters<T> {
-    /// `max`: waiters at a time. `first`: the first number, which should differ between the lives of a node.
+    /// Creates a table for at most `max` waiters. `first` is the first request number, which should differ
+    /// between incarnations of a member.
     pub fn new(first: u64, max: usize) -> Self {
         Waiters {
             next: AtomicU64::new(first),
@@ -99,14 +100,14 @@ impl<T> Waiters<T> {
         }
     }
 
-    /// Add a waiter. Returns `None` if there are too many.
+    /// Adds a waiter. Returns `None` if there are too many.
     pub fn register(&self, sent: impl Into<Sent>) -> Option<Waiter<'_, T>> {
         let (sender, receiver) = oneshot::channel();
         let number = self.insert(sent.into(), Client::Task(sender))?;
         Some(Waiter { waiters: self, number, receiver, done: false })
     }
 
-    /// The same for a request whose outcome goes to `inbox`. Returns its number.
+    /// Like `register`, for a request whose outcome goes to `inbox`. Returns its number.
     pub fn register_batched(&self, sent: impl Into<Sent>, inbox: &Arc<Inbox<T>>) -> Option<u64> {
         self.insert(sent.into(), Client::Batched(Arc::clone(inbox)))
     }
@@ -127,14 +128,14 @@ impl<T> Waiters<T> {
         Some(number)
     }
 
-    /// Fail all waiters, present and future: the node stops.
+    /// Fails all current and future waiters. Called when the member stops.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let waiting = std::mem::take(&mut *self.waiting.lock());
         waiting.into_iter().for_each(|(number, (_, client))| client.stop(number));
     }
 
-    /// Nobody waits for this request any more.
+    /// Removes a request that no client waits for any more.
     pub fn forget(&self, number: u64) {
         self.remove(&mut self.waiting.lock(), number);
     }
@@ -145,17 +146,17 @@ impl<T> Waiters<T> {
         Some(client)
     }
 
-    /// What the requests under way will take of the quota.
+    /// Returns the bytes of the quota that the requests in progress will take.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The number that comes next.
+    /// Returns the number that comes next.
     pub fn next(&self) -> u64 {
         self.next.load(Ordering::Relaxed)
     }
 
-    /// The numbers below `before` of requests that were sent to another leader than `leader`.
+    /// Returns the numbers below `before` of requests that were sent to a leader other than `leader`.
     pub fn sent_to_others(&self, before: u64, leader: u64) -> Vec<u64> {
         let waiting = self.waiting.lock();
         let is_sent_to_other = |(&number, (sent, _)): (&u64, &(Sent, _))| {
@@ -164,18 +165,18 @@ impl<T> Waiters<T> {
         waiting.iter().filter_map(is_sent_to_other).collect()
     }
 
-    /// A number without a waiter.
+    /// Allocates a request number without a waiter.
     pub fn skip(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Give these waiters their values. Values without a waiter are dropped.
+    /// Gives these waiters their values. Values without a waiter are dropped.
     pub fn complete(&self, values: impl IntoIterator<Item = (u64, T)>) {
         self.complete_after(values, || {});
     }
 
-    /// [`complete`](Self::complete), with something to do when these requests are not in [`bytes`](Self::bytes) any more, and before
-    /// a client learns of it.
+    /// Like [`complete`](Self::complete), but calls `act` after these requests have left
+    /// [`bytes`](Self::bytes) and before any client is answered.
     pub fn complete_after(&self, values: impl IntoIterator<Item = (u64, T)>, act: impl FnOnce()) {
         let mut ready = Vec::new();
         let mut waiting = self.waiting.lock();
@@ -208,7 +209,7 @@ impl<T> Waiters<T> {
 }
 
 impl<T> Client<T> {
-    /// The node stops. A task learns of it when its sender is dropped.
+    /// Tells the client that the member stops. A task learns this when its sender is dropped.
     fn stop(self, number: u64) {
         if let Client::Batched(inbox) = self {
             inbox.put(&mut vec![(number, None)]);
@@ -221,7 +222,7 @@ impl<T> Waiter<'_, T> {
         self.number
     }
 
-    /// The value; `None` if the node stops first.
+    /// Waits for the value. Returns `None` if the member stops first.
     pub async fn wait(mut self) -> Option<T> {
         let value = (&mut self.receiver).await.ok();
         self.done = true;
@@ -252,7 +253,7 @@ mod tests {
         assert_eq!(waiters.sent_to_others(waiters.next(), 2), [before]);
     }
 
-    /// Or a client whose write was answered could write more than there is room for.
+    /// Otherwise a client whose write was answered could write more than there is room for.
     #[test]
     fn what_is_done_before_an_answer_comes_before_it() {
         let waiters: Waiters<()> = Waiters::new(1, 1);

@@ -1,10 +1,10 @@
-//! The one way from a gRPC call to a group.
+//! Admission, the only path from a gRPC call to a group.
 //!
 //! [`Service`] keeps its group private. A handler gets it only as a [`Caller`], from [`Service::admit`] or
 //! [`Service::admit_stream`], so that no call can skip the checks. They are etcd's, in its order
-//! (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; `hasleader: true` in the metadata
-//! refuses a member without a leader; a write must fit into the log; the caller must have what [`needs`](super::needs) lists.
-//! The client's deadline is read here, too.
+//! (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; `hasleader: true` in the
+//! metadata refuses a member without a leader; a write must fit into the log; the caller must have the rights
+//! that [`needs`](super::needs) lists. The client's deadline is read here, too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::group::routes::Keyspaces;
 use crate::replica::conditions::Deadline;
 use crate::replica::leadership::Leadership;
 
-/// Longer than any client waits.
+/// A duration longer than any client waits.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// All gRPC services; cheap to clone.
@@ -45,29 +45,30 @@ pub struct Caller<'s> {
     admission: Admission,
 }
 
-/// What an admitted call's headers say.
+/// The information in an admitted call's headers.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    /// When one request to the group is given up.
+    /// The deadline of one request to the group.
     pub deadline: Deadline,
-    /// When the client gives up the call, if it says so. Only calls that wait for other clients, or for
-    /// much work, take longer than `deadline`.
+    /// The client's deadline for the whole call, if it has set one. Only calls that wait for other clients,
+    /// or for much work, take longer than `deadline`.
     pub call_ends: Option<Instant>,
     /// The client wants an error when there is no leader, also later on a stream.
     pub requires_leader: bool,
-    /// Who calls. As in etcd, an invalid token is an error only where it matters who calls, after a request was validated.
+    /// The caller's identity. As in etcd, an invalid token is an error only where the identity matters, and
+    /// only after the request was validated.
     pub principal: Result<Principal, ApiError>,
 }
 
-/// What the admission of a unary call depends on.
+/// The properties of a unary request that its admission depends on.
 pub trait UnaryRequest: Protected {
-    /// Returns true if a learner serves it.
+    /// Returns true if a learner serves the request.
     fn is_for_learners(&self) -> bool {
         false
     }
 
     /// # Errors
-    /// It is a write that is too large for the log.
+    /// The request is a write that is too large for the log.
     fn check_size(&self, max_request_bytes: usize) -> Result<(), ApiError> {
         let _ = max_request_bytes;
         Ok(())
@@ -135,7 +136,7 @@ impl Service {
         Service { group }
     }
 
-    /// Admit a unary call.
+    /// Admits a unary call.
     ///
     /// # Errors
     /// This member is a learner, there is no leader, the request is too large, or the caller may not make it.
@@ -145,7 +146,7 @@ impl Service {
         Ok((caller, request.into_inner()))
     }
 
-    /// The same for a request that has come another way.
+    /// Like `admit`, for a request that has not come through the gRPC library.
     ///
     /// # Errors
     /// See [`admit`](Self::admit).
@@ -162,7 +163,7 @@ impl Service {
         Ok(caller)
     }
 
-    /// Admit a call with a stream in either direction. Learners serve none.
+    /// Admits a call with a stream in either direction. Learners serve none.
     ///
     /// # Errors
     /// This member is a learner, there is no leader, or the caller may not make the call.
@@ -173,7 +174,7 @@ impl Service {
         Ok((caller, request))
     }
 
-    /// The checks that need no message.
+    /// Runs the checks that need no message.
     ///
     /// # Errors
     /// This member is a learner, and the call is not for learners; or there is no leader.
@@ -200,14 +201,15 @@ impl Service {
         Ok(Admission { deadline: self.group.deadline(timeout), call_ends, requires_leader, principal })
     }
 
-    /// The caller of a call that was admitted, for a task that outlives the handler.
+    /// Returns the caller of a call that was admitted, for a task that outlives the handler.
     pub fn resume(&self, admission: Admission) -> Caller<'_> {
         Caller { group: &self.group, admission }
     }
 }
 
 impl<'s> Caller<'s> {
-    /// The group, which acts with the rights of the node: for what the caller was allowed to do, and for tasks that outlive the call.
+    /// Returns the group, which acts with the member's own rights. Use it for actions that the caller was
+    /// already allowed, and for tasks that outlive the call.
     pub fn as_node(&self) -> &'s Arc<Group> {
         self.group
     }
@@ -244,7 +246,7 @@ impl<'s> Caller<'s> {
         &self.group.keyspaces
     }
 
-    /// [`Group::wait_until`]
+    /// See [`Group::wait_until`].
     pub async fn wait_until(
         &self,
         deadline: Deadline,
@@ -253,15 +255,15 @@ impl<'s> Caller<'s> {
         self.group.wait_until(deadline, condition).await
     }
 
-    /// [`Group::pause`]
+    /// See [`Group::pause`].
     pub async fn pause(&self, time: Duration) -> Result<(), ApiError> {
         self.group.pause(time, self.admission.deadline).await
     }
 
-    /// For what concerns the whole cluster.
+    /// Checks that the call may act on the whole cluster.
     ///
     /// # Errors
-    /// The call has come to a keyspace, whose users have no say in that.
+    /// The call is addressed to a keyspace, whose users have no rights over the cluster.
     pub fn check_cluster(&self) -> Result<(), ApiError> {
         match self.group.cluster() {
             None => Ok(()),
@@ -273,13 +275,13 @@ impl<'s> Caller<'s> {
         self.admission.deadline
     }
 
-    /// For what goes on for as long as the client waits.
+    /// Returns the deadline for work that may continue for as long as the client waits.
     pub fn last_deadline(&self) -> Deadline {
         let at = self.admission.call_ends.unwrap_or_else(|| Instant::now() + FOR_EVER);
         Deadline { at, is_clients: true }
     }
 
-    /// Wait for work that may take as long as the client waits.
+    /// Waits for work that may take as long as the client waits.
     ///
     /// # Errors
     /// [`ApiError::DeadlineExceeded`].
@@ -295,7 +297,8 @@ impl<'s> Caller<'s> {
         &self.admission
     }
 
-    /// Give the next request to the group its full time: the call has waited for other clients, or for their passwords.
+    /// Gives the next request to the group its full time. Used after the call has waited for other clients,
+    /// or for their password checks.
     pub fn renew_deadline(&mut self) {
         let left = self.admission.call_ends.map(|end| end.saturating_duration_since(Instant::now()));
         self.admission.deadline = self.group.deadline(left);
@@ -314,18 +317,19 @@ impl<'s> Caller<'s> {
         }
     }
 
-    /// [`Group::propose_by`] this caller and its deadline.
+    /// Calls [`Group::propose_by`] with this caller and its deadline.
     pub async fn propose(&self, command: &Command) -> Result<Applied, ApiError> {
         self.group.propose_by(self.principal()?, command, self.admission.deadline).await
     }
 
-    /// [`Group::confirm_read_by`] this call's deadline.
+    /// Calls [`Group::confirm_read_by`] with this call's deadline.
     pub async fn confirm_read(&self) -> Result<(), ApiError> {
         self.group.confirm_read_by(self.admission.deadline).await
     }
 }
 
-/// The header `grpc-timeout`: up to eight digits and a unit. `None` if it is absent or malformed.
+/// Parses the header `grpc-timeout`: up to eight digits and a unit. Returns `None` if it is absent or
+/// malformed.
 fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

@@ -1,7 +1,7 @@
 //! Auth: users, roles, and tokens for passwords.
 //!
-//! Changes are commands; the state machine checks them and the caller's right to make them. Questions are answered from the
-//! state, once that is confirmed to be current.
+//! Changes are commands; the state machine checks them and the caller's right to make them. Queries are
+//! answered from the state, once that is confirmed to be current.
 
 use std::sync::Arc;
 
@@ -18,27 +18,27 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::{Caller, Service};
 use crate::group::authenticator::random_letters;
 
-/// How often to compare a password that is being changed at the same time.
+/// The maximum number of attempts to authenticate while the password is being changed.
 const MAX_ATTEMPTS: usize = 5;
 
 type Header = Option<pb::ResponseHeader>;
 
 impl Caller<'_> {
-    /// Change users or roles. Returns the header of the answer.
+    /// Changes users or roles. Returns the header of the answer.
     async fn change_auth(&self, change: AuthChange) -> Result<Header, ApiError> {
         let Applied { revision, outcome, .. } = self.propose(&Command::Auth(Box::new(change))).await?;
         outcome?;
         Ok(Some(self.answering().header(revision)))
     }
 
-    /// The present users and roles, and the header of an answer about them.
+    /// Returns the present users and roles, and the header of an answer about them.
     async fn read_auth(&self) -> Result<(Arc<Auth>, Header), ApiError> {
         self.confirm_read().await?;
         let state = self.state();
         Ok((Arc::clone(state.auth()), Some(self.answering().header(state.revision()))))
     }
 
-    /// Check that the caller has the role `root`, or asks for what it may know about itself.
+    /// Checks that the caller has the role `root`, or asks for information about itself.
     fn check_root_or(&self, auth: &Auth, is_own: impl Fn(&[u8]) -> bool) -> Result<(), ApiError> {
         let caller = self.principal()?;
         match (auth.check_root(caller), caller) {
@@ -47,7 +47,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Exchange a password for a token. That takes as long as others are before this client, if it waits.
+    /// Exchanges a password for a token. The call may queue behind other password checks for as long as the
+    /// client waits.
     async fn authenticate(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
         for _ in 0..MAX_ATTEMPTS {
             let (auth, header) = self.read_auth().await?;
@@ -85,7 +86,7 @@ impl Caller<'_> {
         Err(ApiError::AuthRevisionOld)
     }
 
-    /// The hash of a new password: made here, or brought by the client.
+    /// Returns the hash of a new password, computed here or supplied by the client.
     async fn password_hash(&mut self, user: &str, password: String, hashed: &str) -> Result<Secret, Status> {
         if !password.is_empty() || hashed.is_empty() {
             let hash = self.patiently(self.authenticator().passwords.hash(user, password)).await?;
@@ -181,7 +182,7 @@ impl pb::auth_server::Auth for Service {
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
-    /// As in etcd, nobody can authenticate by an empty password that was set this way.
+    /// As in etcd, a user cannot authenticate with an empty password that was set this way.
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,

@@ -1,9 +1,10 @@
 //! Cluster: the members, and changing them.
 //!
 //! A change goes through the log like any command and is answered once it is in force (see
-//! [`members`](crate::group::members)). As in etcd, and in its order, the cluster's health is checked first: here what depends
-//! on who is connected, in the members table what depends on who has started. Before a member is removed, the object store
-//! makes sure that it can do without its blocks.
+//! [`members`](crate::group::members)). As in etcd, and in its order, the cluster's health is checked first:
+//! here the conditions on which members are connected, and in the members table those on which members have
+//! started. Before a member is removed, the object store makes sure that it can do without that member's
+//! blocks.
 //!
 //! The members of a keyspace are those of the cluster, and only the default keyspace changes them.
 
@@ -38,8 +39,9 @@ fn texts(urls: &[Url]) -> Vec<String> {
 #[derive(Clone, Debug)]
 pub struct AskedHost(pub String);
 
-/// The members, as clients find them. Those that follow the list must not come to the default keyspace, so for a keyspace it has
-/// the keyspace's own port, or the host name that the client has used.
+/// Returns the members with the URLs that clients should use. A keyspace's clients that follow the list must
+/// not end up in the default keyspace, so for a keyspace the URLs have its own port, or the host name that
+/// the client has used.
 pub fn members_for_clients(group: &Group, asked: Option<&AskedHost>) -> Vec<pb::Member> {
     let cluster = group.cluster().map_or(group, |cluster| cluster);
     let mut members = members(&*cluster.view.table());
@@ -55,7 +57,7 @@ pub fn members_for_clients(group: &Group, asked: Option<&AskedHost>) -> Vec<pb::
     members
 }
 
-/// The keyspace's own port; 0 for none.
+/// Returns the keyspace's own port; 0 for none.
 fn own_port(group: &Group) -> u16 {
     let Scope::Keyspace { name, cluster, .. } = &group.scope else { return 0 };
     let state = cluster.state.read();
@@ -63,8 +65,9 @@ fn own_port(group: &Group) -> u16 {
     directory.and_then(|directory| directory.get(name)).map_or(0, |keyspace| keyspace.settings.port)
 }
 
-/// Also returns the number of blocks that are left without a copy, if it is known. It must run to its end, also if the client has gone:
-/// the member takes no blocks until it is removed, or is told that it stays.
+/// Removes a member. Returns the remaining members and, if known, the number of blocks left without a copy.
+/// The future must run to completion even if the client has gone: the member takes no blocks until it is
+/// removed or is told that it stays.
 async fn remove(group: Arc<Group>, files: Files, id: u64) -> Result<(Vec<Member>, Option<u64>), Status> {
     let removal = files.secure_blocks_of(id).await.map_err(|error| match error {
         quorate_files::Error::Unconfirmed => status_of(error),
@@ -87,10 +90,10 @@ async fn remove(group: Arc<Group>, files: Files, id: u64) -> Result<(Vec<Member>
 
 impl Caller<'_> {
     /// # Errors
-    /// The call has come to a keyspace.
+    /// The call is addressed to a keyspace.
     fn check_change(&self, id: u64) -> Result<(), ApiError> {
         match self.check_cluster() {
-            // What etcd says to those who only try.
+            // Answer as etcd does to clients that try a member that does not exist.
             Err(_) if self.members().get(id).is_none() => Err(ApiError::MemberNotFound),
             checked => checked,
         }
@@ -101,7 +104,8 @@ impl Caller<'_> {
         let is_learner = request.is_learner;
         self.as_node().wait_for_new_connections().await;
         self.as_node().check_add(is_learner)?;
-        // As in etcd, from the URLs and the time: the token counts only for initial members.
+        // As in etcd, the id is derived from the URLs and the time: the token counts only for initial
+        // members.
         let id = member_id(&urls, "", Some(unix_seconds()));
         let (max_learners, strict) = (self.config().max_learners, self.config().strict_reconfig_check);
         let peer_urls = texts(&urls);

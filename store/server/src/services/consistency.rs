@@ -1,5 +1,5 @@
-//! How current the answer to a read must be. Clients say it in the metadata `quorate-consistency`, and read in the answer's metadata
-//! `quorate-served` what they got.
+//! Consistency levels of reads. Clients request a level in the metadata `quorate-consistency`, and find the
+//! level that they got in the answer's metadata `quorate-served`.
 //!
 //! | level | the answer contains | in a partition without a majority |
 //! |---|---|---|
@@ -36,16 +36,17 @@ pub enum Consistency {
     Any,
 }
 
-/// What an answer was.
+/// The consistency with which a read was served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
     level: &'static str,
-    /// `None`: the member has never known that its state was current.
+    /// How long ago the state was last known to be current; `None` if the member has never known that its
+    /// state was current.
     lag: Option<Duration>,
 }
 
 impl Consistency {
-    /// What a call asks for. `None`: what etcd's own fields say.
+    /// Returns the level that a call requests, or `None` if etcd's own request fields decide.
     ///
     /// # Errors
     /// There is no such level.
@@ -72,7 +73,7 @@ impl Consistency {
 }
 
 impl Served {
-    /// Say it with the answer.
+    /// Adds the level and the lag to the response's metadata.
     pub fn mark<T>(self, response: &mut Response<T>) {
         let metadata: &mut MetadataMap = response.metadata_mut();
         metadata.insert("quorate-served", AsciiMetadataValue::from_static(self.level));
@@ -84,10 +85,10 @@ impl Served {
 }
 
 impl Caller<'_> {
-    /// Wait until this member's state is as current as a read demands.
+    /// Waits until this member's state is as current as a read demands.
     ///
     /// # Errors
-    /// That takes too long: without a majority, for example.
+    /// The wait has timed out, for example because there is no majority.
     pub async fn reach(&self, consistency: Consistency) -> Result<Served, ApiError> {
         let level = match consistency {
             Consistency::Linearizable | Consistency::Lease => {
@@ -114,10 +115,10 @@ impl Caller<'_> {
 }
 
 impl Read {
-    /// [`answer`](Self::answer), once the transactions are decided that the read has to wait for.
+    /// Like [`answer`](Self::answer), but first waits until the transactions that block the read are decided.
     ///
     /// # Errors
-    /// As there; or there was no decision in time.
+    /// The errors of `answer`, or a transaction was not decided in time.
     pub async fn answer_unlocked(
         &self,
         principal: &Principal,

@@ -1,4 +1,4 @@
-//! What a call's metadata and its connection say about who makes it.
+//! Extracts a caller's credentials from a call's metadata and its connection.
 //!
 //! Clients send their token as `token`, HTTP clients as `authorization`. Either may begin with `Bearer `.
 
@@ -27,7 +27,8 @@ fn without_scheme(token: &HeaderValue) -> &[u8] {
     token.as_bytes().strip_prefix(b"Bearer ").unwrap_or(token.as_bytes())
 }
 
-/// As in etcd, a certificate's name does not count for calls that came through the JSON gateway.
+/// Returns the connection's information, if it may identify the caller. As in etcd, a certificate's name does
+/// not count for calls that came through the JSON gateway.
 fn connection<'a>(headers: &HeaderMap, extensions: &'a Extensions) -> Option<&'a Arc<ConnectionInfo>> {
     extensions.get().filter(|_| !headers.contains_key("grpcgateway-accept"))
 }
@@ -40,7 +41,7 @@ pub fn of<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Credentials
     }
 }
 
-/// Identifies the caller of a stream, again for each message: tokens expire, and rights are taken away.
+/// Identifies the caller of a stream, again for each message: tokens expire, and rights can be revoked.
 #[derive(Clone)]
 pub struct StreamCredentials {
     token: Option<HeaderValue>,
@@ -64,8 +65,8 @@ impl StreamCredentials {
     }
 }
 
-/// The index of the entry that issued the call's token, if this member has yet to apply it: then the call has to wait, as
-/// those to [`routes`](super::routes) do.
+/// Returns the index of the entry that issued the call's token, if this member has yet to apply it: then the
+/// call has to wait, as those to [`routes`](super::routes) do.
 pub fn early_entry(group: &Group, headers: &HeaderMap) -> Option<u64> {
     if !group.authenticator.is_enabled() {
         return None;
@@ -74,7 +75,8 @@ pub fn early_entry(group: &Group, headers: &HeaderMap) -> Option<u64> {
     group.is_ahead(entry).then_some(entry)
 }
 
-/// A token is valid on every member that has applied the entry that issued it. A client may be faster: then its call waits.
+/// Delays a call until this member has applied the entry that issued its token. A token is valid only from
+/// then on, and a client may be faster.
 pub async fn wait_for_entry(State(group): State<Arc<Group>>, request: Request, next: Next) -> Response {
     if let Some(entry) = early_entry(&group, request.headers()) {
         // In any case, the services decide whether the token is valid.

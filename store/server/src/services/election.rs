@@ -1,4 +1,4 @@
-//! Election: leaders among clients, elected by the server for clients without a library for it. See
+//! Election: leader election among clients, run by the server for clients that have no library for it. See
 //! [`queue`](super::queue): the first candidate in the queue leads.
 
 use std::pin::Pin;
@@ -23,13 +23,13 @@ const NOT_LEADER: &str = "election: not leader";
 const NO_LEADER: &str = "election: no leader";
 const NO_LEADER_KEY: &str = "\"leader\" field must be provided";
 
-/// Answers of one `Observe` that its client has not read, at most.
+/// The maximum number of unread answers of one `Observe`.
 const MAX_ANSWERS: usize = 64;
 
 type Answers = Sender<Result<pb::LeaderResponse, Status>>;
 
 impl Caller<'_> {
-    /// Change the value of a candidate. Returns the revision.
+    /// Changes the value of a candidate. Returns the revision.
     async fn proclaim(&self, leader: &pb::LeaderKey, value: bytes::Bytes) -> Result<i64, Status> {
         let put = Put { key: leader.key.clone(), value, lease: leader.lease, ..Put::default() };
         let compare = vec![created_at(&leader.key, leader.rev)];
@@ -40,7 +40,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Send every leader and every value it proclaims, until the client has gone.
+    /// Sends every leader and every value it proclaims, until the client has gone.
     async fn observe(&mut self, waiters: &KeyRange, answers: &Answers) -> Result<(), ApiError> {
         while !answers.is_closed() {
             self.renew_deadline();
@@ -58,7 +58,7 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// The first candidate that comes after `revision`; `None` if the watch has ended.
+    /// Waits for the first candidate after `revision`. Returns `None` if the watch has ended.
     async fn first_put(
         &self,
         waiters: &KeyRange,
@@ -75,7 +75,7 @@ impl Caller<'_> {
         Ok(None)
     }
 
-    /// Send what this leader proclaims after `revision`, until it is gone.
+    /// Sends the values that this leader proclaims after `revision`, until it is gone.
     async fn follow(&self, key: &bytes::Bytes, revision: i64, answers: &Answers) -> Result<(), ApiError> {
         let mut stream = self.watch(single(key), revision);
         while let Some(message) = next(&mut stream, answers).await? {
@@ -89,19 +89,19 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// Watch a range that this caller has just read at `revision`.
+    /// Watches a range that this caller has just read at `revision`.
     fn watch(&self, range: KeyRange, revision: i64) -> WatchStream {
         let create = WatchCreate { range, start_revision: revision + 1, ..WatchCreate::default() };
         WatchStream::with_watcher(self.as_node(), create)
     }
 
-    /// Returns false if the client has gone.
+    /// Sends an answer. Returns false if the client has gone.
     async fn answer(&self, answers: &Answers, revision: i64, kv: KeyValue) -> bool {
         answers.send(Ok(response(self.answering().header(revision), kv))).await.is_ok()
     }
 }
 
-/// The next message; `None` if the watch has ended or the client has gone.
+/// Returns the next message; `None` if the watch has ended or the client has gone.
 async fn next(stream: &mut WatchStream, answers: &Answers) -> Result<Option<WatchMessage>, ApiError> {
     tokio::select! {
         message = stream.next() => match message {
@@ -131,7 +131,7 @@ fn leader_key(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, Status> {
 impl pb::election_server::Election for Service {
     type ObserveStream = Pin<Box<dyn Stream<Item = Result<pb::LeaderResponse, Status>> + Send>>;
 
-    /// Answered once the caller leads, however long that takes.
+    /// Returns once the caller leads, however long that takes.
     async fn campaign(
         &self,
         request: Request<pb::CampaignRequest>,
@@ -195,7 +195,7 @@ impl pb::election_server::Election for Service {
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
-    /// Succeeds as well if the caller no longer leads.
+    /// Succeeds even if the caller no longer leads.
     async fn resign(
         &self,
         request: Request<pb::ResignRequest>,

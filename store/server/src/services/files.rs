@@ -1,7 +1,9 @@
-//! The administration of the object store: access keys, buckets, renames, and what members store. Served by the default keyspace only.
+//! The administration of the object store: access keys, buckets, renames, and the members' storage status.
+//! Served by the default keyspace only.
 //!
-//! The work runs on the object store's runtime, so that it takes no time from the threads that serve keys. Names of buckets are checked
-//! here by S3's rules: the buckets that the store keeps for itself have other names, and are out of reach.
+//! The work runs on the object store's runtime, so that it takes no time from the threads that serve keys.
+//! Names of buckets are checked here by S3's rules: the buckets that the store keeps for itself have other
+//! names, and are out of reach.
 
 mod keys;
 mod status;
@@ -63,7 +65,7 @@ fn rename(from: String, to: String, may_replace: bool) -> Result<Operation, Stat
     }
 }
 
-/// `None` if it is being deleted.
+/// Describes a bucket. Returns `None` if it is being deleted.
 async fn describe(files: Files, name: String, group: Keyspace) -> Option<pb::Bucket> {
     let info = match timeout(INFO_TIMEOUT, async { files.bucket(&name).await?.info().await }).await {
         Ok(Err(Error::NoSuchBucket)) => return None,
@@ -81,7 +83,8 @@ impl Caller<'_> {
         self.as_node().object_store().ok_or(ApiError::Stopped)
     }
 
-    /// Do work that ends in bounded time. It goes on if the client has gone, so that no change is left half made.
+    /// Runs work that ends in bounded time on the object store's runtime. It continues if the client has
+    /// gone, so that no change is left half made.
     pub(super) async fn in_object_store<T, F>(
         &self,
         work: impl FnOnce(Arc<ObjectStore>) -> F,

@@ -1,4 +1,5 @@
-//! gRPC's health checks. Like etcd this knows one service, without a name: the member. They need neither a leader nor a user.
+//! gRPC's health checks. As in etcd there is one service, without a name: the member. The checks need neither
+//! a leader nor a user.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use crate::node::NodeContext;
 
-/// How often a watched status is looked at.
+/// How often a watched status is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub struct Health {
@@ -50,7 +51,7 @@ fn status(node: &NodeContext, service: &str) -> ServingStatus {
     }
 }
 
-/// Send the status now and whenever it changes, until the client or this node ends.
+/// Sends the status now and whenever it changes, until the client leaves or this member stops.
 async fn watch(
     node: Arc<NodeContext>,
     service: String,

@@ -1,5 +1,5 @@
-//! Keyspaces: creating and deleting etcds within the cluster, and where their replicas are. Served by the default keyspace only, apart from
-//! [loading a snapshot](super::load).
+//! Keyspaces: creates and deletes keyspaces (separate etcd stores within the cluster), and reports where
+//! their replicas are. Served by the default keyspace only, apart from [loading a snapshot](super::load).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,17 +19,17 @@ use super::load::{self, LoadStream};
 use crate::group::Group;
 use crate::node::groups::GroupId;
 
-/// Between two looks whether a new keyspace is ready.
+/// The interval between two checks of whether a new keyspace is ready.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How long the creation of a keyspace waits for replicas beyond a majority.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long another member may take to say how its keyspace is.
+/// How long another member may take to report the status of a keyspace.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// # Errors
-/// There is no such port.
+/// The port number is out of range.
 fn settings(message: Option<pb::KeyspaceSettings>) -> Result<KeyspaceSettings, Status> {
     let message = message.unwrap_or_default();
     let pb::KeyspaceSettings { port, quota_bytes, replicas, writes_per_second } = message;
@@ -37,7 +37,7 @@ fn settings(message: Option<pb::KeyspaceSettings>) -> Result<KeyspaceSettings, S
     Ok(KeyspaceSettings { port, quota_bytes, replicas, writes_per_second })
 }
 
-/// How a keyspace is, as a member says that has a replica.
+/// The status of a keyspace, as reported by a member that has a replica.
 #[derive(Default)]
 pub struct Condition {
     leader: u64,
@@ -58,8 +58,8 @@ impl Condition {
 }
 
 impl Caller<'_> {
-    /// Ask the members that have a keyspace how it is, until one knows its leader: a follower hears of a new one a little
-    /// later. `None` if none answers.
+    /// Asks the members that hold a keyspace for its status, until one knows the leader: a follower learns of
+    /// a new leader a little later. Returns `None` if no member answers.
     pub async fn ask_elsewhere(&self, keyspace: GroupId, members: &[NodeId]) -> Option<Condition> {
         let peers = &self.as_node().node.peers;
         let mut leaderless = None;
@@ -81,7 +81,7 @@ impl Caller<'_> {
         self.state().meta().directory.clone().unwrap_or_default()
     }
 
-    /// Change the directory, and return a keyspace as it is then.
+    /// Changes the directory, and returns the resulting keyspace.
     async fn change_keyspace(&self, name: &str, change: KeyspaceChange) -> Result<pb::Keyspace, ApiError> {
         self.check_cluster()?;
         self.propose(&Command::Keyspace(change)).await?.outcome?;
@@ -94,7 +94,8 @@ impl Caller<'_> {
         Ok(self.describe(name, keyspace).await)
     }
 
-    /// Uses the directory to find a replica. This node's routes lag behind it while the disk is slow.
+    /// Returns the status of a keyspace. It finds a replica through the directory, because this member's
+    /// routes lag behind that while the disk is slow.
     async fn condition(&self, name: &str, keyspace: &Keyspace) -> Option<Condition> {
         let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
         let is_here = serving.contains(&NodeId(self.as_node().member()));
@@ -122,7 +123,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Wait until somebody leads a keyspace, and this member serves it.
+    /// Waits until a keyspace has a leader and this member serves it.
     async fn wait_for_leader(&self, created: pb::Keyspace) -> Result<pb::Keyspace, ApiError> {
         let is_served =
             || self.keyspaces().route(&created.name).is_some_and(|route| route.id() == created.id);
@@ -134,8 +135,9 @@ impl Caller<'_> {
         }
     }
 
-    /// Wait until the other members have started their replicas of a new keyspace: before, they refuse its clients. A majority
-    /// has one already, so a member that is down or takes too long is no error.
+    /// Waits until the other members have started their replicas of a new keyspace, because they refuse its
+    /// clients until then. A majority has one already, so a member that is down or takes too long is not an
+    /// error.
     async fn wait_for_replicas(&self, created: &pb::Keyspace) {
         let (peers, end) = (&self.as_node().node.peers, Instant::now() + START_TIMEOUT);
         for member in created.replicas.iter().copied().map(NodeId) {

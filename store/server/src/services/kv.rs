@@ -13,7 +13,7 @@ use super::admission::{Caller, Service};
 use super::consistency::{Consistency, Served};
 use super::operation::{KvRequest, KvResponse, Operation, Read, mismatched, written};
 
-/// Bytes of records in one message of a streamed range, about.
+/// The approximate size of the records in one message of a streamed range.
 const CHUNK_BYTES: usize = 1 << 20;
 
 impl Caller<'_> {
@@ -28,12 +28,12 @@ impl Caller<'_> {
                 let may_be_old = matches!(consistency, Consistency::Session(_) | Consistency::Any);
                 Ok((self.answer_read(&read, may_be_old).await?, Some(served)))
             }
-            // There is only one way to write.
+            // Consistency levels do not apply to writes.
             (operation, _) => Ok((self.execute(operation).await?, None)),
         }
     }
 
-    /// A read that `may_be_old` waits for no transaction.
+    /// Answers a read. A read that `may_be_old` waits for no transaction.
     async fn answer_read(&self, read: &Read, may_be_old: bool) -> Result<KvResponse, Status> {
         let (principal, group) = (self.principal()?, self.as_node());
         Ok(match may_be_old {
@@ -58,7 +58,7 @@ impl Caller<'_> {
     }
 }
 
-/// An answer, and what it was if the client has asked for a consistency.
+/// An answer, and the consistency with which it was served if the client has requested one.
 type Answered = (KvResponse, Option<Served>);
 
 impl Service {
@@ -158,7 +158,7 @@ impl pb::kv_server::Kv for Service {
     }
 }
 
-/// Split an answer into messages. Header, count and `more` are in the last.
+/// Splits an answer into messages. Header, count and `more` are in the last.
 fn chunks(answer: pb::RangeResponse) -> Vec<pb::RangeStreamResponse> {
     let pb::RangeResponse { header, kvs, more, count } = answer;
     let mut parts = vec![pb::RangeResponse::default()];

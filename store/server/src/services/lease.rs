@@ -18,11 +18,11 @@ use super::admission::{Caller, Service};
 use super::credentials::StreamCredentials;
 use crate::group::Group;
 
-/// Renewals of one stream that are under way, or not read by the client, at most.
+/// The maximum number of renewals on one stream that are in progress or unread by the client.
 const MAX_RENEWALS: usize = 64;
 
 impl Caller<'_> {
-    /// A random positive id. The seed differs between nodes, and between the lives of a node.
+    /// Returns a random positive id. The seed differs between members, and between incarnations of a member.
     fn choose_lease_id(&self) -> LeaseId {
         let mut random =
             quorate_protocol::Random::new(self.as_node().proposals.skip() ^ self.as_node().member());
@@ -128,7 +128,7 @@ impl pb::lease_server::Lease for Service {
                 let Some(request) = request else { return };
                 let is_last = request.is_err();
                 let (group, credentials) = (Arc::clone(&group), credentials.clone());
-                // Several are renewed at once. Their answers are sent in the order of the requests.
+                // Several leases are renewed at once. Their answers are sent in the order of the requests.
                 let renewal = tokio::spawn(async move {
                     let request = request.map_err(in_etcds_words)?;
                     keep_alive(&group, &credentials, request.id).await.map_err(Status::from)
@@ -158,7 +158,7 @@ impl pb::lease_server::Lease for Service {
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let (caller, _) = self.admit(request)?;
         let state = caller.state();
-        // Who sees all leases could tell which keys there are.
+        // A caller that sees all leases could tell which keys exist.
         for (id, _) in state.leases() {
             state.check_lease_read(caller.principal()?, id).map_err(ApiError::from)?;
         }

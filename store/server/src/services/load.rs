@@ -1,7 +1,9 @@
-//! `Keyspaces.KeyspaceLoad`: a snapshot of etcd or Quorate becomes the content of a keyspace that has never been written.
+//! `Keyspaces.KeyspaceLoad`: a snapshot of etcd or Quorate becomes the content of a keyspace that has never
+//! been written.
 //!
-//! The snapshot is a file whose parts refer to each other, so it is kept until all of it is there. Then a thread reads it and puts
-//! it into the log, piece by piece, each after the one before: other keyspaces share the log, and must not wait for it.
+//! The snapshot is a file whose parts refer to each other, so it is kept until all of it is there. Then a
+//! thread reads it and proposes it one piece at a time: other keyspaces share the log, and must not wait for
+//! it.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -23,19 +25,19 @@ use crate::group::Group;
 
 pub type LoadStream = ReceiverStream<Result<pb::KeyspaceLoadResponse, Status>>;
 
-/// Answers that wait for the client. It may miss some of its progress.
+/// The maximum number of unread answers. A slow client may miss some progress messages.
 const MAX_UNREAD: usize = 16;
 
-/// A client that sends nothing for so long has gone.
+/// A client that sends nothing for this long counts as gone.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// After a command, before the next one.
+/// The longest pause between two commands.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// Snapshots received at the same time, at most; others wait.
+/// Limits the number of snapshots received at the same time; others wait.
 static RECEIVING: Semaphore = Semaphore::const_new(4);
 
-/// What a file may have beyond the quota: pages that are free.
+/// The allowance for free pages in a snapshot file, on top of the limit that follows from the quota.
 const MAX_FREE_BYTES: u64 = 64 << 20;
 
 struct Loading {
@@ -45,13 +47,13 @@ struct Loading {
     records: u64,
 }
 
-/// A command that has no records. It discards what an unfinished load has brought.
+/// Returns a command without records. It discards the data of an unfinished load.
 fn nothing() -> Load {
     Load::Records { after: Revision::default(), records: Vec::new() }
 }
 
 /// # Errors
-/// The caller may not do that.
+/// The caller lacks permission.
 pub fn begin(caller: &Caller<'_>, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<LoadStream, ApiError> {
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
@@ -78,7 +80,7 @@ fn failed(error: io::Error) -> Status {
 
 impl Loading {
     fn run(&mut self, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<pb::KeyspaceLoadResponse, Status> {
-        // Before anything is sent: the keyspace may not be empty.
+        // Propose an empty load before receiving anything, to fail early if the keyspace is not empty.
         self.group.node.runtime.block_on(self.group.wait_for_level(&Command::Load(Box::new(nothing()))));
         self.propose(nothing())?;
         let file = self.receive(parts)?;
@@ -96,7 +98,7 @@ impl Loading {
                 Ok(pb::KeyspaceLoadResponse { records, revision })
             }
             (Err(error), refused) => {
-                // If that fails, too, the next load does it, or whoever writes.
+                // If this cleanup fails too, the next load or write does it.
                 let _ = self.propose(nothing());
                 Err(refused
                     .map_or_else(|| Status::invalid_argument(format!("quorate: {error}")), Status::from))
@@ -104,7 +106,7 @@ impl Loading {
         }
     }
 
-    /// Keep the snapshot in a file without a name, which is gone when it is closed.
+    /// Receives the snapshot into an unnamed file, which disappears when it is closed.
     fn receive(&self, mut parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<File, Status> {
         let mut file = tempfile::tempfile_in(&self.group.files.directory).map_err(failed)?;
         let quota = self.group.capacity.get().limit;
@@ -141,7 +143,7 @@ impl Loading {
         let more = if let Load::Records { records, .. } = &load { records.len() as u64 } else { 0 };
         let begun = Instant::now();
         self.propose(load)?;
-        // The log and the disk are for others half of the time.
+        // Leave the log and the disk to others half of the time.
         std::thread::sleep(begun.elapsed().min(MAX_PAUSE));
         self.records += more;
         let _ = self.answers.try_send(Ok(pb::KeyspaceLoadResponse { records: self.records, revision: 0 }));

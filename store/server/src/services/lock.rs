@@ -1,4 +1,5 @@
-//! Lock: distributed locks, made by the server for clients without a library for them. See [`queue`](super::queue).
+//! Lock: distributed locks, implemented by the server for clients that have no library for them. See
+//! [`queue`](super::queue).
 
 use bytes::Bytes;
 use quorate_api::proto::v3lockpb as pb;
@@ -13,7 +14,7 @@ const SESSION_EXPIRED: &str = "mutex: session is expired";
 
 #[async_trait]
 impl pb::lock_server::Lock for Service {
-    /// Answered once the caller has the lock, however long that takes.
+    /// Returns once the caller has the lock, however long that takes.
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
         let (mut caller, request) = self.admit(request)?;
         let waiters = waiters(&request.name);
@@ -22,7 +23,7 @@ impl pb::lock_server::Lock for Service {
         let mut revision = place.revision;
         if !place.is_first {
             caller.wait_for_turn(&waiters, &mut place).await.map_err(without_code)?;
-            // Its lease may have ended meanwhile.
+            // The caller's lease may have ended meanwhile.
             let own = Range { range: single(&place.key), ..Range::default() };
             let (now, found) = caller.find(own).await.map_err(without_code)?;
             if found.is_none() {
@@ -35,7 +36,7 @@ impl pb::lock_server::Lock for Service {
         Ok(Response::new(pb::LockResponse { header, key }))
     }
 
-    /// Deletes the key, whoever has put it there.
+    /// Deletes the key, regardless of which client created it.
     async fn unlock(
         &self,
         request: Request<pb::UnlockRequest>,

@@ -60,7 +60,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Transfer the leadership, and wait until that is done.
+    /// Transfers the leadership, and waits until that is done.
     async fn move_leader_to(&self, target: u64) -> Result<(), ApiError> {
         if !self.leadership().is_leader() {
             return Err(ApiError::NotLeader);
@@ -70,7 +70,7 @@ impl Caller<'_> {
             return Err(ApiError::BadLeaderTransferee);
         }
         while self.leadership().leader() != Some(target) {
-            // Repeated: a core gives up after an election timeout.
+            // Repeat the request: a core abandons a transfer after an election timeout.
             self.as_node().orderer().transfer_leadership(NodeId(target));
             self.pause(MOVE_CHECK_INTERVAL).await?;
         }
@@ -78,7 +78,7 @@ impl Caller<'_> {
     }
 }
 
-/// An alarm as etcd's `Status` names it, blank included.
+/// Formats an alarm as etcd's `Status` does, including the trailing space.
 fn alarm_text(alarm: &Alarm) -> String {
     let member = if alarm.member == 0 { String::new() } else { format!("memberID:{} ", alarm.member) };
     format!("{member}alarm:{} ", alarm.kind.name())
@@ -96,7 +96,7 @@ impl Caller<'_> {
         Ok(maintenance.alarms.keys().filter(is_asked).map(Into::into).collect())
     }
 
-    /// Raise or clear an alarm. Returns it, unless it was to be cleared and was not there.
+    /// Raises or clears an alarm. Returns the alarm, unless it was to be cleared and was not active.
     async fn change_alarm(&self, alarm: Alarm, raise: bool) -> Result<Vec<pb::AlarmMember>, ApiError> {
         let change = AlarmChange { alarm, raise, automatic: false };
         let was_active = match self.propose(&Command::Alarm(change)).await?.outcome? {
@@ -154,7 +154,7 @@ impl pb::maintenance_server::Maintenance for Service {
         Ok(Response::new(caller.status()))
     }
 
-    /// The state's file needs no defragmentation. Operators of etcd expect success.
+    /// Does nothing, because the state's file needs no defragmentation. Operators of etcd expect success.
     async fn defragment(
         &self,
         request: Request<pb::DefragmentRequest>,
@@ -163,7 +163,7 @@ impl pb::maintenance_server::Maintenance for Service {
         Ok(Response::new(pb::DefragmentResponse { header: None }))
     }
 
-    /// The hash of all records, not of the file as in etcd.
+    /// Returns the hash of all records, not of the file as in etcd.
     async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
         let (caller, _) = self.admit(request)?;
         let state = caller.state();

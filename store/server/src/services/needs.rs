@@ -1,7 +1,7 @@
-//! What a caller needs for each RPC while authentication is on.
+//! The rights that a caller needs for each RPC while authentication is on.
 //!
-//! [`admission`](super::admission) checks it before a service sees the request. A request type without a row does not
-//! compile. The rows are etcd's as of release 3.7.
+//! [`admission`](super::admission) checks them before a service sees the request. A request type without a
+//! row does not compile. The rows are etcd's as of release 3.7.
 
 use quorate_api::ApiError;
 use quorate_api::proto::{self, etcdserverpb as pb};
@@ -11,9 +11,9 @@ use tonic::Streaming;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     Nothing,
-    /// Rights to the keys of the request. The state checks them together with carrying it out.
+    /// Rights to the keys of the request. The state checks them when it executes the request.
     Keys,
-    /// To be known. What the answer shows of keys is checked like [`Need::Keys`].
+    /// Any authenticated user. Keys that the answer shows are checked as for [`Need::Keys`].
     User,
     /// The role `root`.
     Root,
@@ -21,7 +21,7 @@ pub enum Need {
 
 impl Need {
     /// # Errors
-    /// The caller does not have it, or is not who it says.
+    /// The caller lacks the right, or its credentials are invalid.
     pub fn check(self, caller: &Result<Principal, ApiError>, auth: &Auth) -> Result<(), ApiError> {
         match self {
             Need::Nothing | Need::Keys => Ok(()),
@@ -72,7 +72,7 @@ needs! {
 }
 
 impl Protected for pb::AlarmRequest {
-    /// Everybody may see alarms.
+    /// Every user may list alarms.
     fn need(&self) -> Need {
         match self.action == pb::alarm_request::AlarmAction::Get as i32 {
             true => Need::User,

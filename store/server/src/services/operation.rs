@@ -1,7 +1,7 @@
-//! What Range, Put, DeleteRange and Txn ask of a group, and what their clients are answered.
+//! Converts Range, Put, DeleteRange and Txn to operations on a group, and their outcomes to responses.
 //!
-//! Nothing here waits. The gRPC service ([`kv`](super::kv)) awaits one call at a time, the edge's batch many at once; both
-//! take the same steps:
+//! Nothing here waits. The gRPC service ([`kv`](super::kv)) awaits one call at a time, the edge's batch many
+//! at once; both take the same steps:
 //!
 //! | step | read | write |
 //! |---|---|---|
@@ -100,7 +100,7 @@ impl Read {
         }
     }
 
-    /// Returns true while it has to wait for a transaction across keyspaces.
+    /// Returns true while the read has to wait for a transaction across keyspaces.
     pub fn is_blocked(&self, wait: &mut LockWait, state: &StateMachine) -> bool {
         match self {
             Read::Range(range) => wait.is_range_blocked(state, range),
@@ -108,7 +108,7 @@ impl Read {
         }
     }
 
-    /// Read the state, which must be current unless the read is serializable.
+    /// Reads the state, which must be current unless the read is serializable.
     ///
     /// # Errors
     /// The principal may not read this, or the revision cannot be read.
@@ -129,10 +129,10 @@ impl Read {
     }
 }
 
-/// The answer to a write that was applied.
+/// Returns the answer to a write that was applied.
 ///
 /// # Errors
-/// The state machine's own.
+/// The state machine has refused the write.
 pub fn written(answering: Answering, applied: Applied) -> Result<KvResponse, Status> {
     let header = answering.header(applied.revision);
     match applied.outcome.map_err(ApiError::from)? {
@@ -145,7 +145,8 @@ pub fn written(answering: Answering, applied: Applied) -> Result<KvResponse, Sta
     }
 }
 
-/// Does not happen: each command has its own kind of outcome.
+/// Returns the error for an outcome of the wrong kind. That cannot happen: each command has its own kind of
+/// outcome.
 pub fn mismatched() -> Status {
     Status::internal("the state machine answered another request")
 }

@@ -1,15 +1,15 @@
 //! The queue of keys that locks and elections consist of.
 //!
-//! A waiter is a key `<name>/<lease in hexadecimal>` that is attached to its lease. The one with the smallest creation
-//! revision holds the lock, or leads. Everyone else waits until the key before its own is deleted, so that a release wakes
-//! one waiter and not all. etcd's client libraries make the same queues out of `Txn`, `Range` and `Watch`, and mix with
-//! these.
+//! A waiter is a key `<name>/<lease in hexadecimal>` that is attached to its lease. The one with the smallest
+//! creation revision holds the lock, or leads. Every other waiter waits until the key before its own is
+//! deleted, so that a release wakes one waiter and not all. etcd's client libraries make the same queues out
+//! of `Txn`, `Range` and `Watch`, and interoperate with these.
 //!
-//! All requests are made for the caller of the RPC, through the same functions as its own. A caller that goes away while it
-//! waits loses its place.
+//! All requests are made for the caller of the RPC, through the same functions as its own. A caller that goes
+//! away while it waits loses its place.
 //!
-//! Source: etcd's `client/v3/concurrency` (`mutex.go`, `election.go`, `key.go`) and `server/etcdserver/api/v3lock`,
-//! `v3election`.
+//! Source: etcd's `client/v3/concurrency` (`mutex.go`, `election.go`, `key.go`) and
+//! `server/etcdserver/api/v3lock`, `v3election`.
 
 use std::sync::Arc;
 
@@ -29,39 +29,40 @@ use super::operation::{KvResponse, Read};
 use crate::group::Group;
 use crate::group::watch_stream::WatchStream;
 
-/// The time to live of a lease that a caller without one gets. Nobody renews it.
+/// The time to live of the lease granted to a caller that has none. It is never renewed.
 const LEASE_TTL_SECONDS: i64 = 60;
 
-/// The error of a lock or an election. etcd's services pass on errors of its client library, which have no code.
+/// Converts the error of a lock or an election. etcd's services pass on errors of its client library, which
+/// have no code.
 pub fn without_code(error: ApiError) -> Status {
     match error.code() {
         Code::DeadlineExceeded | Code::Cancelled => error.status(),
-        // The member ends: its clients must try another.
+        // The member is stopping: its clients must try another.
         _ if error == ApiError::Stopped => error.status(),
         _ => Status::unknown(error.text()),
     }
 }
 
-/// The keys of all waiters for `name`.
+/// Returns the keys of all waiters for `name`.
 pub fn waiters(name: &[u8]) -> KeyRange {
     // `0` follows `/`: together they are the range of a prefix.
     KeyRange { key: [name, b"/"].concat().into(), end: [name, b"0"].concat().into() }
 }
 
-/// The key of a waiter, as Go prints the lease's number.
+/// Returns the key of a waiter, as Go prints the lease's number.
 fn waiter_key(waiters: &KeyRange, lease: LeaseId) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let number = format!("{sign}{:x}", lease.unsigned_abs());
     Bytes::from([&waiters.key, number.as_bytes()].concat())
 }
 
-/// The first of the waiters: it holds the lock, or leads.
+/// Returns the query for the first waiter, which holds the lock or leads.
 pub fn first_of(waiters: &KeyRange) -> Range {
     let (sort_target, sort_order) = (SortTarget::Create, SortOrder::Ascend);
     Range { range: waiters.clone(), sort_target, sort_order, limit: 1, ..Range::default() }
 }
 
-/// The last of the waiters up to a creation revision.
+/// Returns the query for the last waiter up to a creation revision.
 fn last_until(waiters: &KeyRange, revision: i64) -> Range {
     Range { sort_order: SortOrder::Descend, max_create_revision: revision, ..first_of(waiters) }
 }
@@ -70,19 +71,19 @@ pub fn single(key: &Bytes) -> KeyRange {
     KeyRange { key: key.clone(), end: Bytes::new() }
 }
 
-/// The condition that a key exists since `revision`; with 0, that it does not exist.
+/// Returns the condition that a key exists since `revision`; with 0, that it does not exist.
 pub fn created_at(key: &Bytes, revision: i64) -> Compare {
     let target = CompareTarget::Create(revision);
     Compare { range: single(key), result: CompareResult::Equal, target }
 }
 
-/// A transaction that deletes the key if it still is the one created at `revision`.
+/// Returns a transaction that deletes the key if it still is the one created at `revision`.
 pub fn delete_if(key: &Bytes, revision: i64) -> Txn {
     let delete = Op::DeleteRange(DeleteRange { range: single(key), prev_kv: false });
     Txn { compare: vec![created_at(key, revision)], success: vec![delete], failure: Vec::new() }
 }
 
-/// The first record that an operation of a transaction has found.
+/// Returns the first record that an operation of a transaction has found.
 fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
     match &outcome.responses.get(at)?.outcome {
         OpResult::Range(range) => range.kvs.first(),
@@ -96,23 +97,23 @@ pub struct QueuePosition {
     pub key: Bytes,
     pub lease: LeaseId,
     pub create_revision: i64,
-    /// The revision of the response that told it.
+    /// The revision of the response that reported this position.
     pub revision: i64,
-    /// The value that was there already.
+    /// The key's value, if the key already existed.
     pub found_value: Option<Bytes>,
-    /// Nobody was before it.
+    /// No other waiter was ahead in the queue.
     pub is_first: bool,
     /// Delete the key when this is dropped.
     ends_with_call: bool,
 }
 
 impl QueuePosition {
-    /// The caller has what it waited for.
+    /// Keeps the key after the call, because the caller now has the lock or leads.
     pub fn keep(mut self) {
         self.ends_with_call = false;
     }
 
-    /// Delete the key, unless it is to be kept.
+    /// Deletes the key, unless it is to be kept.
     fn leave(&mut self) -> Option<JoinHandle<()>> {
         if !std::mem::take(&mut self.ends_with_call) {
             return None;
@@ -132,9 +133,11 @@ impl Drop for QueuePosition {
 }
 
 impl Service {
-    /// Enter the queue, or find the place that the lease has there already. `lease`: 0 for a new one.
+    /// Enters the queue, or finds the position that the lease already has. A `lease` of 0 requests a new
+    /// lease.
     ///
-    /// It is a task of its own: if the caller goes away meanwhile, the place is known, and given up.
+    /// This runs in its own task, so that if the caller goes away meanwhile, the position is still known and
+    /// is given up.
     pub async fn enter(
         &self,
         caller: &Caller<'_>,
@@ -178,7 +181,7 @@ impl Caller<'_> {
             revision,
             is_first: found(&outcome, 1).is_none_or(|first| first.create_revision == create_revision),
             found_value: before.map(|kv| kv.value.clone()),
-            // A place from before this call is given up only if the call waits.
+            // A position from before this call is given up only if the call waits.
             ends_with_call: outcome.succeeded,
             key,
         })
@@ -190,7 +193,7 @@ impl Caller<'_> {
         Ok((revision, outcome?))
     }
 
-    /// The first record of a range, and the revision.
+    /// Returns the first record of a range, and the revision.
     pub async fn find(&self, range: Range) -> Result<(i64, Option<mvccpb::KeyValue>), ApiError> {
         validate_range(&range)?;
         self.confirm_read().await?;
@@ -210,7 +213,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Wait until all who came before `place` are gone.
+    /// Waits until all waiters ahead of `place` are gone.
     pub async fn wait_for_turn(
         &mut self,
         waiters: &KeyRange,
@@ -221,7 +224,8 @@ impl Caller<'_> {
         if result.is_err()
             && let Some(left) = place.leave()
         {
-            // The caller may repeat its call elsewhere. It must not find a place there that is about to be deleted.
+            // The caller may repeat its call elsewhere. It must not find a position there that is about to be
+            // deleted.
             let _ = left.await;
         }
         result
@@ -242,11 +246,11 @@ impl Caller<'_> {
         }
     }
 
-    /// Wait for an event, or for the end of the watch: its history is compacted, or the state was replaced. The range must
-    /// be one that the caller has just read.
+    /// Waits for an event, or for the end of the watch: its history is compacted, or the state was replaced.
+    /// The range must be one that the caller has just read.
     ///
     /// # Errors
-    /// The client's deadline has passed, or this member ends.
+    /// The client's deadline has passed, or this member stops.
     async fn wait_for_event(&self, watch: WatchCreate) -> Result<(), ApiError> {
         let mut stream = WatchStream::with_watcher(self.as_node(), watch);
         let event = async {

@@ -1,5 +1,5 @@
-//! gRPC's server reflection: tools such as `grpcurl` learn the services and their messages from it. It reveals the published
-//! interface and no data, so it needs no admission.
+//! gRPC's server reflection: tools such as `grpcurl` learn the services and their messages from it. It
+//! reveals the published interface and no data, so it needs no admission.
 
 use std::pin::Pin;
 
@@ -13,7 +13,7 @@ use quorate_api::schema::{File, Schema};
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Code, Request, Response, Status, Streaming, async_trait};
 
-/// Lists these services.
+/// The reflection service, with the names of the services that it lists.
 pub struct Reflection(pub Vec<&'static str>);
 
 #[async_trait]
@@ -57,7 +57,7 @@ fn answer(services: &[&str], request: ServerReflectionRequest) -> ServerReflecti
     }
 }
 
-/// The file alone: clients ask for what it imports.
+/// Returns only the file itself. Clients ask for its imports separately.
 fn file(file: Option<&File>, wanted: &str) -> MessageResponse {
     let Some(file) = file else { return error(Code::NotFound, wanted) };
     let file_descriptor_proto = vec![file.descriptor.clone().into()];

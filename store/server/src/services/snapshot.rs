@@ -1,4 +1,4 @@
-//! `Maintenance.Snapshot`: the state of this member as a file of etcd's, while it goes on serving.
+//! `Maintenance.Snapshot`: streams this member's state in etcd's file format, while the member keeps serving.
 //!
 //! A thread reads a checkpoint that no longer changes, at the pace at which the client takes it.
 
@@ -22,16 +22,16 @@ use crate::replica::checkpoint::checkpoint;
 
 pub type SnapshotStream = ReceiverStream<Result<pb::SnapshotResponse, Status>>;
 
-/// The content of one message, as in etcd.
+/// The size of the data in one message, as in etcd.
 const BLOB_BYTES: usize = 32 << 10;
 
-/// Messages that wait for the client.
+/// The maximum number of unread messages.
 const MAX_UNREAD: usize = 16;
 
-/// A client that takes nothing for so long has gone. The state's file grows while it is read.
+/// A client that reads nothing for this long counts as gone. The state's file grows while it is being read.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Snapshots sent at the same time, at most; others wait.
+/// Limits the number of snapshots sent at the same time; others wait.
 static SENDING: Semaphore = Semaphore::const_new(4);
 
 pub fn begin(group: &Arc<Group>) -> SnapshotStream {
@@ -74,7 +74,7 @@ fn send(
     Ok(())
 }
 
-/// Sends what is written to it as messages.
+/// A writer that sends its bytes as messages.
 struct Blobs<'a> {
     messages: &'a Sender<Result<pb::SnapshotResponse, Status>>,
     runtime: &'a Handle,

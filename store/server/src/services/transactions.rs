@@ -21,11 +21,11 @@ use crate::group::transactions::response_of;
 use crate::node::groups::GroupId;
 use crate::replica::ticks::wall_us;
 
-/// Until the next attempt after a conflict; longer each time.
+/// The delay before the first retry after a conflict. It grows with each attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a transaction is in one keyspace.
+/// The part of a transaction in one keyspace.
 struct Part {
     name: String,
     site: SiteId,
@@ -34,7 +34,7 @@ struct Part {
     work: Work,
 }
 
-/// Nothing may fail once a transaction is decided.
+/// Returns true if the operation cannot fail. Nothing may fail once a transaction is decided.
 fn is_allowed(op: &Op) -> bool {
     match op {
         Op::Put(Put { lease, ignore_value, ignore_lease, .. }) => {
@@ -55,7 +55,7 @@ fn protocol(number: i32) -> Protocol {
 }
 
 impl Caller<'_> {
-    /// The id of a keyspace that has room for a transaction, and whether this member leads it.
+    /// Returns the id of a keyspace that has room for a transaction, and whether this member leads it.
     async fn group_for(&self, name: &str, command: &Command) -> Result<(GroupId, bool), ApiError> {
         let check = |group: &Group| {
             group.capacity.check(command, group.proposals.bytes())?;
@@ -107,7 +107,8 @@ impl Caller<'_> {
         Ok(parts)
     }
 
-    /// Try until the transaction does not conflict with others. It keeps its age, so that its turn comes.
+    /// Retries until the transaction does not conflict with others. It keeps its age, so that it eventually
+    /// wins.
     async fn commit(
         &self,
         parts: &[Part],
@@ -116,7 +117,7 @@ impl Caller<'_> {
     ) -> Result<(bool, Vec<(SiteId, Bytes)>), Status> {
         let works: Vec<_> = parts.iter().map(|part| (part.site, part.work.clone())).collect();
         let (age, deadline) = (Age(wall_us()), self.deadline().at);
-        // One that is led here saves two messages.
+        // A coordinator that this member leads saves two messages.
         let coordinator = parts.iter().find(|part| part.is_led).unwrap_or(&parts[0]).site;
         let mut interval = RETRY_INTERVAL;
         loop {

@@ -21,7 +21,7 @@ use crate::group::Group;
 use crate::group::inputs::WatchInput;
 use crate::group::watch_stream::WatchStream;
 
-/// Messages that its client has not read, above which no more requests of a stream are read.
+/// A stream's requests are not read while its client has more than this many messages unread.
 const MAX_UNREAD: usize = 4096;
 
 /// How often a stream checks whether it must end.
@@ -79,15 +79,15 @@ impl pb::watch_server::Watch for Service {
     }
 }
 
-/// Who has opened a stream.
+/// The client that has opened a stream.
 struct Client {
     credentials: StreamCredentials,
-    /// It wants the stream to end when there is no leader.
+    /// The client wants the stream to end when there is no leader.
     requires_leader: bool,
 }
 
 impl Client {
-    /// Check that it may see a range of keys, now.
+    /// Checks that the client currently may read a range of keys.
     fn check_read(&self, group: &Group, range: &KeyRange) -> Result<(), ApiError> {
         if !group.authenticator.is_enabled() {
             return Ok(());
@@ -159,7 +159,7 @@ fn take(group: &Group, client: &Client, stream: StreamId, request: pb::WatchRequ
     group.watches.send(input);
 }
 
-/// An error as Go prints it: clients look for the code.
+/// Formats an error as Go prints it, because clients look for the code in the text.
 fn in_gos_words(error: ApiError) -> String {
     format!("rpc error: code = {:?} desc = {}", error.code(), error.text())
 }

@@ -1,5 +1,5 @@
-//! Putting a node together: first what all groups share, then each group, at last the listeners, so that nothing is received
-//! before it can be answered.
+//! Assembles a member: first the parts that all groups share, then each group, and the listeners last, so
+//! that nothing is received before it can be answered.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -44,16 +44,16 @@ use crate::node::threads::ThreadBudget;
 use crate::node::{KeyspacesInput, NodeContext};
 use crate::replica::consensus::Core;
 
-/// Start a node whose groups run this protocol.
+/// Starts a member whose groups run this protocol.
 pub fn start<C: Core>(config: Config) -> Result<Node, StartError> {
     assemble(config, C::NAME, RunningGroup::start::<C>)
 }
 
 fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> Result<Node, StartError> {
-    // Before the states of all groups are opened.
+    // Raise the limit before the states of all groups are opened.
     raise_file_limit();
     let signer = signer(&config)?;
-    // A node that has to ask others does so before they can reach it.
+    // A member that has to ask others does so before they can reach it.
     let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, handshakes } = Ports::bind(&config)?;
@@ -105,7 +105,7 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
 }
 
 fn first_bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
-    // Started twice, a member would be said to have lost its disk.
+    // Check the ports first, or a member that is started twice would be told that it has lost its disk.
     ports::check(config)?;
     bootstrap(config, protocol)
 }
@@ -117,14 +117,14 @@ fn signer(config: &Config) -> Result<Option<Arc<Jwt>>, StartError> {
     })
 }
 
-/// What comes to the threads of a node.
+/// The receivers for the inputs of a member's threads.
 struct Inputs {
     log: Receiver<LogInput>,
     keyspaces: Receiver<KeyspacesInput>,
     stop_reasons: crossbeam_channel::Receiver<StopReason>,
 }
 
-/// What all groups share.
+/// Creates the context that all groups share.
 fn context(
     config: Config,
     protocol: &'static str,
@@ -174,7 +174,7 @@ fn context(
     (node, Inputs { log: log_inputs, keyspaces: keyspaces_inputs, stop_reasons })
 }
 
-/// Open the data directory and the folder of the blocks, which must belong together.
+/// Opens the data directory and the folder of the blocks, which must belong together.
 fn open_disks(
     config: &Config,
     protocol: &'static str,
@@ -185,7 +185,7 @@ fn open_disks(
     files_dir::open(config, &opened).map(|folder| (opened, folder))
 }
 
-/// Open the data directory, after what `--force-new-cluster` asks for.
+/// Opens the data directory, after applying `--force-new-cluster` if it is set.
 fn open_data(config: &Config, protocol: &'static str, found: Bootstrap) -> Result<Opened, StartError> {
     let has_run = matches!(found, Bootstrap::Restart(_));
     let opened = data_dir::open(config, protocol, found)?;
@@ -197,7 +197,7 @@ fn open_data(config: &Config, protocol: &'static str, found: Bootstrap) -> Resul
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
 }
 
-/// Start the log's thread, and the one that prepares its segments.
+/// Starts the log's thread, and the one that prepares its segments.
 fn start_log(threads: &mut Threads, node: &Arc<NodeContext>, wal: Wal<RealDisk>, inputs: Receiver<LogInput>) {
     let (prepare, requested) = bounded(1);
     let (preparer, context) = (wal.preparer(), Arc::clone(node));
@@ -206,7 +206,7 @@ fn start_log(threads: &mut Threads, node: &Arc<NodeContext>, wal: Wal<RealDisk>,
     threads.spawn("log", move || log.run());
 }
 
-/// Start a thread for each listener. Returns the addresses they are bound to.
+/// Starts a thread for each listener. Returns the addresses they are bound to.
 fn listen_to_peers(
     threads: &mut Threads,
     node: &Arc<NodeContext>,
@@ -221,7 +221,7 @@ fn listen_to_peers(
     addresses
 }
 
-/// A number that grows with every start: the time, in milliseconds.
+/// Returns a number that grows with every start: the time, in milliseconds.
 fn incarnation() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(1, |since| since.as_millis() as u64)

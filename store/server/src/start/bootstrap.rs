@@ -1,22 +1,25 @@
-//! How a node finds its identity.
+//! How a member finds its identity.
 //!
-//! A node that has run before reads it from its log, and the flags for an initial cluster are ignored, as in etcd. Otherwise
-//! there are three ways:
+//! A member that has run before reads its identity from its log, and the flags for an initial cluster are
+//! ignored, as in etcd. Otherwise there are three ways:
 //!
-//! - *A new cluster* (`--initial-cluster-state=new`): the ids follow from the flags. An initial member that has lost its
-//!   directory must not start anew: it has forgotten its promises. So it asks the others whether they have seen it before,
-//!   as etcd does. Nobody answers when a cluster is really new.
-//! - *Joining* (`existing`): this member has been added. The members in `--initial-cluster` are asked for the member list,
-//!   and this node finds itself in it by its peer URLs. It starts empty; a leader sends it the state.
+//! - *A new cluster* (`--initial-cluster-state=new`): the ids follow from the flags. An initial member that
+//!   has lost its directory must not start anew: it has forgotten its promises. So it asks the others whether
+//!   they have seen it before, as etcd does. No member answers when a cluster is really new.
+//! - *Joining* (`existing`): this member has been added. The members in `--initial-cluster` are asked for the
+//!   member list, and this member finds itself in it by its peer URLs. It starts empty; a leader sends it the
+//!   state.
 //! - *Replacing* (`--replace-lost-disk`): the peers are asked to replace this member by a new one.
 //!
 //! Every question has a timeout, and nothing has changed on disk when one fails.
 //!
-//! An initial member that has lost its directory and reaches no other one does start anew, as in etcd (`docs/operating.md`). Only
-//! consensus on who has taken part would prevent that. As initial members start at different times, it would take a decision for
-//! each of them, by acceptors that are durable before there is a log, and that answer for as long as a member may come back.
+//! An initial member that has lost its directory and reaches no other one does start anew, as in etcd
+//! (`docs/operating.md`). Only consensus on which members have taken part would prevent that. As initial
+//! members start at different times, it would take a decision for each of them, by acceptors that are durable
+//! before there is a log, and that answer for as long as a member may come back.
 //!
-//! Source: etcd 3.5, `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` in `membership/cluster.go`.
+//! Source: etcd 3.5, `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` in
+//! `membership/cluster.go`.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -35,22 +38,22 @@ use crate::node::peers::stream::PeerTls;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A replacement goes through the log.
+/// The timeout for a replacement, which has to go through the log.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to search for a member that can answer.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Between two rounds of questions.
+/// The delay between two rounds of questions.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub enum Bootstrap {
-    /// With the content of the data directory.
+    /// Restart with the content of the data directory.
     Restart(Identity),
-    /// As an initial member.
+    /// Start as an initial member.
     NewCluster(InitialCluster),
-    /// As a member that has been added to this cluster.
+    /// Start as a member that has been added to this cluster.
     Join(Identity, Roster),
 }
 
@@ -79,12 +82,12 @@ pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartErro
     }
 }
 
-/// Returns true if a log is damaged beyond what it can recover from by itself.
+/// Returns true if a log is damaged so badly that it cannot recover by itself.
 pub fn is_damage(error: &WalError) -> bool {
     matches!(error, WalError::Damaged { .. } | WalError::Superblock { .. })
 }
 
-/// The identity in a data directory, if there is one.
+/// Returns the identity in a data directory, if there is one.
 ///
 /// # Errors
 /// Another protocol wrote it, or it cannot be read.
@@ -101,7 +104,7 @@ pub fn identity_in(directory: &Path, protocol: &str) -> Result<Option<Identity>,
     Ok(Some(Identity { cluster: found.cluster, member: found.node }))
 }
 
-/// Ask the other members for the member list, for a node with this identity that has lost its own.
+/// Asks the other members for the member list, for a member with this identity that has lost its own list.
 ///
 /// # Errors
 /// No member of its cluster answers.
@@ -115,10 +118,10 @@ pub fn roster(config: &Config, protocol: &str, identity: Identity) -> Result<Ros
     })
 }
 
-/// Ask the peers to replace this member by a new one.
+/// Asks the peers to replace this member by a new one.
 ///
 /// # Errors
-/// None of them does.
+/// No peer replaces the member.
 pub fn replace_member(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
     Others::new(config, protocol)?.replace_member()
 }
@@ -140,13 +143,14 @@ impl<'a> Others<'a> {
         others.flat_map(|(_, urls)| urls).collect()
     }
 
-    /// This member's peer URLs, as the members table lists them. `--initial-advertise-peer-urls` may write them otherwise.
+    /// Returns this member's peer URLs, as the members table lists them. `--initial-advertise-peer-urls` may
+    /// spell them differently.
     fn own_urls(&self) -> Vec<String> {
         let own = self.config.initial_cluster.iter().filter(|(name, _)| *name == self.config.name);
         own.flat_map(|(_, urls)| urls).map(ToString::to_string).collect()
     }
 
-    /// Ask all of them at the same time. Returns each answer, or why there is none.
+    /// Asks all other members at the same time. Returns each answer, or why there is none.
     fn ask_all(&self, ask: &PeerRequest) -> Vec<Result<PeerResponse, String>> {
         std::thread::scope(|scope| {
             let questions: Vec<_> = self
@@ -180,7 +184,7 @@ impl<'a> Others<'a> {
         (rosters, errors)
     }
 
-    /// The others must run this node's protocol: they would refuse every connection otherwise.
+    /// Checks that the others run this member's protocol: they would refuse every connection otherwise.
     fn check_protocol(&self, rosters: &[Roster]) -> Result<(), StartError> {
         match rosters.iter().find(|roster| roster.protocol != self.protocol) {
             Some(other) => Err(StartError::OtherProtocol {
@@ -212,7 +216,7 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// Ask all members again and again until `take` accepts a roster.
+    /// Asks all members repeatedly until `take` accepts a roster.
     fn search<T>(&self, take: impl Fn(&Roster) -> Result<T, String>) -> Result<T, StartError> {
         let deadline = Instant::now() + SEARCH_TIMEOUT;
         loop {
@@ -245,7 +249,7 @@ impl<'a> Others<'a> {
         Ok(Bootstrap::Join(identity, roster))
     }
 
-    /// This member's entry in the roster.
+    /// Returns this member's entry in the roster.
     fn find_self<'r>(&self, roster: &'r Roster) -> Result<&'r Member, String> {
         let own = self.own_urls();
         let found = roster.members.iter().find(|member| same_urls(&member.peer_urls, &own));
@@ -262,7 +266,7 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// As in etcd, the flags must name exactly the members there are.
+    /// Checks, as etcd does, that the flags name exactly the existing members.
     fn check_initial_cluster(&self, roster: &Roster) -> Result<(), String> {
         let mut unmatched: Vec<String> = self
             .config

@@ -7,21 +7,25 @@
 //! | `state-<id>/` | the state of a keyspace's group |
 //! | `files-label` | which folder has its blocks of objects |
 //!
-//! The lock on the directory and the identity in the log keep two processes, and two members, from using one directory.
+//! The lock on the directory and the identity in the log keep two processes, and two members, from using one
+//! directory.
 //!
 //! # What is repaired here
 //!
-//! - *A state is damaged, lost, or older than the log allows.* It can be rebuilt from the log and the other members. It is
-//!   set aside, and the group starts with an empty state and, since the log alone is not enough, an empty log. The promises
-//!   in the log are kept, and the member does not campaign before it has again what its log is known to have held.
-//! - *The log is damaged*, but its promises are readable: the log reads around the damage and reports what it lost.
-//! - *The log is damaged beyond that.* With `--replace-lost-disk` the directory is moved aside and the node comes back as a
-//!   new member; without it, the error says so.
+//! - *A state is damaged, lost, or older than the log allows.* It can be rebuilt from the log and the other
+//!   members. It is set aside, and the group starts with an empty state and, since the log alone is not
+//!   enough, an empty log. The promises in the log are kept, and the member does not campaign until it has
+//!   regained the entries that its log is known to have held.
+//! - *The log is damaged*, but its promises are readable: the log reads around the damage and reports what it
+//!   lost.
+//! - *The log is damaged beyond that.* With `--replace-lost-disk` the directory is moved aside and the member
+//!   comes back as a new member; without it, the error says so.
 //!
 //! # What is deleted here
 //!
-//! A group's state, only if the log says that the group is deleted, or the directory that its replica has left or is new. A state that
-//! cannot be read because of an I/O error stops the start. It is set aside only if it was read and found damaged.
+//! A group's state, only if the log says that the group is deleted, or the replicated directory says that its
+//! replica has left or is new. A state that cannot be read because of an I/O error stops the start. It is set
+//! aside only if it was read and found damaged.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -48,17 +52,17 @@ use crate::node::peers::registry::PeerAddresses;
 use crate::replica::cluster_view::roster_addresses;
 use crate::replica::{Replica, StateFiles};
 
-/// How long the last line of the log may take.
+/// How long the last log message may take to be written.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub struct Opened {
     pub identity: Identity,
     pub wal: Wal<RealDisk>,
-    /// By id, so that the first group comes first.
+    /// The groups, ordered by id, so that the first group comes first.
     pub groups: Vec<OpenedGroup>,
-    /// What replicas of keyspaces have promised that were here.
+    /// The promises of replicas that have left this member.
     pub promises: BTreeMap<GroupId, Recovered>,
-    /// What the others have told a member that joins.
+    /// The roster that the other members have sent to a joining member.
     pub roster: Option<Roster>,
 }
 
@@ -72,7 +76,7 @@ pub struct OpenedGroup {
 }
 
 impl OpenedGroup {
-    /// `first`: the node's replica of the first group, for all others.
+    /// Creates the group's replica. `first` is the first group's replica, and is given for all other groups.
     pub fn into_replica(
         self,
         node: &Arc<NodeContext>,
@@ -84,10 +88,10 @@ impl OpenedGroup {
     }
 }
 
-/// Open the log and the states, and check that they belong together.
+/// Opens the log and the states, and checks that they belong together.
 ///
 /// # Errors
-/// They do not, or cannot be read.
+/// The log and the states do not belong together, or cannot be read.
 pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Result<Opened, StartError> {
     let data_dir = DataDir { config, protocol };
     if let Bootstrap::Join(..) = bootstrap
@@ -102,7 +106,7 @@ pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Re
         Bootstrap::Join(identity, roster) => data_dir.join(identity, &roster),
     }?;
     private::close_data(&config.data_dir);
-    // After a crash the log may not say yet what the state says.
+    // After a crash the log may not have recorded the state's level yet.
     let level = opened.wal.level().max(opened.groups[0].state.meta().level);
     match level > config.max_level {
         true => Err(StartError::Level { directory: config.data_dir.clone(), level, known: config.max_level }),
@@ -110,16 +114,16 @@ pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Re
     }
 }
 
-/// What to restore.
+/// The snapshot file to restore, with the options for it.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub path: PathBuf,
-    /// For a file copied from a data directory of etcd, which has no hash.
+    /// Skip the hash check, for a file copied from a data directory of etcd, which has no hash.
     pub skip_hash_check: bool,
     pub revisions: Revisions,
 }
 
-/// Create the directory of an initial member from a snapshot.
+/// Creates the directory of an initial member from a snapshot.
 ///
 /// # Errors
 /// The snapshot cannot be read, or the directory cannot be written.
@@ -134,11 +138,11 @@ pub fn restore(
     Ok(())
 }
 
-/// Create the state of a keyspace that has never been here. `founding`: its first membership, for its founders; the others
-/// begin without any data, and a leader sends theirs.
+/// Creates the state of a keyspace that has never been here. Founding members get its first membership in
+/// `founding`; the others start without data, and get it from a leader.
 ///
 /// # Errors
-/// The disk's.
+/// The disk has failed.
 pub fn create_keyspace(
     config: &Config,
     id: GroupId,
@@ -167,10 +171,10 @@ pub fn files(config: &Config, group: GroupId) -> StateFiles {
     }
 }
 
-/// Remove the files of a keyspace that was deleted.
+/// Removes the files of a keyspace that was deleted.
 ///
 /// # Errors
-/// The disk's.
+/// The disk has failed.
 pub fn remove_state(files: &StateFiles) -> Result<(), StartError> {
     match std::fs::remove_dir_all(&files.directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -195,8 +199,9 @@ struct DataDir<'a> {
 type LoadedState = Result<State<Store>, String>;
 
 impl DataDir<'_> {
-    /// The first state is durable before there is a log: a log without it would lack the initial members. `snapshot`: what the
-    /// first group begins with.
+    /// Creates the data directory of an initial member. The first state is made durable before there is a
+    /// log: a log without it would lack the initial members. `snapshot` is the initial content of the first
+    /// group.
     fn create(self, initial: &InitialCluster, snapshot: Option<&Snapshot>) -> Result<Opened, StartError> {
         let member = |initial: &InitialMember| Member {
             id: initial.id,
@@ -226,7 +231,7 @@ impl DataDir<'_> {
         self.open_new(initial.identity, state, PeerAddresses::new())
     }
 
-    /// Start with an empty state: a leader will send its own.
+    /// Starts with an empty state: a leader will send its own.
     fn join(self, identity: Identity, roster: &Roster) -> Result<Opened, StartError> {
         leftovers::clear(self.config)?;
         let state = self.load(FIRST_GROUP)?;
@@ -234,7 +239,7 @@ impl DataDir<'_> {
         Ok(Opened { roster: Some(roster.clone()), ..opened })
     }
 
-    /// Open a log that holds nothing yet.
+    /// Opens a log that holds nothing yet.
     fn open_new(
         self,
         identity: Identity,
@@ -275,7 +280,7 @@ impl DataDir<'_> {
             remove_state(&files(self.config, id))?;
         }
         recovered.retain(|_, found| found.base != DELETED);
-        // One that others have now has left its promises.
+        // A replica that has moved to other members has left its promises.
         let has_left = |id: &GroupId, found: &mut Recovered| {
             *id != FIRST_GROUP && Stored::of(found, states.contains_key(id)) == Stored::Promises
         };
@@ -291,7 +296,7 @@ impl DataDir<'_> {
         if self.config.replace_lost_disk && found.iter().all(|(_, state, _)| state.is_ok()) {
             return Err(StartError::NotLost { directory: self.config.data_dir.clone() });
         }
-        // Before anything is touched: if no member answers, nothing has changed.
+        // Find the peers before anything is touched, so that nothing has changed if no member answers.
         let peers = self.find_peers(identity, &found)?;
         let mut groups = Vec::new();
         for (id, state, recovered) in found {
@@ -303,8 +308,8 @@ impl DataDir<'_> {
         Ok(Opened { identity, wal, groups, promises, roster: None })
     }
 
-    /// Ask for the members if the first group's state cannot be used, or is empty because this member was stopped before a
-    /// leader sent it anything. Otherwise it lists them.
+    /// Asks for the members if the first group's state cannot be used, or is empty because this member was
+    /// stopped before a leader sent it anything. Otherwise that state lists the members.
     fn find_peers(
         &self,
         identity: Identity,
@@ -325,7 +330,7 @@ impl DataDir<'_> {
         Ok(roster_addresses(&roster))
     }
 
-    /// The state is lost, and the log is not.
+    /// Opens a group whose state is lost while its log is not.
     fn without_state(
         &self,
         id: GroupId,
@@ -334,20 +339,21 @@ impl DataDir<'_> {
         peers: PeerAddresses,
     ) -> Result<OpenedGroup, StartError> {
         let files = files(self.config, id);
-        // An empty one is left by a start that was interrupted here. It must not displace the one that was set aside then.
+        // An empty state is left by a start that was interrupted here. It must not displace the one that was
+        // set aside then.
         let is_empty = self.load(id).is_ok_and(|state| state.meta().applied_index == 0);
         let aside = if is_empty { None } else { quorate_storage::set_aside(&files.directory)? };
         tracing::warn!(
             ?aside,
             "the state cannot be used, is set aside, and will be sent anew by the leader: {why}"
         );
-        // The leader's image may end before the first entry of the old log.
+        // The leader's snapshot may end before the first entry of the old log.
         let recovered = wal.start_over(id)?;
         let state = self.load(id)?;
         Ok(self.opened(id, state, recovered, peers))
     }
 
-    /// The log is damaged beyond repair, and `--replace-lost-disk` is set.
+    /// Rejoins as a new member. Used when the log is damaged beyond repair and `--replace-lost-disk` is set.
     fn replace_directory(self, error: &WalError) -> Result<Opened, StartError> {
         tracing::warn!("the log cannot be used: {error}");
         let bootstrap = bootstrap::replace_member(self.config, self.protocol)?;
@@ -357,7 +363,7 @@ impl DataDir<'_> {
         self.join(identity, &roster)
     }
 
-    /// Load a group's state. One that is not there is empty.
+    /// Loads a group's state. A missing state counts as empty.
     fn load(&self, id: GroupId) -> Result<State<Store>, StorageError> {
         let files = files(self.config, id);
         let mut store = Store::open(&files.directory, &files.options)?;
@@ -367,7 +373,7 @@ impl DataDir<'_> {
         Ok(State::restore(store))
     }
 
-    /// Open the log. Entries up to `applied` are not needed. Damage is reported.
+    /// Opens the log. Entries up to `applied` are not needed. Damage is reported.
     fn log(
         &self,
         identity: Identity,
@@ -420,7 +426,7 @@ impl DataDir<'_> {
     }
 }
 
-/// The state, if the log continues it without a gap.
+/// Returns the state, if the log continues it without a gap.
 fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
     let applied = state.meta().applied_index;
     let is_empty = log.base.index.0 == 0 && log.entries.is_empty() && log.held.index.0 == 0;
@@ -432,10 +438,10 @@ fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
     }
 }
 
-/// The state machine cannot answer without a record that it cannot read: end before it answers wrongly.
+/// Exits the process. The state machine cannot answer correctly without a record that it cannot read.
 fn exit_unreadable(error: StorageError) -> ! {
     tracing::error!("this node must stop: {error}");
-    // Another thread may be writing the log.
+    // Another thread may be writing log messages.
     std::thread::sleep(LOG_TIMEOUT);
     std::process::exit(1)
 }

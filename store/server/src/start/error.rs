@@ -1,4 +1,4 @@
-//! Why a node does not start. Nothing that matters has changed on disk, and the text names the remedy.
+//! Why a member does not start. Nothing that matters has changed on disk, and the text names the remedy.
 
 use std::path::PathBuf;
 
@@ -23,16 +23,16 @@ pub enum StartError {
     Blocks(#[from] quorate_blocks::BlockError),
     #[error(transparent)]
     Folder(#[from] crate::files::FolderError),
-    /// Of `--force-new-cluster`.
+    /// `--force-new-cluster` has found an entry that this release does not know.
     #[error(transparent)]
     Entry(#[from] UnknownEntry),
-    /// A directory or socket.
+    /// An I/O error on a directory or a socket.
     #[error("{what}: {error}")]
     Io { what: String, error: std::io::Error },
-    /// A certificate, a key, or another file.
+    /// A certificate, a key, or another TLS file cannot be used.
     #[error("cannot use TLS for {who}: {error}")]
     Tls { who: &'static str, error: quorate_tls::TlsError },
-    /// The keys of tokens.
+    /// The keys for signed tokens cannot be used.
     #[error(transparent)]
     AuthToken(#[from] crate::node::jwt::KeyError),
     /// There is a state without a log: the promises this member made to the others are lost.
@@ -47,13 +47,13 @@ pub enum StartError {
          the data directory is lost, start once with --replace-lost-disk; for a new or restored cluster, name an empty --wal-dir"
     )]
     StateLost { directory: PathBuf, log: PathBuf },
-    /// `--wal-dir` names another place than the one where the log is.
+    /// `--wal-dir` names a directory other than the log's.
     #[error(
         "the log is in {link}, not in {directory} (--wal-dir): correct the flag, or stop the member, move the log there, and \
          start again"
     )]
     LogElsewhere { link: PathBuf, directory: PathBuf },
-    /// The directory is that of an etcd.
+    /// The directory holds etcd's data.
     #[error(
         "{directory} holds the data of etcd, which only etcd reads: while it runs, store them with `etcdctl snapshot save \
          FILE`, make a directory of them with `quorate snapshot restore FILE --data-dir DIR`, and start with that one"
@@ -101,19 +101,19 @@ pub enum StartError {
     /// The cluster does not have this member, or not as the flags say.
     #[error("{why}")]
     NotAdded { why: String },
-    /// No peer has replaced it.
+    /// No peer has replaced this member.
     #[error("this member was not replaced, and nothing has changed{}", list(.refusals))]
     NotReplaced { refusals: Vec<String> },
     /// A snapshot is restored into a new directory only.
     #[error("{directory} is not empty: restore into a new directory, or move this one away first")]
     NotEmpty { directory: PathBuf },
-    /// `--force-new-cluster` without data.
+    /// `--force-new-cluster` is set, but the directory has no data.
     #[error(
         "{directory} holds no data yet, so there is nothing to form a new cluster of: use --force-new-cluster with the \
          member that has the most recent data"
     )]
     NothingToKeep { directory: PathBuf },
-    /// The disk is not lost.
+    /// `--replace-lost-disk` is set, but the disk is not lost.
     #[error(
         "{directory} is in order, so there is no lost disk to replace: start without --replace-lost-disk. (To replace the \
          member all the same, move the directory away first.)"

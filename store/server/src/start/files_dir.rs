@@ -1,5 +1,5 @@
-//! Opens the [`Folder`] of the blocks with what the data directory says. That is done before the node runs, so that a folder that is
-//! missing or another's stops the start.
+//! Opens the [`Folder`] of the blocks, using the facts in the data directory. This happens before the member
+//! runs, so that a folder that is missing or belongs to another member stops the start.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::config::Config;
 use crate::files::{Folder, Known};
 use crate::node::groups::FIRST_GROUP;
 
-/// Refuses old blocks beside an empty data directory before that is filled: its disk may only not be mounted.
+/// Refuses to initialize an empty data directory if there are old blocks: its disk may just not be mounted.
 ///
 /// # Errors
 /// There are such blocks.
 pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), StartError> {
     match found {
-        // A state without a log is refused for a better reason.
+        // A state without a log is refused later, with a better error.
         Bootstrap::NewCluster(initial) if !exists(&data_dir::files(config, FIRST_GROUP).directory)? => {
             let known = Known { directory: Arc::default(), members: Arc::default(), is_confirmed: false };
             Ok(Folder::new(config, initial.identity, Origin::Founded, 0).preview(&known)?)
@@ -35,7 +35,7 @@ pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), S
 }
 
 /// # Errors
-/// The folder is missing, another's, or in use.
+/// The folder is missing, belongs to another member, or is in use.
 pub fn open(config: &Config, opened: &Opened) -> Result<Folder, StartError> {
     let (first, meta) = (&opened.groups[0], opened.groups[0].state.meta());
     let members = match &opened.roster {
@@ -61,7 +61,7 @@ fn origin(config: &Config, first: &OpenedGroup, known: &Known) -> Origin {
         1 if has_no_log => Origin::Founded,
         // The state is lost, and the log shows that the member has run.
         0 => Origin::Restarted { has_volumes: true },
-        // After a crash the state may not say yet what the log says.
+        // After a crash the state may lag behind the log.
         _ => {
             Origin::Restarted { has_volumes: known.has_volumes() || log.entries.iter().any(creates_volumes) }
         }

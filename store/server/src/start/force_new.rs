@@ -1,14 +1,16 @@
-//! `--force-new-cluster`: a member keeps its data and goes on alone.
+//! `--force-new-cluster`: a member keeps its data and continues alone.
 //!
-//! For a cluster that has lost its majority for good. No quorum is left to say what was chosen, so the member decides alone, as
-//! the only voter of its protocol would: it applies what its log holds after its state, up to the first hole. Then the other
-//! members are removed from its table, and the log begins anew after all that it has ever held.
+//! This is for a cluster that has lost its majority permanently. No quorum is left to say what was chosen, so
+//! the member decides alone, as the only voter of its protocol would: it applies the entries that its log
+//! holds after its state, up to the first hole. Then the other members are removed from its table, and the
+//! log begins anew after all that it has ever held.
 //!
-//! What only the others had is lost: also keyspaces without a replica here. A write that was under way may be kept, although nobody
-//! acknowledged it.
+//! Data that only the others had is lost, including keyspaces without a replica here. A write that was in
+//! progress may be kept, although it was never acknowledged.
 //!
-//! The state is durable before the log is changed. After a crash in between, the state covers the old log, and the next start
-//! with the flag does the rest. The ids stay, as in etcd; a former member that comes back is told that it was removed.
+//! The state is durable before the log is changed. After a crash in between, the state covers the old log,
+//! and the next start with the flag does the rest. The ids stay, as in etcd; a former member that comes back
+//! is told that it was removed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ use crate::config::Config;
 use crate::group::StateMachine;
 use crate::node::groups::GroupId;
 
-/// Make this member the only one, on disk. The directory is then to be opened again.
+/// Makes this member the only one, on disk. The directory must then be opened again.
 ///
 /// # Errors
 /// The member has no data yet, or its disk fails.
@@ -39,7 +41,7 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
     let has_data = |group: &OpenedGroup| group.state.meta().applied_index > 0;
     let here: BTreeSet<GroupId> =
         groups.iter().filter(|group| has_data(group)).map(|group| group.id).collect();
-    // The first group comes first, and its directory says what the others are.
+    // The first group comes first, and its directory says which kind each other group has.
     let mut directory: Option<Arc<Directory>> = None;
     for OpenedGroup { id, state, files, recovered, .. } in groups {
         let listed =
@@ -51,7 +53,7 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
                 bucket = state;
                 (apply_log(Buckets::default(), &mut bucket, recovered)?, &mut bucket)
             }
-            // It is deleted, and is removed at the start.
+            // The group is deleted, and its files are removed at startup.
             None if id != FIRST_GROUP => continue,
             _ => {
                 keyspace = files.restore(state)?;
@@ -83,7 +85,7 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
     Ok(wal.seal()?)
 }
 
-/// Apply what the log holds, and end it with an entry after everything that it has ever held.
+/// Applies the entries in the log, and then a final entry that comes after all that the log has ever held.
 fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<LogId, UnknownEntry> {
     let applied = applied_id(state.store().meta());
     let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);
@@ -105,7 +107,7 @@ fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Re
     Ok(end)
 }
 
-/// The keyspaces that are left.
+/// Returns the directory reduced to the keyspaces that have a replica here.
 fn reduced(directory: &Directory, own: u64, here: &BTreeSet<GroupId>) -> Arc<Directory> {
     let mut directory = directory.clone();
     for keyspace in directory.reduce_to(own, |id| here.contains(&id)) {

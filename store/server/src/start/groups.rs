@@ -1,4 +1,4 @@
-//! Starting the threads and tasks of a group, and ending them.
+//! Starts and stops the threads and tasks of a group.
 
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use crate::replica::handles::{AnyMachine, ApplyInput};
 use crate::replica::ticks::TICK;
 use crate::replica::{Replica, checkpoint, consensus_handle};
 
-/// Time without requests after which a leader lets its group rest.
+/// Time without requests after which a leader quiesces its group.
 const IDLE_MS: u64 = 2_000;
 
 pub type Task = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 type Job = Box<dyn FnOnce() + Send>;
 
-/// What a kind of group adds to a replica.
+/// The parts that a kind of group adds to a replica.
 pub struct Service {
     pub machine: Arc<dyn AnyMachine>,
-    /// Each with its name.
+    /// The kind's threads, each with its name.
     pub threads: Vec<(&'static str, Job)>,
     pub tasks: Vec<Task>,
-    /// From now on, clients may find it.
+    /// Called once the replica runs, to make it visible to clients.
     pub on_start: Job,
-    /// Tells its threads to end.
+    /// Tells the kind's threads to stop.
     pub on_stop: Box<dyn Fn() + Send>,
 }
 
@@ -46,23 +46,24 @@ impl Service {
     }
 }
 
-/// A replica, and what runs for it.
+/// A replica with its threads and tasks.
 pub struct RunningGroup {
     pub replica: Arc<Replica>,
-    /// Tells its threads to end.
+    /// Tells the group's threads to stop.
     stop: Box<dyn Fn() + Send>,
     threads: Vec<JoinHandle<()>>,
     tasks: Vec<AbortHandle>,
 }
 
-/// [`RunningGroup::start`] for the node's protocol.
+/// [`RunningGroup::start`] for the member's protocol.
 pub type StartGroup = fn(Arc<Replica>, Recovered, Service, bool) -> RunningGroup;
 
-/// The groups of a node; the first comes first.
+/// The groups of a member; the first group comes first.
 pub type RunningGroups = Arc<Mutex<Vec<RunningGroup>>>;
 
 impl RunningGroup {
-    /// `begins`: this node should be the group's first leader.
+    /// Starts a replica's threads and tasks. `begins` means that this member should be the group's first
+    /// leader.
     pub fn start<C: Core>(
         replica: Arc<Replica>,
         recovered: Recovered,
@@ -101,14 +102,14 @@ impl RunningGroup {
         self.threads.len()
     }
 
-    /// Tell its threads and tasks to end.
+    /// Tells the group's threads and tasks to stop.
     pub fn stop(&self) {
         self.tasks.iter().for_each(AbortHandle::abort);
         (self.stop)();
         self.replica.checkpointer.wake();
     }
 
-    /// Wait for its threads.
+    /// Waits for the group's threads.
     pub fn join(&mut self) {
         for thread in self.threads.drain(..) {
             let _ = thread.join();
@@ -116,16 +117,17 @@ impl RunningGroup {
     }
 }
 
-/// The threads of a node or a group.
+/// The threads of a member or a group.
 pub struct Threads {
     pub list: Vec<JoinHandle<()>>,
-    /// The node's name.
+    /// The member's name.
     pub member: String,
 }
 
 impl Threads {
     /// # Panics
-    /// The system has no thread. Before a replica starts, the node's budget has made sure that it has.
+    /// The system is out of threads. Before a replica starts, the member's thread budget has checked that it
+    /// is not.
     pub fn spawn(&mut self, name: &str, work: impl FnOnce() + Send + 'static) {
         let work: Job = Box::new(work);
         let name = format!("{name} {}", self.member);
@@ -150,7 +152,8 @@ fn ticks(ms: u64) -> u32 {
     (ms / TICK.as_millis() as u64).max(1) as u32
 }
 
-/// `--snapshot-count` is the number of applied entries kept for followers that fall behind.
+/// Returns the orderer's limits. `--snapshot-count` is the number of applied entries kept for followers that
+/// fall behind.
 fn limits(config: &Config, is_first: bool, begins: bool) -> Limits {
     let retain_entries = usize::try_from(config.snapshot_count).unwrap_or(usize::MAX);
     let election_ticks = ticks(config.election_timeout_ms);
@@ -158,14 +161,15 @@ fn limits(config: &Config, is_first: bool, begins: bool) -> Limits {
     Limits {
         retain_entries,
         single_voter_ticks: 4 * election_ticks,
-        // The longest election timeout: it campaigns with its first tick.
+        // Use the longest election timeout, so that the replica campaigns on its first tick.
         first_leader_ticks: if begins { 2 * election_ticks } else { 0 },
         resting: (!is_first).then_some(resting),
         ..Limits::default()
     }
 }
 
-/// A random number, to randomize timeouts and to name requests. It differs between the lives of a node.
+/// Returns a random number, to randomize timeouts and to number requests. It differs between incarnations of
+/// a member.
 pub fn entropy() -> u64 {
     // The standard library seeds its hashers from the operating system.
     std::collections::hash_map::RandomState::new().build_hasher().finish()

@@ -1,10 +1,14 @@
-//! Carries out what [`Replicas`] and the [`Balancer`] make of the directory, and opens the ports of keyspaces.
+//! Carries out the actions that [`Replicas`] and the [`Balancer`] derive from the directory, and opens the
+//! ports of keyspaces.
 //!
-//! A node has replicas of some keyspaces. For all others it knows the members that have one, and passes clients on to them.
+//! A member has replicas of some keyspaces. For all others it knows the members that have one, and passes
+//! clients on to them.
 //!
-//! A replica's state is deleted only when the replicated directory says that its group is deleted, or that its move has settled.
+//! A replica's state is deleted only when the replicated directory says that its group is deleted, or that
+//! its move has settled.
 //!
-//! The state of an idle keyspace stays open: that takes 0.2 MB of memory, and opening it would make the first request slow.
+//! The state of an idle keyspace stays open: that takes 0.2 MB of memory, and opening it would make the first
+//! request slow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,13 +41,14 @@ use crate::node::{KeyspacesInput, Shortage};
 use crate::replica::consensus::run_clock;
 use crate::replica::ticks::TICK;
 
-/// Between two attempts to open a port that was in use.
+/// The delay between two attempts to open a port that was in use.
 const PORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// After a read of the directory has failed; and how long to wait for the log before looking whether the node must end.
+/// The delay after a failed read of the directory. Also how long to wait for the log before checking whether
+/// the member must stop.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The port of a keyspace, 0 for none, and what listens there.
+/// The port of a keyspace (0 for none), and its listeners.
 struct Port {
     id: GroupId,
     port: u16,
@@ -58,18 +63,18 @@ pub struct KeyspaceManager {
     replicas: Replicas,
     balancer: Balancer,
     directory: Arc<Directory>,
-    /// Found in the data directory, and not started yet.
+    /// Groups that were found in the data directory and are not started yet.
     found: BTreeMap<GroupId, OpenedGroup>,
     waiting: Waiting,
-    /// Of replicas that were here.
+    /// The promises of replicas that have left this member.
     promises: BTreeMap<GroupId, Recovered>,
-    /// Of all keyspaces, by name.
+    /// The ports of all keyspaces, by name.
     ports: BTreeMap<String, Port>,
     opener: PortOpener,
     handshakes: Option<Arc<Handshakes>>,
     /// The last change of the directory that was proposed here.
     proposal: Option<JoinHandle<()>>,
-    /// A thread keeps time for all of them.
+    /// The thread that generates ticks for all these groups has been started.
     has_clock: bool,
 }
 
@@ -109,7 +114,7 @@ impl KeyspaceManager {
         }
     }
 
-    /// Run until told to stop. A failure of the disk ends the node.
+    /// Runs until told to stop. A failure of the disk stops the member.
     pub fn run(mut self, inputs: &Receiver<KeyspacesInput>) {
         let mut taken = Vec::new();
         let (mut next_balance, mut next_port) = (Instant::now(), Instant::now());
@@ -134,7 +139,7 @@ impl KeyspaceManager {
                 }
             }
             if has_caught_up {
-                // Not before, or clients would be told that their keyspace does not exist.
+                // Become ready only now, or clients would be told that their keyspace does not exist.
                 self.cluster.node.readiness.set();
             }
             if has_changed || Instant::now() >= next_balance {
@@ -143,10 +148,11 @@ impl KeyspaceManager {
         }
     }
 
-    /// Bring replicas, routes and ports in line with the directory. Returns false if the disk has failed, which ends the node.
+    /// Brings replicas, routes and ports in line with the directory. Returns false if the disk has failed,
+    /// which stops the member.
     ///
-    /// The first call resumes the replicas on the disk. It comes before the node listens to its peers, since they pass calls on
-    /// as soon as they are connected.
+    /// The first call resumes the replicas on the disk. It comes before the member listens to its peers,
+    /// since they pass calls on as soon as they are connected.
     pub fn follow_or_fail(&mut self) -> bool {
         self.follow().map_err(|error| self.cluster.node.stop_signal.fail(error.to_string())).is_ok()
     }
@@ -164,7 +170,7 @@ impl KeyspaceManager {
             cluster.keyspaces.set_elsewhere(&name, None);
             tracing::info!(keyspace = name, "deleted");
         }
-        // Before a replica ends here, clients are sent elsewhere; after it has begun, they are served.
+        // Redirect clients before a local replica stops, and serve them here only after it has started.
         let (here, remote): (Vec<_>, Vec<_>) = directory
             .of_kind(GroupKind::Keyspace)
             .partition(|(_, keyspace)| keyspace.serving().any(|id| id == own));
@@ -212,7 +218,7 @@ impl KeyspaceManager {
         Ok(())
     }
 
-    /// Start as many replicas as there is room for.
+    /// Starts as many replicas as there is room for.
     fn start_waiting(&mut self, names: &BTreeMap<GroupId, (&str, &Keyspace)>) -> Result<(), StartError> {
         let (node, own) = (Arc::clone(&self.cluster.node), NodeId(self.cluster.member()));
         let (mut leaders, mut shortage) = (None, None);
@@ -248,7 +254,7 @@ impl KeyspaceManager {
         Ok(())
     }
 
-    /// Each state is a file, and each port of a keyspace a socket.
+    /// Updates the count of open descriptors. Each state is a file, and each port of a keyspace a socket.
     fn count_descriptors(&self) {
         let listeners: usize = self.ports.values().map(|port| port.listeners.len()).sum();
         let states = self.cluster.others.read().len() + self.found.len();
@@ -282,7 +288,7 @@ impl KeyspaceManager {
         replica.update_target();
         if !std::mem::replace(&mut self.has_clock, true) {
             let (first, name) = (Arc::clone(first), format!("clock {}", node.config.name));
-            // It ends with the node.
+            // The thread ends with the member.
             let clock = std::thread::Builder::new().name(name).spawn(move || run_clock(&first));
             clock.expect("the system has room for a thread");
         }
@@ -312,7 +318,7 @@ impl KeyspaceManager {
                 let open = |port| self.opener.open(name, keyspace.id, port);
                 (known.port, known.listeners) = (settings.port, ports.into_iter().filter_map(open).collect());
             }
-            // Tried again later.
+            // Opening the port is retried later.
             Err(error) => tracing::warn!(keyspace = name, "{error}"),
         }
     }
@@ -332,14 +338,14 @@ impl KeyspaceManager {
         while !node.stop_signal.has_failed() {
             if let Ok(promises) = promises.recv_timeout(RETRY_INTERVAL) {
                 self.promises.insert(id, promises);
-                // Last: a log without its state would have to be repaired.
+                // Remove the state last: a log without its state would have to be repaired.
                 return data_dir::remove_state(&data_dir::files(&node.config, id));
             }
         }
         Ok(())
     }
 
-    /// End the replica of a group, whether it runs or was only opened.
+    /// Stops the replica of a group, whether it runs or was only opened.
     fn end(&mut self, id: GroupId) {
         self.found.remove(&id);
         self.waiting.remove(id);
@@ -373,7 +379,7 @@ impl KeyspaceManager {
         act(&cluster, &mut self.balancer)
     }
 
-    /// Returns when to look again.
+    /// Runs the balancer and carries out its moves. Returns the delay until the next run.
     fn balance(&mut self) -> Duration {
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
         let moves = self.in_cluster(|cluster, balancer| balancer.balance(cluster, now));
@@ -384,7 +390,8 @@ impl KeyspaceManager {
             tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
             self.propose(KeyspaceChange::Place(moves.replicas));
         }
-        // A group takes no writes during a transfer, and one to a member that hangs lasts an election timeout.
+        // A group takes no writes during a transfer, and one to a member that hangs lasts an election
+        // timeout.
         for (id, to) in
             moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
         {
@@ -394,7 +401,8 @@ impl KeyspaceManager {
         TICK * moves.wait_ticks as u32
     }
 
-    /// One at a time: what it changes comes back with the next directory.
+    /// Proposes a change of the directory, unless one is in flight. Its effect arrives with the next
+    /// directory.
     fn propose(&mut self, change: KeyspaceChange) {
         if self.proposal.as_ref().is_some_and(|last| !last.is_finished()) {
             return;
@@ -409,7 +417,8 @@ impl KeyspaceManager {
     }
 }
 
-/// Returns true if a new state could not be created although the budget had room: the system as a whole has a limit, too.
+/// Returns true if a new state could not be created although the budget had room: the system as a whole has a
+/// limit, too.
 fn is_out_of_descriptors(error: &StartError) -> bool {
     let (StartError::State(StorageError::Io { source: error, .. }) | StartError::Io { error, .. }) = error
     else {
@@ -418,7 +427,8 @@ fn is_out_of_descriptors(error: &StartError) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// Members take turns to be the first choice, so that not one of them has all the work.
+/// Describes a keyspace that other members serve. Their order is rotated by member and group, to spread the
+/// load.
 fn elsewhere(name: &str, id: GroupId, mut members: Vec<u64>, own: u64) -> RemoteKeyspace {
     if !members.is_empty() {
         let turn = own.wrapping_add(u64::from(id)) % members.len() as u64;

@@ -1,4 +1,5 @@
-//! The one place that knows the kinds of groups: it gives a replica its machine, and whatever serves its clients.
+//! The one place that knows the kinds of groups: it gives a replica its machine, and whatever serves its
+//! clients.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::group::{Group, Scope, compaction, corruption, leases, levels, members
 use crate::node::mailbox::mailbox;
 use crate::replica::{Replica, apply};
 
-/// The service of a group that the directory lists.
+/// Returns the service of a group that the directory lists.
 pub fn listed(
     cluster: &Arc<Group>,
     buckets: &Arc<BucketReplicas>,

@@ -1,8 +1,8 @@
-//! What earlier runs have left in the data directory and in `--wal-dir`.
+//! Handles the files that earlier runs have left in the data directory and in `--wal-dir`.
 //!
-//! Only two things are deleted: a first state that was read and holds nothing that the flags do not say, and a link to a log that is
-//! known not to exist. An error of the system never counts as "it is not there". All else stops the start, or is moved aside if
-//! `--replace-lost-disk` says so.
+//! Only two things are deleted: a first state that was read and holds nothing that the flags do not say, and
+//! a link to a log that is known not to exist. An I/O error never counts as "not found". Anything else stops
+//! the start, or is moved aside if `--replace-lost-disk` says so.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -17,12 +17,12 @@ use super::private;
 use crate::config::Config;
 use crate::node::groups::{FIRST_GROUP, GroupId};
 
-/// Follows links.
+/// Returns true if the path exists, following symbolic links.
 pub fn exists(path: &Path) -> Result<bool, StartError> {
     path.try_exists().map_err(io(format!("cannot look for {}", path.display())))
 }
 
-/// The first group, and all others that have a state here.
+/// Returns the first group, and all others that have a state here.
 pub fn groups(config: &Config) -> Result<Vec<GroupId>, StartError> {
     let directory = &config.data_dir;
     let fail = || io(format!("cannot list {}", directory.display()));
@@ -35,10 +35,11 @@ pub fn groups(config: &Config) -> Result<Vec<GroupId>, StartError> {
     Ok(groups)
 }
 
-/// Makes room for a first start, in a data directory without a log. A state may only be what an interrupted one has left.
+/// Makes room for a first start, in a data directory without a log. The only state allowed there is one that
+/// an interrupted first start has left.
 ///
 /// # Errors
-/// There is more.
+/// The directory holds more than that.
 pub fn clear(config: &Config) -> Result<(), StartError> {
     if let Some(log) = &config.wal_dir
         && exists(log)?
@@ -67,7 +68,7 @@ pub fn clear(config: &Config) -> Result<(), StartError> {
     }
 }
 
-/// With `--wal-dir`, the log is there, and the data directory has a link to it.
+/// With `--wal-dir`, creates the log's directory there, and a link to it in the data directory.
 pub fn link_log(config: &Config) -> Result<(), StartError> {
     let (Some(target), link) = (&config.wal_dir, config.data_dir.join("wal")) else { return Ok(()) };
     let absolute = |path| std::path::absolute(path).map_err(io("cannot find --wal-dir"));
@@ -78,7 +79,7 @@ pub fn link_log(config: &Config) -> Result<(), StartError> {
     if exists(&link)? {
         return Err(StartError::LogElsewhere { link, directory: target });
     }
-    // A link that leads nowhere is left of a directory that was moved.
+    // A dangling link is left over from a directory that was moved.
     let unlinked = match std::fs::remove_file(&link) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,

@@ -1,7 +1,7 @@
 //! A cluster that moves while all of it is stopped: its members have other peer URLs when they start again.
 //!
-//! Nobody could confirm a change of the members table, since they do not find each other. So each enters the new URLs into its own
-//! table. All must be given the same.
+//! No quorum could confirm a change of the members table, because the members cannot reach each other. So
+//! each member writes the new URLs into its own table. All must be given the same URLs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::bootstrap::identity_in;
 use super::error::StartError;
 use crate::config::{Protocol, Url};
 
-/// The id of the member whose data directory this is; `None` if it has not run yet.
+/// Returns the id of the member whose data directory this is; `None` if it has not run yet.
 ///
 /// # Errors
 /// Another protocol wrote it, or it is in use.
@@ -22,10 +22,10 @@ pub fn member_in(directory: &Path, protocol: Protocol) -> Result<Option<u64>, St
     Ok(identity_in(directory, protocol.name())?.map(|identity| identity.member))
 }
 
-/// Change the peer URLs of these members in a stored state.
+/// Changes the peer URLs of these members in a stored state.
 ///
 /// # Errors
-/// The disk's.
+/// The disk has failed.
 pub fn enter(urls: &BTreeMap<u64, Vec<Url>>, store: &mut Store) -> Result<(), StorageError> {
     let mut meta = store.meta().clone();
     let moved = |member: &Member| match urls.get(&member.id) {

@@ -1,4 +1,4 @@
-//! The ports of a node, and the runtime that serves clients.
+//! The ports of a member, and the runtime that serves clients.
 //!
 //! A file at the path of a local socket is removed only if it is a socket, and refuses a connection.
 
@@ -17,15 +17,16 @@ use crate::config::{Config, Url};
 use crate::edge::port::{Content, Port};
 use crate::edge::tls::{Acceptor, Handshakes};
 
-/// Connections that may wait to be accepted. The standard library asks for 128: where more clients connect at the same time,
-/// as after a restart, the system drops them, and they try again a second later. The system has a limit of its own.
+/// Connections that may wait to be accepted. The standard library asks for 128: where more clients connect at
+/// the same time, as after a restart, the system drops them, and they try again a second later. The system
+/// has a limit of its own.
 const BACKLOG: i32 = 1 << 16;
 
 pub struct Ports {
     pub runtime: Runtime,
     pub clients: Vec<Port>,
     pub peers: Vec<TcpListener>,
-    /// For ports that are opened later.
+    /// The TLS handshakes, kept for ports that are opened later.
     pub handshakes: Option<Arc<Handshakes>>,
 }
 
@@ -47,7 +48,8 @@ impl Ports {
     }
 }
 
-/// Find out whether the ports are free, before anything is asked or written. They stay closed. Not for a node that has bound them.
+/// Checks that the ports are free, before anything is asked or written, and leaves them closed. Do not call
+/// it once the member has bound them.
 ///
 /// # Errors
 /// See [`Ports::bind`].
@@ -68,7 +70,8 @@ pub fn check(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Bind a socket. As in Go, all addresses of IPv4 are all of IPv6, too, if the machine has it; unless another port takes one.
+/// Binds a socket. As in Go, the IPv4 wildcard address also covers IPv6 if the machine has it, unless another
+/// listener has an IPv6 address on that port.
 fn bind(address: SocketAddr, config: &Config) -> io::Result<Socket> {
     let is_taken = |other: SocketAddr| other.is_ipv6() && other.port() == address.port();
     let urls =
@@ -80,13 +83,13 @@ fn bind(address: SocketAddr, config: &Config) -> io::Result<Socket> {
     if is_dual {
         socket.set_only_v6(false)?;
     }
-    // Connections of a former process may be closing still.
+    // Connections of a former process may still be closing.
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
     Ok(socket)
 }
 
-/// Returns true if this machine has IPv6, for itself at least.
+/// Returns true if this machine has IPv6, at least on loopback.
 fn has_ipv6() -> bool {
     TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
 }
@@ -138,7 +141,8 @@ impl ListenAddress<'_> {
     }
 }
 
-/// The file of a local socket outlives a process that was killed. Only a refused connection shows that nobody listens.
+/// Removes the file of a local socket that a killed process has left. Only a refused connection proves that
+/// no process listens on it.
 fn remove_left_over(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::FileTypeExt;
     let is_socket = std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
@@ -165,10 +169,10 @@ fn bind_clients(
     Ok(ports)
 }
 
-/// Listen on another port of the hosts where clients are served. Call it within the clients' runtime.
+/// Listens on another port of the hosts where clients are served. Call it within the clients' runtime.
 ///
 /// # Errors
-/// It is in use, for example.
+/// The port is in use, for example.
 pub fn bind_keyspace(
     config: &Config,
     port: u16,
@@ -182,7 +186,8 @@ pub fn bind_keyspace(
     Ok(ports)
 }
 
-/// URLs with the same address share a port. As in etcd, it serves whatever one of them allows.
+/// Binds the URLs of one flag. URLs with the same address share a port. As in etcd, it serves whatever one of
+/// them allows.
 fn bind_urls(
     config: &Config,
     (flag, urls): (&str, &[Url]),
@@ -237,7 +242,7 @@ mod tests {
         let _port = ListenAddress::Tcp(free)
             .bind(&Config::default(), Content::Clients, Acceptor::plain())
             .expect("it is free");
-        // Nobody accepts them yet. What the system drops is tried again after a second.
+        // The connections are not accepted yet. Those that the system drops are retried after a second.
         let connect = |_| TcpStream::connect_timeout(&free, Duration::from_millis(500));
         let connected: Result<Vec<_>, _> = (0..500).map(connect).collect();
         assert_eq!(connected.expect("there is room").len(), 500);

@@ -1,25 +1,26 @@
-//! Only the user of a node may read what clients store.
+//! Only the member's own user may read the data that clients store.
 //!
-//! Files and directories are created so, whatever the umask. Earlier releases left that to the umask, and an operator may have created
-//! a directory, so each start closes those that are open. A directory that others use too is not the node's to close.
+//! Files and directories are created with such permissions, whatever the umask. Earlier releases left that to
+//! the umask, and an operator may have created a directory, so each start restricts those that are accessible
+//! to others. A shared directory is left alone.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
-/// The rights of the group and of all others.
+/// The permission bits of the group and of all others.
 const OTHERS: u32 = 0o077;
 
-/// The mark of a directory that is shared, such as `/tmp`.
+/// The sticky bit, which marks a directory that is shared, such as `/tmp`.
 const STICKY: u32 = 0o1000;
 
-/// With its parents.
+/// Creates a private directory, with its parents.
 pub fn create(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Closes the log, wherever it is, and the states.
+/// Restricts the log, wherever it is, and the states to their owner.
 pub fn close_data(data_dir: &Path) {
     close(&data_dir.join("wal"));
     if data_dir.metadata().is_ok_and(|found| found.permissions().mode() & OTHERS != 0) {
@@ -30,7 +31,8 @@ pub fn close_data(data_dir: &Path) {
     }
 }
 
-/// Restricts a directory of plain files to its owner, or warns. A missing directory is skipped: the code that opens it reports that.
+/// Restricts a directory of plain files to its owner, or warns. A missing directory is skipped: the code that
+/// opens it reports that.
 pub fn close(directory: &Path) {
     let Some(found) = directory.metadata().ok().filter(fs::Metadata::is_dir) else { return };
     let (mode, path) = (found.permissions().mode(), directory.display());

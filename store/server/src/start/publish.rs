@@ -1,8 +1,9 @@
-//! Announcing this member: its name and client URLs go into the members table.
+//! Announces this member: its name and client URLs go into the members table.
 //!
-//! Once that is applied here, so is everything that was committed before. Until then a member that has started again does not know
-//! how much of its log is committed, and clients may have seen all of it; a new one has no data. So clients are served only
-//! afterwards, as in etcd, and not before there is a majority. Their connections wait to be accepted.
+//! Once that is applied here, so is everything that was committed before. Until then a member that has
+//! started again does not know how much of its log is committed, and clients may have seen all of it; a new
+//! one has no data. So clients are served only afterwards, as in etcd, and not before there is a majority.
+//! Their connections wait to be accepted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,16 +14,17 @@ use quorate_kv::{Applied, Command, Publish};
 use crate::group::Group;
 use crate::node::KeyspacesInput;
 
-/// A proposal of a node that has just started is easily lost on a connection that is not ready yet, and repeating it is
-/// harmless. So it is repeated sooner than other requests time out.
+/// The timeout of one announcement. A proposal of a member that has just started is easily lost on a
+/// connection that is not ready yet, and repeating it is harmless. So it is repeated sooner than other
+/// requests time out.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often a member says that it still waits.
+/// How often a member logs that it is still waiting.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Announce this member, repeatedly until that has succeeded.
+/// Announces this member, repeatedly until that has succeeded.
 pub async fn publish(group: Arc<Group>) {
     let (node, member) = (&group.node, group.member());
     let urls: Vec<String> = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();
@@ -42,7 +44,7 @@ pub async fn publish(group: Arc<Group>) {
         };
         match published {
             Ok(Applied { outcome: Ok(_), .. }) => break,
-            // It is not in the table: it has been removed, or the table is still an old one.
+            // This member is not in the table: it has been removed, or the table is stale.
             Ok(_) if group.view.is_removed() || group.is_stopping() => return,
             Ok(_) => tracing::warn!("cannot join the cluster yet: it does not know this member"),
             Err(error) if group.is_stopping() => {

@@ -1,8 +1,9 @@
 //! Makes the data directory of a member of a new cluster from a snapshot of etcd or Quorate.
 //!
-//! Every member of the new cluster is given the same file and the same flags, so all begin with the same state. The
-//! directory appears complete or not at all: a half of it would look like the first start of an empty cluster.
-//! Only the staging directory `<data-dir>.restoring` is ever deleted, and only a data directory that was read and is empty is replaced.
+//! Every member of the new cluster is given the same file and the same flags, so all begin with the same
+//! state. The directory appears complete or not at all: a partial one would look like the first start of an
+//! empty cluster. Only the staging directory `<data-dir>.restoring` is ever deleted, and only a data
+//! directory that was read and is empty is replaced.
 //!
 //! Source: etcd's `etcdutl/snapshot/v3_snapshot.go`.
 
@@ -14,11 +15,11 @@ use super::leftovers::exists;
 use crate::config::Config;
 use crate::node::identity::InitialCluster;
 
-/// Create `config.data_dir`. The member can then be started with the same configuration.
+/// Creates `config.data_dir`. The member can then be started with the same configuration.
 ///
 /// # Errors
-/// The directory is there already, the configuration is not one of an initial member, or the snapshot cannot be read.
-/// There is no directory then.
+/// The directory is there already, the configuration is not one of an initial member, or the snapshot cannot
+/// be read. There is no directory then.
 pub fn restore(config: &Config, snapshot: &Snapshot) -> Result<(), StartError> {
     config.validate()?;
     let initial = InitialCluster::of(config).expect("a valid configuration lists this member");

@@ -1,4 +1,4 @@
-//! A running node.
+//! A running member.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -41,7 +41,7 @@ pub struct Node {
     pub(super) files: RunningFiles,
     pub(super) runtime: Option<Runtime>,
     pub(super) threads: Vec<JoinHandle<()>>,
-    /// Starts and ends the groups of keyspaces.
+    /// The thread that starts and stops the groups of keyspaces.
     pub(super) manager: Option<JoinHandle<()>>,
     pub(super) stop_reasons: Receiver<StopReason>,
     pub(super) clients: Option<ClientPorts>,
@@ -49,7 +49,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Start a node. It serves clients once it has applied what was committed before, for which it needs a majority.
+    /// Starts a member. It serves clients once it has applied all entries committed earlier, for which it
+    /// needs a majority.
     ///
     /// # Errors
     /// See [`StartError`]; nothing that matters has changed on disk.
@@ -65,22 +66,22 @@ impl Node {
         &self.cluster
     }
 
-    /// The node's id as a member.
+    /// Returns the member's id.
     pub fn id(&self) -> u64 {
         self.node.identity.member
     }
 
-    /// The leader's id, if known.
+    /// Returns the leader's id, if known.
     pub fn leader(&self) -> Option<u64> {
         self.first().leadership.leader()
     }
 
-    /// The advertised client URLs.
+    /// Returns the advertised client URLs.
     pub fn client_urls(&self) -> &[Url] {
         &self.node.config.advertise_client_urls
     }
 
-    /// Wait until the node serves clients. Returns false after `timeout`.
+    /// Waits until the member serves clients. Returns false after `timeout`.
     pub fn wait_ready(&self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
@@ -92,10 +93,10 @@ impl Node {
         false
     }
 
-    /// Create a keyspace, unless it is there already.
+    /// Creates a keyspace, unless it is there already.
     ///
     /// # Errors
-    /// The name cannot be one, or the cluster does not answer.
+    /// The name is invalid, or the cluster does not answer.
     pub fn create_keyspace(&self, name: &str) -> Result<(), ApiError> {
         let settings = KeyspaceSettings::default();
         let (name, write_quorum) = (name.to_owned(), self.cluster.view.write_quorum());
@@ -108,7 +109,8 @@ impl Node {
         }
     }
 
-    /// Receives the reason if the node cannot continue, or is no longer a member. The caller then ends it.
+    /// Returns the channel that gets the reason if the member cannot continue or has been removed. The caller
+    /// must then stop it.
     pub fn stop_reasons(&self) -> &Receiver<StopReason> {
         &self.stop_reasons
     }
@@ -117,11 +119,12 @@ impl Node {
         self.groups.lock().iter().map(|running| Arc::clone(&running.replica)).collect()
     }
 
-    /// Transfer the leadership of all groups: they would otherwise have no leader for an election timeout. Returns when that
-    /// was done, if this node led any.
+    /// Transfers the leadership of all groups: they would otherwise have no leader for an election timeout.
+    /// Returns when that was done, if this member led any.
     ///
-    /// It is done when another member leads, and not when this one has ceased to: the election may need its vote, and the
-    /// others have yet to learn which of their proposals it has taken. As in etcd, that may take as long as a request.
+    /// A transfer is done when another member leads, not when this one has stepped down: the election may
+    /// need its vote, and the others have yet to learn which of their proposals it has accepted. As in etcd,
+    /// that may take as long as a request.
     fn transfer_leadership(&self) -> Option<Instant> {
         let deadline = Instant::now() + self.node.request_timeout();
         let groups = self.all_groups();
@@ -131,12 +134,13 @@ impl Node {
             for (group, (has_led, asked)) in groups.iter().zip(&mut transfers) {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
-                // There is no successor for a moment after each CheckQuorum, until the followers are heard again.
+                // There is no successor for a moment after each CheckQuorum, until the followers are heard
+                // again.
                 if let Some(target) = group.view.successor().filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!("transferring the leadership to member {:x}", target.0);
                     }
-                    // Repeated: a core gives up after an election timeout.
+                    // Repeat the request: a core abandons a transfer after an election timeout.
                     group.orderer().transfer_leadership(target);
                 }
                 let has_successor = !is_leader && group.leadership.leader().is_some();
@@ -156,14 +160,15 @@ impl Node {
             && group.view.has_election_quorum(|voter| is_own(voter) || self.node.peers.is_connected(voter))
     }
 
-    /// Refuse new connections, answer what has been requested, and tell clients to go elsewhere.
+    /// Refuses new connections, answers the requests in progress, and tells clients to go elsewhere.
     fn drain_clients(&mut self) {
         self.all_groups().iter().for_each(|group| group.shutdown.drain());
         let Some(runtime) = self.runtime.take() else { return };
         if let Some(mut clients) = self.clients.take()
             && !runtime.block_on(clients.close(DRAIN_TIMEOUT))
         {
-            // Without a majority, for example. Waiting clients get an error before their connection closes.
+            // Requests are still pending, for example because there is no majority. Waiting clients get an
+            // error before their connection closes.
             self.fail_requests();
             runtime.block_on(clients.close(ERROR_TIMEOUT));
         }
@@ -175,7 +180,8 @@ impl Node {
         self.all_groups().iter().for_each(|group| group.fail_requests());
     }
 
-    /// Transfers can take much longer than other requests. They are finished first, while the node still does all else.
+    /// Waits for S3 transfers, which can take much longer than other requests. They are finished first, while
+    /// the member still serves everything else.
     fn finish_transfers(&mut self) {
         let timeout = self.node.config.files.limits.s3_stop_timeout;
         if let (Some(runtime), Some(clients)) = (&self.runtime, &mut self.clients)
@@ -187,7 +193,8 @@ impl Node {
         }
     }
 
-    /// Stop in order: finish transfers, transfer the leadership, finish what is in progress, and make everything durable.
+    /// Stops gracefully: finishes S3 transfers, transfers the leadership, finishes the requests in progress,
+    /// and makes everything durable.
     pub fn shutdown(mut self) {
         self.finish_transfers();
         self.node.keyspaces.send(KeyspacesInput::Stop);

@@ -1,4 +1,4 @@
-//! Tests that need a running node and look inside it.
+//! Tests that need a running member and look inside it.
 
 mod admission;
 pub mod another_kind;
@@ -17,14 +17,14 @@ use std::path::Path;
 
 use crate::config::{Config, Url};
 
-/// Ports that are free now.
+/// Returns ports that are free now.
 fn free_ports(count: usize) -> Vec<u16> {
     let bind = |_| TcpListener::bind("127.0.0.1:0").expect("a free port");
     let listeners: Vec<TcpListener> = (0..count).map(bind).collect();
     listeners.iter().map(|listener| listener.local_addr().expect("an address").port()).collect()
 }
 
-/// The configuration of node `own`. Each node has a client port and a peer port in `ports`.
+/// Returns the configuration of member `own`. Each member has a client port and a peer port in `ports`.
 fn config(own: usize, ports: &[u16], directory: &Path) -> Config {
     let url = |port: u16| vec![Url::http("127.0.0.1", port)];
     let name = |node: usize| format!("n{node}");

@@ -1,4 +1,4 @@
-//! What the node's ports need for TLS, made from the configuration.
+//! Builds the TLS settings of the member's ports from the configuration.
 
 use quorate_tls::{Client, KeyPair, Server, ServerSettings, issue};
 
@@ -6,18 +6,19 @@ use super::error::StartError;
 use crate::config::{Config, Tls, Url};
 use crate::node::peers::stream::PeerTls;
 
-/// Application protocols for clients. Those in Go refuse a server that does not name `h2`.
+/// Application protocols for clients. Go clients refuse a server that does not name `h2`.
 const CLIENT_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-/// For the ports of etcd's clients, and for those of S3 if one has TLS. S3 has the same certificate and asks for none: its requests
-/// are signed, and most of its clients cannot show one.
+/// The TLS servers for the ports of etcd's clients, and for the S3 ports if one has TLS. S3 uses the same
+/// certificate but requests none from clients: its requests are signed, and most of its clients cannot
+/// present one.
 #[derive(Default)]
 pub struct ClientTls {
     pub clients: Option<Server>,
     pub s3: Option<Server>,
 }
 
-/// Without any if no client URL has TLS.
+/// Returns the TLS servers for the client ports; none if no client URL has TLS.
 ///
 /// # Errors
 /// A file cannot be read or used.
@@ -32,7 +33,7 @@ pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
         }
         return Ok(ClientTls::default());
     }
-    // Metrics are often meant to be there for all, and give away no data.
+    // Metrics ports are not checked: they are often meant to be public, and reveal no data.
     let data = config.listen_client_urls.iter().chain(&config.listen_client_http_urls);
     if let Some(url) = data.into_iter().find(|url| !url.is_secure()) {
         tracing::warn!(%url, "clients are served in the clear, too: whoever reaches this port needs no certificate");
@@ -48,7 +49,8 @@ pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
     Ok(ClientTls { clients: server(settings)?, s3: server(s3)? })
 }
 
-/// For connections in both directions. Without a peer URL with TLS there is none.
+/// Returns the TLS settings for peer connections in both directions. Without a peer URL with TLS there are
+/// none.
 ///
 /// # Errors
 /// A file cannot be read or used.
@@ -76,7 +78,8 @@ fn warn_of_weak_suites(config: &Config) {
     }
 }
 
-/// The certificate that the node makes itself, if it shall. As in etcd, it is kept in the data directory.
+/// Returns the member's self-signed certificate, if it is configured to generate one. As in etcd, it is kept
+/// in the data directory.
 fn certificate(config: &Config, tls: &Tls, kind: &str, urls: &[Url]) -> Result<Option<KeyPair>, StartError> {
     if !tls.auto || tls.cert_file.is_some() {
         return Ok(None);

@@ -1,6 +1,7 @@
-//! The replicas that a node is to start, until it has a descriptor and threads for each.
+//! The replicas that wait to start until the member has a descriptor and threads for each.
 //!
-//! To its group, a replica that waits is a member that is down. Nothing of it is removed, and it starts as soon as there is room.
+//! To its group, a replica that waits is a member that is down. None of its data is removed, and it starts as
+//! soon as there is room.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +12,10 @@ use crate::node::groups::GroupId;
 
 #[derive(Default)]
 pub struct Waiting {
-    /// With whether each is suspended: then it must answer nobody, and so does not start.
+    /// The waiting replicas, and whether each is suspended. A suspended replica must ignore its peers, and so
+    /// does not start.
     replicas: BTreeMap<GroupId, (Origin, bool)>,
-    /// How many waited when that was last logged.
+    /// The number of waiting replicas that was last logged.
     logged: usize,
 }
 
@@ -38,13 +40,13 @@ impl Waiting {
         self.replicas.len()
     }
 
-    /// Those that may start, the oldest group first.
+    /// Returns the replicas that may start, the oldest group first.
     pub fn startable(&self) -> Vec<(GroupId, Origin)> {
         let awake = self.replicas.iter().filter(|(_, (_, is_suspended))| !is_suspended);
         awake.map(|(id, (origin, _))| (*id, origin.clone())).collect()
     }
 
-    /// Say why replicas wait, if their number has changed.
+    /// Logs why replicas wait, if their number has changed.
     pub fn log(&mut self, shortage: Option<Shortage>) {
         let replicas = if shortage.is_some() { self.count() } else { 0 };
         match (std::mem::replace(&mut self.logged, replicas), shortage) {

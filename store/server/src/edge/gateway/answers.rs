@@ -1,4 +1,4 @@
-//! gRPC messages and statuses to JSON.
+//! Converts gRPC messages and statuses to JSON.
 
 use std::fmt::Write;
 use std::pin::Pin;
@@ -33,7 +33,7 @@ impl Answers {
         Answers { message, body: response.into_body(), received: BytesMut::new(), status, has_ended }
     }
 
-    /// The next message as JSON. After an error there is nothing more.
+    /// Returns the next message as JSON. After an error there is nothing more.
     pub fn poll_json(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<String, Status>>> {
         loop {
             if let Some(message) = self.next_message() {
@@ -72,13 +72,13 @@ impl Answers {
         Some(self.received.split_to(length).freeze())
     }
 
-    /// The body of a streamed response, which begins with this answer.
+    /// Returns the body of a streamed response, which begins with this answer.
     pub fn into_lines(self, first: Option<String>) -> Lines {
         Lines { answers: self, first }
     }
 }
 
-/// A line for each answer.
+/// A response body with one line for each answer.
 pub struct Lines {
     answers: Answers,
     first: Option<String>,
@@ -112,7 +112,7 @@ pub fn json_response(status: StatusCode, body: Body) -> Response {
     (status, headers, body).into_response()
 }
 
-/// The error of a unary call: the fields of all releases of etcd together.
+/// Returns the response for the error of a unary call. It has the fields of all releases of etcd.
 pub fn error_response(status: &Status) -> Response {
     let mut text = String::new();
     json::quote(status.message(), &mut text);
@@ -121,7 +121,7 @@ pub fn error_response(status: &Status) -> Response {
     (http_status(status.code()), [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// The error of a streamed call that has no answer.
+/// Returns the response for a streamed call that fails before its first answer.
 pub fn stream_error_response(status: &Status) -> Response {
     (http_status(status.code()), [(header::CONTENT_TYPE, "application/json")], stream_error(status))
         .into_response()

@@ -39,13 +39,13 @@ pub fn to_grpc(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(metadata)
 }
 
-/// Headers with a meaning for the transport.
+/// Returns true for headers with a meaning for the transport.
 fn is_reserved(key: &str) -> bool {
     key.starts_with("grpc-")
         || ["content-type", "te", "host", "connection", "transfer-encoding"].contains(&key)
 }
 
-/// Up to eight digits and a unit.
+/// Returns true for a valid timeout: up to eight digits and a unit.
 fn is_timeout(text: &[u8]) -> bool {
     let Some((unit, digits)) = text.split_last() else { return false };
     b"HMSmun".contains(unit) && matches!(digits.len(), 1..=8) && digits.iter().all(u8::is_ascii_digit)

@@ -1,4 +1,4 @@
-//! JSON to gRPC messages: one, or a stream of them.
+//! Converts JSON to gRPC messages: one, or a stream of them.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -13,10 +13,10 @@ use tonic::Status;
 
 use crate::edge::batch::PREFIX_BYTES;
 
-/// A JSON object as a gRPC message.
+/// Converts a JSON object to a gRPC message.
 ///
 /// # Errors
-/// It is no JSON, or no such message.
+/// The text is not JSON, or does not match the message type.
 pub fn frame(message: TypeId, json: &[u8]) -> Result<Bytes, Status> {
     let mut frame = vec![0; PREFIX_BYTES];
     json::to_protobuf(message, json, &mut frame)
@@ -30,7 +30,8 @@ pub fn too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("the request is larger than {limit} bytes"))
 }
 
-/// The body of a call with a stream of requests. It ends with the client's, or at the first value that is no request.
+/// The body of a call with a stream of requests. It ends with the client's body, or at the first value that
+/// is not a valid request.
 pub struct Requests {
     message: TypeId,
     body: Body,
@@ -44,7 +45,7 @@ impl Requests {
     /// Waits for the first request, so that an error in it can be answered as such.
     ///
     /// # Errors
-    /// It is no JSON, or no such message.
+    /// The first request is not JSON, or does not match the message type.
     pub async fn start(message: TypeId, body: Body, max_value_bytes: usize) -> Result<Body, Status> {
         let mut requests = Requests {
             message,
@@ -74,7 +75,7 @@ impl Requests {
                 }
                 Some(Err(_)) => return Poll::Ready(Some(Err(Status::cancelled("the request ended early")))),
                 None if self.values.buffer.is_empty() => return Poll::Ready(None),
-                // The decoder says what is missing.
+                // Let the decoder report what is missing.
                 None => return Poll::Ready(Some(frame(self.message, &self.values.buffer.split()))),
             }
         }
@@ -97,7 +98,7 @@ impl http_body::Body for Requests {
         }
         match ready!(self.poll_request(context)) {
             Some(Ok(request)) => Poll::Ready(Some(Ok(Frame::data(request)))),
-            // As in etcd, what has begun continues.
+            // As in etcd, the requests that were already passed on continue.
             Some(Err(status)) => {
                 tracing::debug!("a stream of JSON requests ends: {}", status.message());
                 self.has_ended = true;
@@ -108,7 +109,7 @@ impl http_body::Body for Requests {
     }
 }
 
-/// Finds the ends of JSON objects that arrive in pieces. Each byte is looked at once.
+/// Finds the ends of JSON objects that arrive in pieces. Each byte is scanned once.
 #[derive(Debug, Default)]
 struct Values {
     buffer: BytesMut,
@@ -120,7 +121,8 @@ struct Values {
 }
 
 impl Values {
-    /// The next complete object. Whatever can begin none is returned as it is, for the decoder to refuse.
+    /// Returns the next complete object. Input that cannot begin an object is returned unchanged, for the
+    /// decoder to refuse.
     fn next(&mut self) -> Option<BytesMut> {
         while let Some(&byte) = self.buffer.get(self.scanned) {
             self.scanned += 1;
@@ -152,7 +154,7 @@ impl Values {
 mod tests {
     use super::*;
 
-    /// The values found in a text that arrives in pieces of this many bytes, and what is left.
+    /// Returns the values found in a text that arrives in pieces of this many bytes, and what is left.
     fn split(text: &str, piece: usize) -> (Vec<String>, String) {
         let (mut values, mut found) = (Values::default(), Vec::new());
         for piece in text.as_bytes().chunks(piece) {

@@ -1,6 +1,7 @@
-//! A header block, walked without being decoded.
+//! Walks an HPACK header block without decoding it.
 //!
-//! RFC 7541 sections 5 and 6: a block is a row of representations, each told by the high bits of its first byte.
+//! RFC 7541 sections 5 and 6: a block is a sequence of representations, each identified by the high bits of
+//! its first byte.
 //!
 //! | first byte | what | followed by |
 //! |---|---|---|
@@ -9,9 +10,10 @@
 //! | `001.....` | a new size of the table | |
 //! | `000.....` | a literal that does not, or never may | name unless indexed, value |
 //!
-//! The remaining bits begin an integer. A string is a bit for Huffman's code, a length, and the bytes. To find the authority,
-//! neither the table nor the code is needed: a name that is indexed by 1 is `:authority` in every table (appendix A), and
-//! encoders prefer that entry to later ones of the same name. Some write the name out ([`NAMES`]).
+//! The remaining bits begin an integer. A string is a bit for Huffman's code, a length, and the bytes. To
+//! find the authority, neither the table nor the code is needed: a name that is indexed by 1 is `:authority`
+//! in every table (appendix A), and encoders prefer that entry to later ones of the same name. Some write the
+//! name out ([`NAMES`]).
 
 use std::ops::Range;
 
@@ -21,10 +23,11 @@ pub const STAND_IN: &[u8] = b"\x01q";
 /// The static table's entry for `:authority` without a value.
 const AUTHORITY: usize = 1;
 
-/// The name as a string, plain and in Huffman's code (appendix B).
+/// The name `:authority` as a string, plain and in Huffman's code (appendix B).
 const NAMES: [&[u8]; 2] = [b"\x0a:authority", &[0x88, 0xb8, 0x3b, 0x53, 0x39, 0xec, 0x32, 0x7d, 0x7f]];
 
-/// Where in a block the value of `:authority` lies, with its length, if it is a literal.
+/// Returns the position of the value of `:authority` in a block, including its length prefix, if it is a
+/// literal.
 pub fn authority(block: &[u8]) -> Option<Range<usize>> {
     let mut walk = Walk { block, at: 0 };
     while let Some(&first) = block.get(walk.at) {
@@ -54,7 +57,7 @@ pub fn authority(block: &[u8]) -> Option<Range<usize>> {
     None
 }
 
-/// The text of a string, if it has only letters, digits and `-._:`, as host names and ports do.
+/// Returns the text of a string, if it has only letters, digits and `-._:`, as host names and ports do.
 pub fn host(string: &[u8]) -> Option<Vec<u8>> {
     let mut walk = Walk { block: string, at: 0 };
     walk.integer(7)?;
@@ -69,8 +72,8 @@ fn is_of_host(letter: u8) -> bool {
     letter.is_ascii_alphanumeric() || b"-._:".contains(&letter)
 }
 
-/// Huffman's code as far as host names need it (RFC 7541, appendix B): codes of the same length are consecutive. For each length
-/// the first code, and the letters.
+/// Huffman's code as far as host names need it (RFC 7541, appendix B): codes of the same length are
+/// consecutive. For each length the first code, and the letters.
 const CODES: [(usize, usize, &[u8]); 4] = [
     (5, 0x0, b"012aceiost"),
     (6, 0x14, b" %-./3456789=A_bdfghlmnpru"),
@@ -98,7 +101,7 @@ fn decode_host(coded: &[u8]) -> Option<Vec<u8>> {
                 text.push(letter);
                 count -= length;
             }
-            // The end is filled with ones.
+            // The end is padded with one bits.
             None if count < 8 && bits & ((1 << count) - 1) == (1 << count) - 1 => return Some(text),
             _ => return None,
         }
@@ -117,14 +120,14 @@ impl<'a> Walk<'a> {
         Some(byte)
     }
 
-    /// An integer whose first `bits` share a byte with something else (section 5.1).
+    /// Reads an integer whose first `bits` share a byte with something else (section 5.1).
     fn integer(&mut self, bits: u32) -> Option<usize> {
         let full = (1 << bits) - 1;
         let mut value = usize::from(self.byte()?) & full;
         if value < full {
             return Some(value);
         }
-        // Four more bytes say more than any block can hold.
+        // Four more bytes can encode a number larger than any block.
         for shift in [0, 7, 14, 21] {
             let byte = self.byte()?;
             value += usize::from(byte & 0x7f) << shift;
@@ -135,8 +138,8 @@ impl<'a> Walk<'a> {
         None
     }
 
-    /// A string: a length whose first bit tells Huffman's code, and the bytes (section 5.2).
-    /// Returns both.
+    /// Reads a string: a length whose first bit marks Huffman coding, then the bytes (section 5.2). Returns
+    /// both.
     fn string(&mut self) -> Option<&'a [u8]> {
         let from = self.at;
         let length = self.integer(7)?;

@@ -1,4 +1,5 @@
-//! A recording of etcdctl 3.4.23, blocks made by hand, every way to cut a stream, and bytes at random.
+//! Tests with a recording of etcdctl 3.4.23, constructed blocks, every way to split a stream, and random
+//! bytes.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -37,7 +38,7 @@ fn headers(block: &[u8]) -> Vec<u8> {
     frame(HEADERS, END_HEADERS, 1, block)
 }
 
-/// Frames after they passed the filter in pieces of these sizes; the last piece goes on to the end.
+/// Filters a stream in pieces of these sizes, and returns the output. The last piece extends to the end.
 fn filtered(stream: &[u8], cuts: &[usize]) -> Vec<u8> {
     let (mut filter, mut out, mut rest) = (Filter::default(), Vec::new(), stream);
     for cut in cuts {
@@ -51,14 +52,14 @@ fn filtered(stream: &[u8], cuts: &[usize]) -> Vec<u8> {
     out
 }
 
-/// A field as a literal with an indexed name.
+/// Encodes a field as a literal with an indexed name.
 fn literal(kind: u8, name: u8, value: &[u8]) -> Vec<u8> {
     let mut field = vec![kind | name, value.len() as u8];
     field.extend(value);
     field
 }
 
-/// The authority that the server sees.
+/// Returns the authority that the server sees.
 fn stand_in(kind: u8) -> Vec<u8> {
     literal(kind, 1, b"q")
 }
@@ -116,7 +117,7 @@ fn what_is_no_authority_is_replaced_in_every_kind_of_literal() {
     }
 }
 
-/// The coded one is RFC 7541's, appendix C.4.1.
+/// The Huffman-coded name is from RFC 7541, appendix C.4.1.
 #[test]
 fn host_names_stay() {
     let coded = |hex: &str| [vec![0x80 | (hex.len() / 2) as u8], bytes(hex)].concat();
@@ -140,7 +141,7 @@ fn padding_and_priority_stay() {
     for flags in [0, PADDED, PRIORITY, PADDED | PRIORITY] {
         assert_eq!(filtered(&dressed(flags, &url), &[]), dressed(flags, &right), "flags {flags:x}");
     }
-    // Padding that says more than there is.
+    // The padding length exceeds the frame.
     let wrong = frame(HEADERS, END_HEADERS | PADDED, 1, &[200, 0x41, 1, b'x']);
     assert_eq!(filtered(&wrong, &[]), wrong);
 }
@@ -199,7 +200,7 @@ struct Endless;
 
 impl AsyncRead for Endless {
     fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        // Empty frames of a type that nobody knows.
+        // Empty frames of an unknown type.
         let frames = buf.remaining() / FRAME_HEADER;
         buf.put_slice(&frame(0x77, 0, 0, &[]).repeat(frames));
         Poll::Ready(Ok(()))

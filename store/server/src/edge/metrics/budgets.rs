@@ -1,4 +1,4 @@
-//! How much of each bound of the member is used, and what it has turned away.
+//! Metrics for each resource limit of the member: its usage, and the requests that it has turned away.
 
 use std::sync::atomic::Ordering;
 

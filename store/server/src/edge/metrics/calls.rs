@@ -9,7 +9,7 @@ use tonic::Code;
 use super::family::{Family, Labels, Value};
 use crate::node::metrics::rpcs::{Rpc, Rpcs};
 
-/// RPCs that nobody has called are left out, as by Go's middleware.
+/// Returns the RPC metrics. RPCs that were never called are left out, as in Go's middleware.
 pub fn families(rpcs: &Rpcs) -> Vec<Family> {
     let each = |name, help, count: fn(&Rpc) -> &AtomicU64| {
         let called = rpcs.all().filter(|rpc| read(count(rpc)) > 0);
@@ -73,7 +73,7 @@ fn labels(method: &Method) -> Labels {
     ]
 }
 
-/// The codes as Go spells them.
+/// Returns the name of a status code as Go spells it.
 fn name(code: Code) -> String {
     match code {
         Code::Ok => "OK".into(),

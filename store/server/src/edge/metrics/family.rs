@@ -7,7 +7,7 @@ use prometheus_client::metrics::histogram;
 /// A metric with all its labels.
 #[derive(Debug)]
 pub struct Family {
-    /// Without `_total` for a counter.
+    /// The metric's name, without `_total` for a counter.
     pub name: &'static str,
     pub help: &'static str,
     /// `Unknown` for a counter whose name has no `_total`: OpenMetrics has no such thing.
@@ -25,7 +25,8 @@ pub enum Value {
 }
 
 impl Family {
-    /// Labels by name, and samples by their labels, as Go's library writes them: scripts look for whole lines.
+    /// Sorts labels by name, and samples by their labels, as Go's library writes them: scripts look for whole
+    /// lines.
     pub fn sort(&mut self) {
         self.samples.iter_mut().for_each(|(labels, _)| labels.sort_unstable());
         self.samples.sort_by(|(one, _), (other, _)| one.cmp(other));

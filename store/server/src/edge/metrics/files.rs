@@ -1,11 +1,12 @@
-//! This member's part in the object store. The series exist before the first bucket does, so that no alert has to wait for them.
+//! Metrics of this member's part in the object store. The series exist before the first bucket does, so that
+//! no alert has to wait for them.
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
 use super::family::{Family, one};
 use crate::group::Group;
 
-/// None for a keyspace.
+/// Returns the object store's metrics. Only the first group has any.
 pub fn families(cluster: &Group) -> Vec<Family> {
     let Some(store) = cluster.object_store() else { return Vec::new() };
     let health = store.files.health();

@@ -11,7 +11,7 @@ use crate::node::NodeContext;
 use crate::node::peers::link::Link;
 use crate::node::peers::traffic::Traffic;
 
-/// A member without peers has none of them, as in etcd.
+/// Returns the peer metrics. A member without peers has none, as in etcd.
 pub fn families(node: &NodeContext) -> Vec<Family> {
     let links = node.peers.links();
     if links.is_empty() {

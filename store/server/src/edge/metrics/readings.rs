@@ -62,7 +62,8 @@ fn store(group: &Group) -> Vec<Family> {
     let watch_streams = group.watch_streams.load(Ordering::Relaxed) as i64;
     vec![
         one(Gauge, "etcd_server_quota_backend_bytes", "Quota of the store", quota),
-        // Alerts take the difference for what a defragmentation gives back, and the total for what the quota limits.
+        // Alerts treat the difference of the two sizes as the space that a defragmentation frees, and the
+        // total as the size that the quota limits.
         one(Gauge, "etcd_mvcc_db_total_size_in_bytes", "Size of the data, as the quota counts it", in_use),
         one(Gauge, "etcd_mvcc_db_total_size_in_use_in_bytes", "The same", in_use),
         one(Gauge, "quorate_state_file_bytes", "Size of the state's file", file_bytes),
@@ -111,7 +112,7 @@ fn node(node: &NodeContext) -> Vec<Family> {
         let samples = vec![(vec![(label, value)], Value::Number(1))];
         Family { name, help, kind: Gauge, samples }
     };
-    // Its patch number says nothing.
+    // The patch number of the cluster version has no meaning.
     let cluster_version = CLUSTER_VERSION.rsplit_once('.').map_or(CLUSTER_VERSION, |(minor, _)| minor);
     vec![
         info("etcd_server_id", "This member", "server_id", format!("{:x}", node.identity.member)),

@@ -1,6 +1,7 @@
-//! The keyspaces of which this member has a replica.
+//! Metrics of the keyspaces of which this member has a replica.
 //!
-//! The busiest have series of their own, and all others are added up, so that thousands of tenants do not make thousands of series.
+//! The busiest have series of their own, and all others are added up, so that thousands of tenants do not
+//! make thousands of series.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,13 +11,13 @@ use prometheus_client::metrics::MetricType::Gauge;
 use super::family::{Family, Value};
 use crate::group::{Group, Scope};
 
-/// Keyspaces with series of their own, at most.
+/// The maximum number of keyspaces with their own series.
 const LISTED: usize = 20;
 
-/// The label of those that are added up. No keyspace has this name.
+/// The label of the keyspaces that are added up. No keyspace has this name.
 const OTHERS: &str = "(others)";
 
-/// None for a keyspace, and for a cluster without any.
+/// Returns the metrics by keyspace. There are none unless this is the first group and it has keyspaces.
 pub fn families(cluster: &Group) -> Vec<Family> {
     let mut groups = cluster.keyspaces.all();
     if groups.is_empty() {

@@ -1,4 +1,4 @@
-//! Passwords: hashed and compared by bcrypt, on threads of their own.
+//! Hashes and compares passwords with bcrypt, on separate threads.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::turns::Turns;
 
-/// bcrypt ignores what follows.
+/// The maximum length of a password. bcrypt ignores further bytes.
 const MAX_BYTES: usize = 72;
 
 /// The costs that bcrypt knows. Each step takes twice the time.
@@ -22,15 +22,15 @@ pub struct Passwords {
 }
 
 impl Passwords {
-    /// As in etcd, an invalid cost is replaced by the default.
+    /// Creates the hasher. As in etcd, an invalid cost is replaced by the default.
     pub fn new(cost: u32) -> Self {
         let cost = if COSTS.contains(&cost) { cost } else { DEFAULT_COST };
-        // The rest of the processors serves requests.
+        // The other half of the processors serves requests.
         let processors = std::thread::available_parallelism().map_or(1, |count| count.get());
         Passwords { cost, turns: Turns::new((processors / 2).max(1)) }
     }
 
-    /// The hash of a user's new password.
+    /// Hashes a user's new password.
     ///
     /// # Errors
     /// The password is too long, or too many others are being hashed.
@@ -46,17 +46,18 @@ impl Passwords {
     /// Returns true if the hash is that of the password.
     ///
     /// # Errors
-    /// Too many others want to be this user.
+    /// Too many callers are waiting to authenticate as this user.
     pub async fn is_correct(&self, user: &str, hash: &Secret, password: &str) -> Result<bool, ApiError> {
         let Ok(hash) = String::from_utf8(hash.0.to_vec()) else { return Ok(false) };
-        // Only this much is kept while it waits.
+        // Keep only the bytes that bcrypt uses while waiting for a turn.
         let password = password.as_bytes()[..password.len().min(MAX_BYTES)].to_vec();
         let verified = self.work(user, move || bcrypt::verify(password, &hash)).await?;
-        // A hash that is none belongs to no password.
+        // A malformed hash matches no password.
         Ok(verified.unwrap_or(false))
     }
 
-    /// The time of a wrong password, without the work: for users that do not exist, so that they cannot be told apart.
+    /// Sleeps for as long as a comparison would take. Used for users that do not exist, so that timing does
+    /// not reveal them.
     pub async fn pretend(&self) {
         // At cost 10 a comparison takes about this long.
         let millis = 50.0 * 2f64.powi(self.cost as i32 - DEFAULT_COST as i32);
@@ -69,7 +70,7 @@ impl Passwords {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let turn = self.turns.wait(user).await.ok_or(ApiError::TooManyRequests)?;
-        // The turn lasts as long as the work, also if the caller is gone.
+        // The turn lasts as long as the work, even if the caller is gone.
         let done = tokio::task::spawn_blocking(move || {
             let result = work();
             drop(turn);
@@ -97,7 +98,7 @@ mod tests {
         assert_eq!(long.message(), "bcrypt: password length exceeds 72 bytes");
     }
 
-    /// Made by Go's `golang.org/x/crypto/bcrypt`, as in a snapshot of etcd.
+    /// The hash was made by Go's `golang.org/x/crypto/bcrypt`, as in a snapshot of etcd.
     #[tokio::test]
     async fn hashes_of_etcd_are_understood() {
         let hash = Secret("$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga".into());

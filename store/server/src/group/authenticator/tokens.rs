@@ -1,8 +1,8 @@
 //! The tokens of callers.
 //!
-//! A *simple* token is random, with the index of the log entry that issued it: `GrTaVmPuiQzMyLuv.64`. Every member remembers
-//! it once it has applied that entry, for a while after its last use there. A *signed* one ([`Jwt`]) says itself whose it is;
-//! it is remembered to verify its signature once and not for every request.
+//! A *simple* token is random, with the index of the log entry that issued it: `GrTaVmPuiQzMyLuv.64`. Every
+//! member remembers it once it has applied that entry, for a while after its last use there. A *signed* token
+//! ([`Jwt`]) names its user; it is cached so that its signature is verified once, not for every request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use ring::rand::{SecureRandom, SystemRandom};
 use crate::node::groups::GroupId;
 use crate::node::jwt::{Claims, Jwt};
 
-/// Letters of a simple token.
+/// The number of random letters in a simple token.
 const LETTERS: usize = 16;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-/// Tokens after which expired ones are looked for.
+/// The smallest number of tokens at which expired ones are removed.
 const MIN_SWEEP: usize = 1024;
 
-/// Signed tokens remembered, at most.
+/// The maximum number of cached signed tokens.
 const MAX_SIGNED: usize = 100_000;
 
-/// How long a signed token without an end is remembered.
+/// How long a signed token without an expiry is cached.
 const MAX_SIGNED_MS: u64 = 300_000;
 
 pub struct Tokens {
@@ -41,7 +41,7 @@ enum Kind {
     Simple {
         ttl_ms: u64,
     },
-    /// By users of this group.
+    /// Signed tokens, for the users of this group.
     Signed(Arc<Jwt>, GroupId),
 }
 
@@ -54,7 +54,7 @@ struct IssuedToken {
 
 struct Token {
     user: Bytes,
-    /// The auth revision at which it was issued.
+    /// The auth revision at which the token was issued.
     revision: u64,
     expires_ms: AtomicU64,
 }
@@ -70,7 +70,8 @@ impl IssuedToken {
 }
 
 impl Tokens {
-    /// Random tokens that expire `ttl` after their last use; as in etcd, 0 is the default.
+    /// Creates a table of simple tokens, which expire `ttl` after their last use. As in etcd, 0 selects the
+    /// default.
     pub fn simple(ttl: Duration) -> Self {
         let ttl = if ttl.is_zero() { DEFAULT_TTL } else { ttl };
         Tokens { kind: Kind::Simple { ttl_ms: ttl.as_millis() as u64 }, known: RwLock::default() }
@@ -80,7 +81,7 @@ impl Tokens {
         Tokens { kind: Kind::Signed(jwt, group), known: RwLock::default() }
     }
 
-    /// The user that a token belongs to.
+    /// Returns the user that a token belongs to.
     pub fn identify(&self, token: &[u8], auth: &Auth, now_ms: u64) -> Option<Principal> {
         match &self.kind {
             Kind::Simple { ttl_ms } => {
@@ -126,14 +127,15 @@ impl Tokens {
         Some(Principal::User { name: user, revision })
     }
 
-    /// The index of the log entry that issued a token, by its own account.
+    /// Returns the index of the log entry that a simple token claims to be issued by.
     pub fn issued_by(&self, token: &[u8]) -> Option<u64> {
         let Kind::Simple { .. } = self.kind else { return None };
         let digits = token.get(LETTERS..)?.strip_prefix(b".")?;
         str::from_utf8(digits).ok()?.parse().ok()
     }
 
-    /// A token for a user whose password was correct at an auth revision; `None` if the log has to issue it.
+    /// Signs a token for a user whose password was correct at an auth revision. Returns `None` if tokens are
+    /// simple, and so are issued through the log.
     ///
     /// # Errors
     /// [`ApiError::TokenVerifyOnly`].
@@ -144,7 +146,7 @@ impl Tokens {
         }
     }
 
-    /// An entry of the log has issued this token.
+    /// Remembers a token that a log entry has issued.
     pub fn remember(&self, token: &Secret, user: &str, revision: u64, now_ms: u64) {
         if let Kind::Simple { ttl_ms } = self.kind {
             let user = Bytes::copy_from_slice(user.as_bytes());
@@ -158,7 +160,7 @@ impl Tokens {
     }
 }
 
-/// The letters of a new simple token.
+/// Returns the letters of a new simple token.
 ///
 /// # Errors
 /// The operating system gives no random numbers.
@@ -168,7 +170,7 @@ pub fn random_letters() -> Result<Secret, ApiError> {
     while letters.len() < LETTERS {
         let mut random = [0; 2 * LETTERS];
         SystemRandom::new().fill(&mut random).map_err(|_| ApiError::Stopped)?;
-        // Only what is below a multiple of 52 gives every letter the same chance.
+        // Only bytes below a multiple of 52 give every letter the same probability.
         let fair = random.iter().filter(|byte| **byte < 208).map(|byte| ALPHABET[usize::from(*byte) % 52]);
         letters.extend(fair.take(LETTERS - letters.len()));
     }

@@ -1,7 +1,7 @@
-//! Fair turns at work that keeps a processor busy.
+//! A fair semaphore for CPU-bound work. A *turn* is one of its permits.
 //!
-//! Comparing a password takes tens of milliseconds, on purpose, and anybody may ask for it. So a few comparisons run at a
-//! time, and users take turns: whoever asks for one user again and again delays that user only.
+//! Comparing a password takes tens of milliseconds, on purpose, and any client may ask for it. So a few
+//! comparisons run at a time, and users take turns: repeated attempts for one user delay only that user.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Callers who wait for one user's turn, at most.
+/// The maximum number of callers that wait for one user.
 const MAX_WAITING: usize = 1_000;
 
 pub struct Turns {
@@ -18,25 +18,25 @@ pub struct Turns {
 
 struct Queue {
     free: usize,
-    /// Who waits, by user.
+    /// The waiting callers, by user.
     waiting: HashMap<Box<str>, VecDeque<oneshot::Sender<Turn>>>,
     /// The users in `waiting`, in the order of their turns.
     order: VecDeque<Box<str>>,
 }
 
-/// Dropping it ends the turn.
+/// A permit to run, released on drop.
 pub struct Turn {
     queue: Option<Arc<Mutex<Queue>>>,
 }
 
 impl Turns {
-    /// `count` turns at a time.
+    /// Creates a semaphore that grants `count` turns at a time.
     pub fn new(count: usize) -> Self {
         let queue = Queue { free: count, waiting: HashMap::new(), order: VecDeque::new() };
         Turns { queue: Arc::new(Mutex::new(queue)) }
     }
 
-    /// Wait for a turn. Returns `None` if too many others wait for this user.
+    /// Waits for a turn. Returns `None` if too many others wait for this user.
     pub async fn wait(&self, user: &str) -> Option<Turn> {
         let turn = {
             let mut queue = self.queue.lock();
@@ -71,7 +71,7 @@ impl Queue {
         Some(receiver)
     }
 
-    /// The next in turn. If there is none, the turn is free.
+    /// Returns the next waiting caller. If there is none, the turn becomes free.
     fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
         while let Some(user) = self.order.pop_front() {
             let line = self.waiting.get_mut(&user);
@@ -97,7 +97,8 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let Some(queue) = self.queue.take() else { return };
         loop {
-            // The lock is not held while the turn is passed on: whoever is gone gives it back.
+            // Do not hold the lock while passing the turn on: if the caller has gone, the turn is released
+            // again.
             let next = queue.lock().next();
             let Some(next) = next else { return };
             match next.send(Turn { queue: Some(Arc::clone(&queue)) }) {

@@ -1,7 +1,8 @@
 //! The keys of signed tokens.
 //!
-//! Keys come in PEM files, as `openssl` writes them: public keys as `PUBLIC KEY`, private ones as `PRIVATE KEY`, `RSA PRIVATE
-//! KEY` or `EC PRIVATE KEY`; a certificate will do for a public key. The secret of the HS methods is the whole content of its file.
+//! Keys come in PEM files, as `openssl` writes them: public keys as `PUBLIC KEY`, private ones as
+//! `PRIVATE KEY`, `RSA PRIVATE KEY` or `EC PRIVATE KEY`; a certificate will do for a public key. The secret
+//! of the HS methods is the whole content of its file.
 
 use std::path::{Path, PathBuf};
 
@@ -80,7 +81,7 @@ impl SigningKey {
         Ok(SigningKey::Pair { algorithm: verification(method), public, private })
     }
 
-    /// The signature of a message; `None` if this key only verifies.
+    /// Returns the signature of a message; `None` if this key only verifies.
     pub fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {
         match self {
             SigningKey::Shared(key) => Some(hmac::sign(key, message).as_ref().to_vec()),
@@ -126,7 +127,7 @@ fn read(path: &Path) -> Result<Vec<u8>, KeyError> {
     std::fs::read(path).map_err(|error| KeyError::Io { path: path.to_owned(), error })
 }
 
-/// The algorithm of a method with a shared secret.
+/// Returns the algorithm of a method with a shared secret.
 fn shared(method: SignMethod) -> Option<hmac::Algorithm> {
     match method {
         SignMethod::Hs256 => Some(hmac::HMAC_SHA256),
@@ -190,7 +191,8 @@ fn ecdsa(algorithm: &'static EcdsaSigningAlgorithm, kind: &SectionKind, der: &[u
     Some(Private::Ecdsa(Box::new(key.ok()?)))
 }
 
-/// The public key in a PEM file: what its `SubjectPublicKeyInfo`, or that of a certificate, has as a bit string.
+/// Returns the public key in a PEM file: the bit string in its `SubjectPublicKeyInfo`, or in that of a
+/// certificate.
 fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
     let info = |(kind, der): (SectionKind, Vec<u8>)| match kind {
         SectionKind::PublicKey => Some(der),
@@ -204,7 +206,7 @@ fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
     Some(bit_string(info.take(BIT_STRING)?)?.to_vec())
 }
 
-/// The private and the public key in an `ECPrivateKey` (RFC 5915).
+/// Returns the private and the public key in an `ECPrivateKey` (RFC 5915).
 fn sec1(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut key = Der(Der(der).take(SEQUENCE)?);
     key.take(INTEGER)?;
@@ -225,7 +227,7 @@ const SEQUENCE: u8 = 0x30;
 const CURVE: u8 = 0xa0;
 const PUBLIC: u8 = 0xa1;
 
-/// The bytes of a bit string without unused bits.
+/// Returns the bytes of a bit string without unused bits.
 fn bit_string(content: &[u8]) -> Option<&[u8]> {
     content.strip_prefix(&[0])
 }
@@ -234,7 +236,7 @@ fn bit_string(content: &[u8]) -> Option<&[u8]> {
 struct Der<'a>(&'a [u8]);
 
 impl<'a> Der<'a> {
-    /// The content of the next value, which must have this tag.
+    /// Returns the content of the next value, which must have this tag.
     fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
         let (found, rest) = self.0.split_first()?;
         let (&first, rest) = rest.split_first()?;

@@ -1,4 +1,4 @@
-//! What is counted of each RPC, as Go's gRPC middleware counts it: etcd's alerts depend on these numbers.
+//! Counters for each RPC, kept as Go's gRPC middleware keeps them: etcd's alerts depend on these numbers.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use prometheus_client::metrics::histogram::Histogram;
 use quorate_api::schema::{Method, Schema};
 use tonic::Code;
 
-/// One more than the highest code.
+/// One more than the highest gRPC status code.
 const CODES: usize = 17;
 
 /// Upper bounds in seconds, as in Go's middleware.
 const HANDLING_BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// By the path of a request, such as `/etcdserverpb.KV/Range`.
+/// The counters of each RPC, by the path of a request, such as `/etcdserverpb.KV/Range`.
 #[derive(Debug)]
 pub struct Rpcs(HashMap<String, Arc<Rpc>>);
 
@@ -22,7 +22,7 @@ pub struct Rpcs(HashMap<String, Arc<Rpc>>);
 pub struct Rpc {
     pub method: &'static Method,
     pub started: AtomicU64,
-    /// By the code that ended them.
+    /// Completed calls, by status code.
     handled: [AtomicU64; CODES],
     pub received: Messages,
     pub sent: Messages,
@@ -67,12 +67,12 @@ impl Rpcs {
 }
 
 impl Rpc {
-    /// A call has ended.
+    /// Counts a call that has ended with `code`.
     pub fn count_handled(&self, code: Code) {
         self.handled[code as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The codes that calls have ended with, and how many.
+    /// Returns the status codes that calls have ended with, and the count of each.
     pub fn handled(&self) -> impl Iterator<Item = (Code, u64)> {
         let read =
             |(code, count): (usize, &AtomicU64)| (Code::from(code as i32), count.load(Ordering::Relaxed));

@@ -1,4 +1,4 @@
-//! Peers of a node that takes everything, for tests and the fuzzer.
+//! The peers of a member that accepts every message, for tests and the fuzzer.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const NODE: NodeId = NodeId(1);
 const MEMBER: NodeId = NodeId(2);
 const CLUSTER: u64 = 7;
 
-/// A group that takes everything. Images go to its directory.
+/// A group that accepts every message. Snapshots are written to its directory.
 struct AnyGroup(tempfile::TempDir);
 
 impl GroupHandle for AnyGroup {
@@ -58,7 +58,7 @@ impl GroupHandle for AnyGroup {
     fn removed_by_peers(&self) {}
 }
 
-/// The peers of a node with that group, and room for this many connections.
+/// Returns the peers of a member that has an `AnyGroup` and accepts `max_connections` connections.
 pub fn peers(max_connections: usize) -> Arc<Peers> {
     let groups = Arc::new(Groups::default());
     groups.register(FIRST_GROUP, Arc::new(AnyGroup(tempfile::tempdir().expect("a directory"))));
@@ -72,7 +72,7 @@ pub fn peers(max_connections: usize) -> Arc<Peers> {
     Arc::new(Peers::new(local, groups, PeerTls::default(), 0, Slots::new("peers", max_connections)))
 }
 
-/// The greeting of a member, or of a node that is none.
+/// Returns the hello of a member, or of a stranger.
 pub fn hello(is_member: bool) -> Hello {
     let hello = Hello::stranger("raft", 1);
     if is_member { Hello { cluster: CLUSTER, from: MEMBER, to: NODE, ..hello } } else { hello }

@@ -1,8 +1,9 @@
-//! Sending an image of a group's state: chunk by chunk on a connection of its own, within the rate limit, with the core's
-//! message at the end.
+//! Sends an *image* (a snapshot of a group's state) chunk by chunk on a connection of its own, within the
+//! rate limit, with the core's message at the end.
 //!
-//! A broken connection ends the attempt. The core is told and asks for another, which starts from the beginning; the
-//! receiver discards what it has of the first. A chunk's `stream` is the id of the group that the image belongs to.
+//! A broken connection ends the attempt. The core is told and asks for another, which starts from the
+//! beginning; the receiver discards the partial image. A chunk's `stream` is the id of the group that the
+//! image belongs to.
 
 use std::io;
 use std::sync::Arc;
@@ -19,17 +20,17 @@ use super::stream::Stream;
 use crate::node::groups::GroupId;
 use crate::node::threads;
 
-/// Between two attempts to send an image.
+/// The interval between two attempts to send a snapshot.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
-/// How long the receiver may take to make the whole image durable.
+/// How long the receiver may take to make the whole snapshot durable.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long to sleep before checking whether the node stops.
+/// How long to sleep before checking whether the member stops.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Peers {
-    /// Send the staged image, then `message`, on a thread and a connection of their own.
+    /// Sends the staged image, then `message`, on a thread and a connection of their own.
     pub(super) fn send_image(self: &Arc<Self>, group: GroupId, to: NodeId, message: Frame) {
         let mut images = self.images.lock();
         let Some(staged) = images.staged.remove(&(group, to)) else {
@@ -101,8 +102,8 @@ impl Peers {
         }
     }
 
-    /// Send a chunk when the rate limit allows it. The socket's write timeout ends the attempt if the receiver reads
-    /// nothing; a slow receiver is waited for.
+    /// Sends a chunk when the rate limit allows it. The socket's write timeout ends the attempt if the
+    /// receiver reads nothing; a slow receiver does not end it.
     fn send_chunk(&self, socket: &mut Stream, chunk: SnapshotChunk) -> io::Result<()> {
         let mut wait = self.rate_limit.reserve(chunk.bytes.len(), Instant::now());
         while !wait.is_zero() {

@@ -1,4 +1,4 @@
-//! Images to a receiver that is healthy, slow, or gone.
+//! Tests of sending snapshots to a receiver that is healthy, slow, or gone.
 
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
@@ -18,13 +18,13 @@ use crate::node::peers::stream::PeerTls;
 const SENDER: NodeId = NodeId(1);
 const RECEIVER: NodeId = NodeId(2);
 
-/// Bytes of values in the image.
+/// Bytes of values in the snapshot.
 const BYTES: usize = 4 << 20;
 
 fn image(directory: &std::path::Path) -> ImageReader {
     let mut store = Store::open(directory, &Options::default()).expect("a store");
     for n in 0..64 {
-        // Random, so that nothing can compress it.
+        // Random values, so that they cannot be compressed.
         let mut random = quorate_protocol::Random::new(n);
         let value: Vec<u8> = (0..BYTES / 64 / 8).flat_map(|_| random.next_u64().to_le_bytes()).collect();
         let main = n as i64 + 2;
@@ -36,7 +36,7 @@ fn image(directory: &std::path::Path) -> ImageReader {
     store.image().expect("an image")
 }
 
-/// Send an image at this rate. Returns the sender's result, how long it took, and what `receive` returned.
+/// Sends a snapshot at this rate. Returns the sender's result, how long it took, and what `receive` returned.
 fn send(
     rate: u64,
     receive: impl FnOnce(TcpStream) -> io::Result<u64> + Send + 'static,
@@ -77,7 +77,7 @@ fn send(
     (sent, begun.elapsed(), receiver.join().expect("the receiver does not panic"))
 }
 
-/// Read everything, `at_once` bytes at a time with a pause after each, and acknowledge it.
+/// Reads everything, `at_once` bytes at a time with a pause after each read, and acknowledges it.
 fn take_all(mut socket: TcpStream, at_once: usize, pause: Duration) -> io::Result<u64> {
     let (mut taken, mut chunk) = (0, vec![0; at_once]);
     loop {

@@ -1,12 +1,12 @@
 //! The outgoing side of one peer's connection.
 //!
-//! The sending thread writes a message to the socket at once, without blocking: loopback and a healthy network take it, and
-//! no thread need be woken. What the socket does not take becomes a backlog, which the connection's thread writes as the
-//! socket drains. While there is a backlog, messages queue behind it, up to a bound. A thread that has several messages to
-//! send [`cork`]s them: they are written with one call.
+//! The sending thread writes a message to the socket at once, without blocking: loopback and a healthy
+//! network take it, and no thread need be woken. Bytes that the socket does not take become a backlog, which
+//! the connection's thread writes as the socket drains. While there is a backlog, messages queue behind it,
+//! up to a bound. A thread that has several messages to send [`cork`]s them: they are written with one call.
 //!
-//! Nothing is received on this connection but its end, for which its thread waits: the first message written after that
-//! would be lost.
+//! Nothing is received on this connection. Its thread watches for the peer to close it, because the first
+//! message written after that would be lost.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -28,7 +28,7 @@ use super::traffic::Traffic;
 /// Size of the backlog above which messages are dropped.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
-/// Segments in one vectored write.
+/// The maximum number of segments in one vectored write.
 const MAX_SLICES: usize = 512;
 
 thread_local! {
@@ -36,15 +36,15 @@ thread_local! {
     static CORKED: RefCell<Option<Vec<Arc<Link>>>> = const { RefCell::new(None) };
 }
 
-/// See [`cork`].
+/// The guard that [`cork`] returns.
 pub struct Cork {
     is_outermost: bool,
-    /// It belongs to its thread.
+    /// The guard must stay on its thread.
     _not_send: PhantomData<*const ()>,
 }
 
-/// Until the returned value is dropped, what this thread sends is only queued. Another thread that sends to the same peer writes
-/// it earlier, so the order is kept and nobody else waits.
+/// Queues this thread's messages instead of writing them, until the returned guard is dropped. Another thread
+/// that sends to the same peer writes them earlier, so the order is kept and no other thread waits.
 pub fn cork() -> Cork {
     let is_outermost = CORKED.with_borrow_mut(|links| match links {
         Some(_) => false,
@@ -67,9 +67,9 @@ impl Drop for Cork {
 
 #[derive(Debug)]
 pub struct Link {
-    /// `host:port`, resolved at each attempt.
+    /// The peer's addresses as `host:port`, resolved at each attempt.
     addresses: Mutex<Vec<String>>,
-    /// Since when it is connected, if it is.
+    /// When the link connected; `None` while it is disconnected.
     connected: Mutex<Option<Instant>>,
     /// When the peer last answered a ping.
     pub(super) answered: Mutex<Option<Instant>>,
@@ -112,7 +112,7 @@ impl Link {
         self.addresses.lock().clone()
     }
 
-    /// Dial these addresses from now on. A connection to other ones is closed.
+    /// Sets the addresses to dial. If they have changed, the current connection is closed.
     pub fn set_addresses(&self, addresses: &[String]) {
         let mut known = self.addresses.lock();
         if *known != addresses {
@@ -122,7 +122,7 @@ impl Link {
         }
     }
 
-    /// Close the connection for good.
+    /// Closes the connection permanently.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         self.hang_up();
@@ -142,37 +142,38 @@ impl Link {
         self.waker.wake();
     }
 
-    /// The peer has just dialled this node, so it is there: if there is no connection to it, dial now.
+    /// Dials now if the link is disconnected. Called when the peer has just dialled this member, and so is
+    /// up.
     pub fn redial(&self) {
         if self.connected().is_none() {
             self.waker.wake();
         }
     }
 
-    /// Wait for this time between two attempts, or until [`redial`](Self::redial).
+    /// Waits for this time between two attempts, or until [`redial`](Self::redial).
     pub fn pause(&self, time: Duration) {
         self.waker.wait(time);
     }
 
-    /// Since when it is connected, if it is.
+    /// Returns when the link connected, or `None` while it is disconnected.
     pub fn connected(&self) -> Option<Instant> {
         *self.connected.lock()
     }
 
-    /// Send over this socket from now on. It must be non-blocking.
+    /// Sends over this socket from now on. It must be non-blocking.
     pub fn connect(&self, socket: &Arc<TcpStream>, seal: Seal) {
         *self.out.lock() = Out { socket: Some(Arc::clone(socket)), seal, ..Out::default() };
         *self.connected.lock() = Some(Instant::now());
     }
 
-    /// The connection is gone; messages are dropped until the next [`connect`](Self::connect).
+    /// Records that the connection is lost. Messages are dropped until the next [`connect`](Self::connect).
     pub fn disconnect(&self) {
         count(&self.traffic.disconnects, 1);
         *self.connected.lock() = None;
         *self.out.lock() = Out::default();
     }
 
-    /// Send a frame, or drop it if there is no connection or the backlog is too large.
+    /// Sends a frame, or drops it if there is no connection or the backlog is too large.
     pub fn send(self: &Arc<Self>, frame: Frame) {
         let mut out = self.out.lock();
         if out.socket.is_none() || out.backlog_bytes > MAX_BACKLOG_BYTES {
@@ -196,7 +197,7 @@ impl Link {
         }
     }
 
-    /// Returns true if the calling thread writes later.
+    /// Returns true if the calling thread is corked. The link is then registered to be written later.
     fn is_corked(self: &Arc<Self>) -> bool {
         CORKED.with_borrow_mut(|links| {
             let Some(links) = links else { return false };
@@ -219,7 +220,7 @@ impl Link {
         }
     }
 
-    /// Write the backlog as the socket drains, for `timeout` at most if there is none.
+    /// Writes the backlog as the socket drains. Without a backlog, waits for at most `timeout`.
     ///
     /// # Errors
     /// The connection has ended, or the peer has read nothing for [`TIMEOUT`].
@@ -238,7 +239,7 @@ impl Link {
         }
     }
 
-    /// Write what the socket takes. Returns true if there is more.
+    /// Writes as much of the backlog as the socket takes. Returns true if some remains.
     fn write(&self) -> io::Result<bool> {
         let mut out = self.out.lock();
         out.write();

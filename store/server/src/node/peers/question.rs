@@ -1,7 +1,8 @@
-//! Questions of a node that is not a member yet.
+//! Questions from a process that is not a member yet.
 //!
-//! It dials a peer URL, identifies itself as a [stranger](quorate_wire::Hello::stranger), asks one question and hangs up.
-//! Every step has a timeout: a host that does not answer must not keep a node from asking the next one.
+//! The process dials a peer URL, identifies itself as a [stranger](quorate_wire::Hello::stranger), asks one
+//! question and hangs up. Every step has a timeout: a host that does not answer must not keep the process
+//! from asking the next one.
 
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
@@ -15,10 +16,10 @@ use super::stream::{PeerTls, Stream, split};
 
 const MAX_ANSWER_BYTES: usize = 4 << 20;
 
-/// Ask the node that listens at `address` (see [`split`]).
+/// Asks the member that listens at `address` (see [`split`]).
 ///
 /// # Errors
-/// No node listens there, or it does not answer in time.
+/// No member listens there, or it does not answer in time.
 pub fn ask(
     tls: &PeerTls,
     protocol: &str,

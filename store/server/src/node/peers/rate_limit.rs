@@ -1,8 +1,8 @@
-//! A limit on the bytes per second that all images together may use.
+//! A limit on the bytes per second that all snapshots together may use.
 //!
-//! An image sent at full speed would starve the heartbeats and entries that share the network. Each chunk reserves its
-//! share of time after those reserved before it, and waits until that time has come. Unused time is not accumulated, apart
-//! from a few milliseconds.
+//! A snapshot sent at full speed would starve the heartbeats and entries that share the network. Each chunk
+//! reserves its share of time after those reserved before it, and waits until that time has come. Unused time
+//! is not accumulated, apart from a few milliseconds.
 
 use std::time::{Duration, Instant};
 
@@ -19,13 +19,13 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// 0 for no limit.
+    /// Creates a limit. A rate of 0 means no limit.
     pub fn new(bytes_per_second: u64) -> Self {
         let bytes_per_second = Some(bytes_per_second as f64).filter(|rate| *rate > 0.0);
         RateLimit { bytes_per_second, reserved_until: Mutex::new(None) }
     }
 
-    /// Reserve time for `bytes`. Returns how long to wait before they may be sent.
+    /// Reserves time for `bytes`. Returns how long to wait before they may be sent.
     pub fn reserve(&self, bytes: usize, now: Instant) -> Duration {
         let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
         let mut reserved = self.reserved_until.lock();

@@ -1,7 +1,7 @@
-//! The peer port: a listener, and a thread for each connection that another node has dialled.
+//! The peer port: a listener, and a thread for each connection that another process has dialled.
 //!
-//! The other node is a member (perhaps one whose addition this node has not applied yet), a removed member, which is told
-//! so, or a node that is about to join and asks what it needs to know.
+//! The other end is a member (perhaps one whose addition is not applied here yet), a removed member, which is
+//! told so, or a process that is about to join and asks for the information that it needs.
 
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
@@ -24,13 +24,13 @@ use crate::node::groups::{FIRST_GROUP, GroupHandle, GroupId};
 const READ_BYTES: usize = 64 << 10;
 use crate::node::threads;
 
-/// The largest frame from a node that is not a member.
+/// The largest frame from a process that is not a member.
 const MAX_QUESTION_BYTES: usize = 64 << 10;
 
 /// Silence after which a peer counts as gone: it pings when it has nothing else to send.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Accept connections until the node stops.
+/// Accepts connections until the member stops.
 pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
     for socket in listener.incoming() {
         if peers.is_stopping() {
@@ -61,7 +61,7 @@ pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
     }
 }
 
-/// Serve a connection until it ends.
+/// Serves a connection until it ends.
 pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let handshake = peers.track(peers.local.node, &socket);
     socket.set_nodelay(true)?;
@@ -73,7 +73,8 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     };
     let _tracked = peers.track(from, socket.socket());
     drop(handshake);
-    // It may have been removed since the handshake, and the connections to it closed before this one counted as such.
+    // The peer may have been removed since the handshake, and its connections closed before this one was
+    // registered as its own.
     if !peers.accepts(from) {
         return Err(removed(from));
     }
@@ -94,7 +95,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     }
 }
 
-/// Take packets until the connection ends, or `take` breaks off.
+/// Passes packets to `take` until the connection ends or `take` breaks off.
 fn for_each_packet(
     socket: &mut Stream,
     mut decoder: FrameDecoder,
@@ -108,7 +109,7 @@ fn for_each_packet(
             let packet = Packet::decode(frame).map_err(io::Error::other)?;
             match packet {
                 Packet::Message { .. } => _ = corked.get_or_insert_with(cork),
-                // An answer may need other members.
+                // Uncork first: the answer to a question may need other members.
                 _ => corked = None,
             }
             if let ControlFlow::Break(purpose) = take(packet, socket)? {
@@ -126,7 +127,7 @@ fn for_each_packet(
     }
 }
 
-/// Exchange hellos. Returns `None` for a node that is not a member, which may only ask questions.
+/// Exchanges hellos. Returns `None` for a process that is not a member, which may only ask questions.
 fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>> {
     let local = &peers.local;
     let theirs = read_hello(socket)?;
@@ -140,7 +141,7 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
         incarnation: local.incarnation,
         removed: !accepted,
     };
-    // Sent in any case, so that the other side can report what is wrong as well.
+    // Send the hello in any case, so that the other side can report what is wrong as well.
     write_all(socket, &hello.to_frame())?;
     let expected = quorate_wire::Local {
         protocol: local.protocol,
@@ -160,7 +161,7 @@ fn removed(member: NodeId) -> io::Error {
     io::Error::other(format!("member {member} has been removed from the cluster"))
 }
 
-/// Answer the questions of a node that is not a member, over the connection they come on.
+/// Answers the questions of a process that is not a member, over the connection they come on.
 fn serve_unknown_peer(peers: &Peers, socket: &mut Stream) -> io::Result<()> {
     for_each_packet(
         socket,
@@ -181,19 +182,19 @@ fn serve_unknown_peer(peers: &Peers, socket: &mut Stream) -> io::Result<()> {
     .map(|_| ())
 }
 
-/// An image being received.
+/// A snapshot being received.
 struct Incoming {
     group: GroupId,
     writer: ImageWriter,
     offset: u64,
 }
 
-/// One peer's connection to this node.
+/// One peer's connection to this member.
 struct InboundConnection<'a> {
     peers: &'a Arc<Peers>,
     from: NodeId,
     incoming: Option<Incoming>,
-    /// A complete image, until the message that it belongs to arrives.
+    /// A complete snapshot, kept until the message that it belongs to arrives.
     staged: Option<Image>,
 }
 
@@ -201,7 +202,7 @@ impl InboundConnection<'_> {
     fn take(&mut self, packet: Packet, socket: &mut Stream) -> io::Result<()> {
         match packet {
             Packet::Message { group, body } => {
-                // A keyspace that this node does not serve yet, or not any more.
+                // A keyspace that this member does not serve yet, or not any more.
                 let Some(group) = self.peers.groups.get(group) else { return Ok(()) };
                 match self.staged.take() {
                     None => group.receive(self.from, body),
@@ -220,7 +221,7 @@ impl InboundConnection<'_> {
                     return threads::spawn(move || peers.send_answer(from, token, &answer(&peers, ask)));
                 }
                 let answer = ask.map_or(PeerResponse::Unsupported, |ask| answer(self.peers, ask));
-                // Nobody waits for the answer to what was only told.
+                // A notification gets no answer.
                 if token != UNREQUESTED {
                     self.peers.send_answer(self.from, token, &answer);
                 }

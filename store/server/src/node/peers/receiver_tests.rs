@@ -1,4 +1,4 @@
-//! What anybody can send to the peer port.
+//! Tests of the peer port with arbitrary input.
 
 use std::io::Read;
 use std::time::Instant;
@@ -18,7 +18,7 @@ fn payload(content: &impl Encode) -> Vec<u8> {
     out.into_bytes().to_vec()
 }
 
-/// Change some bytes, cut some off, or add some.
+/// Changes, truncates or inserts some bytes.
 fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
     for _ in 0..random.below(4) {
         let at = random.below(bytes.len() as u64 + 1) as usize;
@@ -32,7 +32,7 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
     }
 }
 
-/// The payload of a packet, valid or nearly so.
+/// Returns the payload of a packet, valid or nearly so.
 fn packet(random: &mut Random) -> (Kind, Vec<u8>) {
     let number = random.below(3);
     let mut token = number.to_le_bytes().to_vec();
@@ -53,7 +53,7 @@ fn packet(random: &mut Random) -> (Kind, Vec<u8>) {
     (kind, token)
 }
 
-/// Everything that one connection sends.
+/// Returns all bytes that one connection sends.
 fn stream(random: &mut Random) -> Vec<u8> {
     let mut sent = Vec::new();
     let mut add = |frame: Vec<Bytes>| frame.iter().for_each(|segment| sent.extend_from_slice(segment));
@@ -76,7 +76,7 @@ fn stream(random: &mut Random) -> Vec<u8> {
         }
         add(framed(kind, bytes));
     }
-    // The frames themselves, too.
+    // Mutate the framing, too.
     if random.percent(20) {
         mutate(&mut sent, random);
     }
@@ -93,7 +93,7 @@ fn no_stream_of_bytes_harms_the_node() {
         std::thread::scope(|scope| {
             let served = scope.spawn(|| serve(&peers, listener.accept().expect("a connection").0));
             let mut socket = TcpStream::connect(address).expect("connected");
-            // It may hang up in the middle.
+            // The receiver may close the connection before all bytes are written.
             let _ = socket.write_all(&sent).and_then(|()| socket.shutdown(std::net::Shutdown::Write));
             let answered = io::copy(&mut (&socket).take(1 << 20), &mut io::sink()).unwrap_or(0);
             assert!(answered < 64 << 10, "seed {seed}: {answered} bytes for {}", sent.len());

@@ -1,4 +1,4 @@
-//! The links to all peers, and what is under way on them.
+//! The links to all peers, and the questions and snapshots in flight on them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -27,19 +27,19 @@ use crate::node::level::Level;
 /// The token of a roster that was sent without a question.
 pub const UNREQUESTED: u64 = 0;
 
-/// What this node says of itself in a handshake.
+/// The identity that this member announces in a handshake.
 #[derive(Clone, Debug)]
 pub struct Local {
     /// The consensus protocol's name.
     pub protocol: &'static str,
     pub cluster: u64,
     pub node: NodeId,
-    /// Grows with every start.
+    /// A number that increases with every start.
     pub incarnation: u64,
     pub level: Arc<Level>,
 }
 
-/// Where peers are dialled, as `host:port`.
+/// The addresses at which peers are dialled, as `host:port`.
 pub type PeerAddresses = BTreeMap<NodeId, Vec<String>>;
 
 /// One frame, as segments for a vectored write.
@@ -49,7 +49,7 @@ pub type Frame = Vec<Bytes>;
 #[derive(Debug)]
 pub struct GroupMessage {
     frame: Frame,
-    /// The staged image goes before it.
+    /// The staged snapshot must be sent before this message.
     carries_snapshot: bool,
 }
 
@@ -61,10 +61,10 @@ impl GroupMessage {
     }
 }
 
-/// Snapshots on their way, by group.
+/// Snapshots that are staged or being sent, by group.
 #[derive(Default)]
 pub(super) struct Images {
-    /// Pinned, until the core's message sends them off.
+    /// Snapshots that stay pinned until the core's message triggers their transfer.
     pub staged: BTreeMap<(GroupId, NodeId), ImageReader>,
     pub sending: BTreeMap<GroupId, usize>,
 }
@@ -82,28 +82,30 @@ pub struct Peers {
     pub(super) links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
     /// The addresses that each group wants links to.
     pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
-    /// Former members; they are turned away.
+    /// Former members; their connections are refused.
     removed: Mutex<BTreeSet<NodeId>>,
     pub(super) threads: Mutex<Vec<JoinHandle<()>>>,
-    /// Questions of this node that are not answered yet, by token.
+    /// Questions of this member that are not answered yet, by token.
     questions: Mutex<HashMap<u64, oneshot::Sender<PeerResponse>>>,
     next_token: AtomicU64,
     pub(super) images: Mutex<Images>,
-    /// For all images together.
+    /// The rate limit for all snapshots together.
     pub(super) rate_limit: RateLimit,
     stopping: AtomicBool,
-    /// Every open socket with the peer at its other end, to be shut down when the node stops or the peer is removed.
+    /// Every open socket with the peer at its other end, to be shut down when the member stops or the peer is
+    /// removed.
     pub(super) sockets: Mutex<HashMap<u64, (NodeId, TcpStream)>>,
-    /// Room for connections that others have dialled.
+    /// The limit on incoming connections.
     pub(super) slots: Arc<Slots>,
-    /// By purpose.
+    /// The handlers of incoming tunnels, indexed by `Purpose`.
     tunnels: RwLock<[Option<TakeTunnel>; 2]>,
-    /// Pings carry the time since then.
+    /// The origin of the timestamps that pings carry.
     started: Instant,
 }
 
 impl Peers {
-    /// `snapshot_rate_bytes`: bytes of images sent per second, at most; 0 for no limit.
+    /// Creates the registry. `snapshot_rate_bytes` limits the bytes of snapshots sent per second; 0 means no
+    /// limit.
     pub fn new(
         local: Local,
         groups: Arc<Groups>,
@@ -131,22 +133,22 @@ impl Peers {
         }
     }
 
-    /// The consensus protocol's name.
+    /// Returns the consensus protocol's name.
     pub fn protocol(&self) -> &'static str {
         self.local.protocol
     }
 
-    /// Turn these nodes away from now on.
+    /// Refuses connections from these members from now on.
     pub fn ban(&self, removed: impl IntoIterator<Item = NodeId>) {
         self.removed.lock().extend(removed);
     }
 
-    /// The peers that there are links to, with their addresses.
+    /// Returns the peers that there are links to, with their addresses.
     pub fn linked(&self) -> PeerAddresses {
         self.links.read().iter().map(|(node, link)| (*node, link.addresses())).collect()
     }
 
-    /// Returns true if a node that dials may be a member.
+    /// Returns true if a peer that dials may be a member.
     pub(super) fn accepts(&self, from: NodeId) -> bool {
         self.links.read().contains_key(&from) || !self.removed.lock().contains(&from)
     }
@@ -157,7 +159,7 @@ impl Peers {
         }
     }
 
-    /// The links to all peers.
+    /// Returns the links to all peers.
     pub fn links(&self) -> Vec<(NodeId, Arc<Link>)> {
         self.links.read().iter().map(|(node, link)| (*node, Arc::clone(link))).collect()
     }
@@ -166,7 +168,7 @@ impl Peers {
         self.links.read().get(&to).cloned()
     }
 
-    /// Send a core's message. It is dropped if the peer's queue is full.
+    /// Sends a core's message. It is dropped if the peer's queue is full.
     pub fn send_message(self: &Arc<Self>, group: GroupId, to: NodeId, message: GroupMessage) {
         match message.carries_snapshot {
             true => self.send_image(group, to, message.frame),
@@ -180,35 +182,36 @@ impl Peers {
         }
     }
 
-    /// Keep an image until the core's message sends it off.
+    /// Keeps a snapshot until the core's message triggers its transfer.
     pub fn stage_image(&self, group: GroupId, to: NodeId, image: ImageReader) {
         self.images.lock().staged.insert((group, to), image);
     }
 
-    /// Drop an image that will not be sent: it keeps the space of everything newer from being reused.
+    /// Drops a snapshot that will not be sent. While it is pinned, the space of all newer data cannot be
+    /// reused.
     pub fn drop_staged_image(&self, group: GroupId, to: NodeId) {
         let dropped = self.images.lock().staged.remove(&(group, to));
         drop(dropped);
     }
 
-    /// Drop all staged images of a group.
+    /// Drops all staged snapshots of a group.
     pub fn drop_staged_images(&self, group: GroupId) {
         let dropped: Vec<_> = self.images.lock().staged.extract_if(.., |(of, _), _| *of == group).collect();
         drop(dropped);
     }
 
-    /// Returns true while an image of this group is being sent. The log is not shortened meanwhile, or the receiver would
-    /// need another image right after.
+    /// Returns true while a snapshot of this group is being sent. The log is not compacted meanwhile, or the
+    /// receiver would need another one right after.
     pub fn is_sending_image(&self, group: GroupId) -> bool {
         self.images.lock().sending.get(&group).is_some_and(|&count| count > 0)
     }
 
-    /// The number of peers that are connected.
+    /// Returns the number of peers that are connected.
     pub fn connected(&self) -> usize {
         self.links.read().values().filter(|link| link.connected().is_some()).count()
     }
 
-    /// Since when this peer is connected, if it is.
+    /// Returns when this peer connected, or `None` if it is not connected.
     pub fn connected_since(&self, to: NodeId) -> Option<Instant> {
         self.links.read().get(&to)?.connected()
     }
@@ -221,8 +224,8 @@ impl Peers {
         self.links.read().len()
     }
 
-    /// Put a question to the same group on another node. Returns `None` if the connection is lost or the answer takes longer
-    /// than `timeout`.
+    /// Sends a question to the same group on another member. Returns `None` if the connection is lost or the
+    /// answer takes longer than `timeout`.
     pub async fn ask(
         &self,
         group: GroupId,
@@ -239,7 +242,7 @@ impl Peers {
         answer.ok()?.ok()
     }
 
-    /// Send a question whose answer does not matter.
+    /// Sends a question whose answer does not matter.
     pub fn notify(&self, group: GroupId, to: NodeId, ask: &PeerRequest) {
         self.send_question(group, to, UNREQUESTED, ask);
     }
@@ -276,7 +279,7 @@ impl Peers {
         }
     }
 
-    /// `token`: of the [`ping`](Self::ping) that is answered.
+    /// Records the answer to a ping. `token` is that of the [`ping`](Self::ping).
     pub(super) fn take_pong(&self, from: NodeId, token: u64) {
         let taken = self.started.elapsed().saturating_sub(Duration::from_nanos(token));
         if let Some(link) = self.links.read().get(&from) {
@@ -285,7 +288,7 @@ impl Peers {
         }
     }
 
-    /// For bytes that do not go through the peer's link.
+    /// Counts sent bytes that do not go through the peer's link.
     pub(super) fn count_sent(&self, to: NodeId, bytes: u64) {
         if let Some(link) = self.links.read().get(&to) {
             link.traffic.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -298,13 +301,13 @@ impl Peers {
         }
     }
 
-    /// Give the tunnels that peers open to `take`, until the node stops.
+    /// Sets the handler for the tunnels that peers open. It stays set until the member stops.
     pub fn set_tunnels(&self, purpose: Purpose, take: Option<TakeTunnel>) {
         self.tunnels.write()[purpose as usize] = take;
     }
 
     /// # Errors
-    /// This node takes no calls.
+    /// This member has no handler for tunnels of this purpose.
     pub(super) fn take_tunnel(&self, purpose: Purpose, tunnel: Tunnel) -> io::Result<()> {
         match &self.tunnels.read()[purpose as usize] {
             Some(take) => {
@@ -315,7 +318,7 @@ impl Peers {
         }
     }
 
-    /// End every connection, and wait for the links' threads.
+    /// Closes every connection, and waits for the links' threads.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         let tunnels = std::mem::take(&mut *self.tunnels.write());
@@ -333,8 +336,8 @@ impl Peers {
         self.stopping.load(Ordering::SeqCst)
     }
 
-    /// Close the connection that has waited longest without identifying itself as a member's, so that those who hold
-    /// connections for nothing cannot keep members out. Returns false if there is none.
+    /// Closes the connection that has waited longest without identifying itself as a member's, so that idle
+    /// strangers cannot lock members out. Returns false if there is none.
     pub(super) fn evict_stranger(&self) -> bool {
         let sockets = self.sockets.lock();
         let strangers = sockets.iter().filter(|(_, (with, _))| *with == self.local.node);
@@ -342,7 +345,7 @@ impl Peers {
         oldest.is_some_and(|(_, (_, socket))| socket.shutdown(std::net::Shutdown::Both).is_ok())
     }
 
-    /// Register a socket for as long as the returned guard lives.
+    /// Registers a socket for as long as the returned guard lives.
     pub(super) fn track(&self, with: NodeId, socket: &TcpStream) -> Tracked<'_> {
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         if let Ok(copy) = socket.try_clone() {
@@ -355,7 +358,7 @@ impl Peers {
     }
 }
 
-/// The frame that sends a roster without a question.
+/// Returns the frame that sends a roster without a question.
 pub(super) fn roster_frame(roster: Roster) -> Option<Frame> {
     Packet::response(UNREQUESTED, &PeerResponse::Members(roster)).encode().ok()
 }

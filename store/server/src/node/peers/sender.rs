@@ -1,4 +1,4 @@
-//! The links' threads: each dials its peer, and writes what could not be written at once.
+//! The links' threads: each dials its peer, and writes the link's backlog.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,34 +16,35 @@ use super::socket::{TIMEOUT, read_hello, write_all};
 use super::stream::{Seal, Stream, split};
 use crate::node::groups::GroupId;
 
-/// Between two attempts to reach a peer.
+/// The interval between two attempts to reach a peer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// After the loss of a connection that worked.
+/// The delay before redialling after the loss of a working connection.
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How often a peer is sent a ping, so that it hears something, and to measure how long an answer takes.
+/// How often a peer is sent a ping, to keep the connection alive and to measure the round-trip time.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A peer is silent once it has left this many pings unanswered.
 const SILENT_PINGS: u32 = 2;
 
 impl Peers {
-    /// Returns true if a peer has answered pings, and has not for more than two intervals. One that hangs stays connected.
+    /// Returns true if a peer has answered pings before, but not for more than two intervals. A peer that
+    /// hangs stays connected.
     pub fn is_silent(&self, peer: NodeId) -> bool {
         let answered = self.link(peer).and_then(|link| *link.answered.lock());
         answered.is_some_and(|at| at.elapsed() > SILENT_PINGS * PING_INTERVAL)
     }
 
-    /// Keep links to the peers that this group wants, besides those that other groups want, and to no others. Where groups
-    /// disagree on an address, the lowest group id wins.
+    /// Keeps links to the peers that this group wants, besides those that other groups want, and to no
+    /// others. Where groups disagree on an address, the lowest group id wins.
     ///
-    /// `choose` is given the present links, and no other call comes between: the last one knows the latest.
+    /// `choose` is given the current links. Calls are serialized, so the last call sees the latest state.
     pub fn follow(self: &Arc<Self>, group: GroupId, choose: impl FnOnce(PeerAddresses) -> PeerAddresses) {
         let mut by_group = self.wanted.lock();
         let (linked, before) = (self.linked(), by_group.remove(&group).unwrap_or_default());
         let chosen = choose(linked.clone());
-        // The usual case, in which the other groups need not be looked at: there may be thousands.
+        // The usual case, in which the other groups need not be examined: there may be thousands.
         let is_same = before.keys().all(|node| chosen.contains_key(node))
             && chosen
                 .iter()
@@ -133,7 +134,8 @@ fn non_blocking(stream: Stream) -> io::Result<(TcpStream, Seal)> {
     Ok((socket, seal))
 }
 
-/// The peer may have been away for so long that it knows none of the present members.
+/// Sends the roster to a peer, which may have been away for so long that it knows none of the current
+/// members.
 fn send_roster(peers: &Peers, link: &Arc<Link>) {
     let roster = peers.groups.first().map(|group| group.roster());
     if let Some(frame) = roster.and_then(roster_frame) {
@@ -141,7 +143,7 @@ fn send_roster(peers: &Peers, link: &Arc<Link>) {
     }
 }
 
-/// Connect to the first of these addresses that answers as this peer.
+/// Connects to the first of these addresses that answers as this peer.
 pub fn dial(peers: &Peers, to: NodeId, addresses: &[String]) -> io::Result<Stream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the peer's address names no host");
     for address in addresses {
@@ -164,7 +166,8 @@ pub fn dial(peers: &Peers, to: NodeId, addresses: &[String]) -> io::Result<Strea
     Err(last)
 }
 
-/// `host`: as in [`PeerTls::connect`](super::stream::PeerTls::connect).
+/// Exchanges hellos on a dialled socket. `host` is as in
+/// [`PeerTls::connect`](super::stream::PeerTls::connect).
 fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>) -> io::Result<Stream> {
     socket.set_nodelay(true)?;
     let tracked = peers.track(to, &socket);
@@ -198,7 +201,7 @@ fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>)
     Ok(socket)
 }
 
-/// Write the backlog as the socket drains, and ping the peer, until the connection ends.
+/// Writes the backlog as the socket drains, and pings the peer, until the connection ends.
 fn serve(
     peers: &Peers,
     to: NodeId,

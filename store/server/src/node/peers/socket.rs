@@ -1,7 +1,7 @@
 //! Reading and writing on a blocking socket.
 //!
-//! A signal may interrupt a system call: on Linux even SIGCONT does, without a handler, if the socket has a timeout. So
-//! nothing else calls `read` on a peer's socket.
+//! A signal may interrupt a system call: on Linux even SIGCONT does, without a handler, if the socket has a
+//! timeout. So nothing else calls `read` on a peer's socket.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -19,8 +19,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 const MAX_HELLO_BYTES: usize = 1024;
 
-/// Read the first frame of a connection. All of it has to arrive within [`TIMEOUT`]: a client that sends a byte now and then
-/// must not keep its place.
+/// Reads the first frame of a connection. All of it has to arrive within [`TIMEOUT`]: a client that sends a
+/// byte now and then must not keep its connection slot.
 pub fn read_hello(socket: &mut Stream) -> io::Result<Hello> {
     let mut decoder = FrameDecoder::new(MAX_HELLO_BYTES);
     let mut byte = [0; 1];
@@ -34,7 +34,7 @@ pub fn read_hello(socket: &mut Stream) -> io::Result<Hello> {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the handshake takes too long"));
         }
         socket.set_read_timeout(Some(left))?;
-        // By single bytes: what follows the handshake belongs to the next reader.
+        // Read single bytes: the bytes after the handshake belong to the next reader.
         match read_some(socket, &mut byte)? {
             0 => {
                 return Err(io::Error::new(
@@ -47,7 +47,7 @@ pub fn read_hello(socket: &mut Stream) -> io::Result<Hello> {
     }
 }
 
-/// Read what has arrived, after waiting for something to arrive. Returns 0 at the end.
+/// Waits for bytes and reads those that have arrived. Returns 0 at the end of the stream.
 pub fn read_some(socket: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
     loop {
         match socket.read(buffer) {
@@ -57,7 +57,7 @@ pub fn read_some(socket: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize>
     }
 }
 
-/// A vectored write of all segments.
+/// Writes all segments with vectored writes.
 pub fn write_all(socket: &mut impl Write, segments: &[bytes::Bytes]) -> io::Result<()> {
     let mut slices: Vec<IoSlice<'_>> = segments.iter().map(|segment| IoSlice::new(segment)).collect();
     let mut rest = &mut slices[..];
@@ -90,17 +90,17 @@ impl Waker {
     }
 
     pub fn wake(&self) {
-        // If there is no room, it is awake.
+        // If the buffer is full, a wake-up is already pending.
         let _ = (&self.sender).write(&[1]);
     }
 
-    /// Wait until the waker is used, for `timeout` at most.
+    /// Waits until the waker is used, for `timeout` at most.
     pub fn wait(&self, timeout: Duration) {
         let _ = poll(&mut [PollFd::new(&self.receiver, PollFlags::IN)], Some(&timespec(timeout)));
         self.rest();
     }
 
-    /// Only the waiting thread may call this.
+    /// Clears pending wake-ups. Only the waiting thread may call this.
     fn rest(&self) {
         let _ = (&self.receiver).read(&mut [0; 64]);
     }
@@ -119,7 +119,8 @@ const PEER_CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const PEER_CLOSED: PollFlags = PollFlags::empty();
 
-/// Wait until the waker is used, or if `to_write`, until the socket can be written to. Returns false after `timeout`.
+/// Waits until the waker is used, or if `to_write`, until the socket can be written to. Returns false after
+/// `timeout`.
 ///
 /// # Errors
 /// The connection has ended.
@@ -145,7 +146,7 @@ mod tests {
 
     use super::*;
 
-    /// Fails with EINTR before each read.
+    /// A reader that fails with EINTR before each read.
     struct Interrupted<R>(R, bool);
 
     impl<R: Read> Read for Interrupted<R> {

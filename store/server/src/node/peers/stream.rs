@@ -1,8 +1,9 @@
 //! A peer's connection, in the clear or over TLS, on a blocking socket.
 //!
-//! Received bytes come through [`Stream`]. Sent messages do not: the [link](super::link) writes to the socket itself, without
-//! blocking, so what it writes goes through a [`Seal`] first. A node sends nothing on a connection that it has accepted but
-//! answers to questions, and reads nothing on one that it has dialled but the answer to its hello, so the two never meet.
+//! Received bytes come through [`Stream`]. Sent messages do not: the [link](super::link) writes to the socket
+//! itself, without blocking, so what it writes goes through a [`Seal`] first. A member sends nothing on a
+//! connection that it has accepted but answers to questions, and reads nothing on one that it has dialled but
+//! the answer to its hello, so the two paths never conflict.
 
 use std::fmt;
 use std::io::{self, IoSlice, Read, Write};
@@ -15,7 +16,8 @@ use quorate_tls::rustls::pki_types::ServerName;
 use quorate_tls::rustls::{ClientConnection, Connection, ServerConnection};
 use quorate_tls::{Client, Server};
 
-/// Splits a peer's address, `host:port` or `https://host:port`, into what is dialled and, for TLS, the host's name.
+/// Splits a peer's address, `host:port` or `https://host:port`, into the address to dial and, for TLS, the
+/// host's name.
 pub fn split(address: &str) -> (&str, Option<&str>) {
     match address.strip_prefix("https://") {
         None => (address, None),
@@ -23,19 +25,19 @@ pub fn split(address: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// The TLS of this node's peer connections.
+/// The TLS configuration of this member's peer connections.
 #[derive(Debug, Default)]
 pub struct PeerTls {
-    /// `None`: the peer port is served in the clear.
+    /// The server side; `None` if the peer port is served in the clear.
     pub server: Option<Server>,
-    /// For peers whose URL has `https`.
+    /// The client side, for peers whose URL has `https`.
     pub client: Option<Client>,
     /// A peer's certificate must fit the address that it dials from.
     pub checks_address: bool,
 }
 
 impl PeerTls {
-    /// Complete a connection that a peer has dialled, within `timeout`.
+    /// Completes a connection that a peer has dialled, within `timeout`.
     ///
     /// # Errors
     /// The peer does not speak TLS, or its certificate is refused.
@@ -52,7 +54,8 @@ impl PeerTls {
         Ok(stream)
     }
 
-    /// Complete a connection that this node has dialled, within `timeout`. `host`: `None` for a URL without TLS.
+    /// Completes a connection that this member has dialled, within `timeout`. `host` is `None` for a URL
+    /// without TLS.
     ///
     /// # Errors
     /// The peer does not speak TLS, or one of the two refuses the other's certificate.
@@ -88,18 +91,18 @@ impl Stream {
         Ok(Stream { socket, tls: Some(Box::new(tls)), read_timeout: None })
     }
 
-    /// The socket below, to be configured, waited for, or shut down.
+    /// Returns the underlying socket, to be configured, polled or shut down.
     pub fn socket(&self) -> &TcpStream {
         &self.socket
     }
 
-    /// As [`TcpStream::set_read_timeout`]. Over TLS, it is for a whole record.
+    /// Like [`TcpStream::set_read_timeout`]. Over TLS, the timeout applies to a whole record.
     pub fn set_read_timeout(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         self.read_timeout = timeout;
         self.socket.set_read_timeout(timeout)
     }
 
-    /// Say that nothing more will be sent.
+    /// Tells the peer that nothing more will be sent.
     pub fn finish(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
@@ -108,12 +111,12 @@ impl Stream {
         self.socket.shutdown(Shutdown::Write)
     }
 
-    /// The socket, and the TLS over it.
+    /// Returns the socket and its TLS connection.
     pub fn into_tls(self) -> (TcpStream, Option<Box<Connection>>) {
         (self.socket, self.tls)
     }
 
-    /// Separate the socket from what has to be done to the bytes that are written to it.
+    /// Splits the stream into the socket and the `Seal` that encrypts the bytes written to it.
     pub fn into_parts(self) -> (TcpStream, Seal) {
         (self.socket, Seal(self.tls))
     }
@@ -133,11 +136,12 @@ impl Read for Stream {
         loop {
             match tls.reader().read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // As without TLS, the end of the connection is an end. What is read has checksums and lengths.
+                // Treat a close without `close_notify` as a normal end, as without TLS. Frames have checksums
+                // and lengths.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
-            // A peer that sends a byte of a record now and then must not keep its place.
+            // A peer that sends a byte of a record now and then must not keep its connection slot.
             if self.read_timeout.is_some_and(|timeout| begun.elapsed() > timeout) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -165,12 +169,12 @@ impl Write for Stream {
     }
 }
 
-/// Turns messages into what is written to the socket.
+/// Turns messages into the bytes that are written to the socket.
 #[derive(Default)]
 pub struct Seal(Option<Box<Connection>>);
 
 impl Seal {
-    /// Without TLS, this returns the message as it is.
+    /// Encrypts a message. Without TLS, returns it unchanged.
     ///
     /// # Errors
     /// The connection has ended.

@@ -1,4 +1,5 @@
-//! What is counted of the traffic with one peer, under etcd's names in [`edge::metrics`](crate::edge::metrics).
+//! Counters of the traffic with one peer, exported under etcd's names in
+//! [`edge::metrics`](crate::edge::metrics).
 
 use std::sync::atomic::AtomicU64;
 

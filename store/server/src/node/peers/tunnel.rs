@@ -1,10 +1,11 @@
 //! Connections between members for a [`Purpose`] other than consensus.
 //!
-//! They begin like every connection to a peer, so only members can open one. Then both ends serve them in tasks. TLS of peers is
-//! on blocking sockets, so where there is TLS, two threads at each end seal and open the bytes on their way.
+//! Tunnels begin like every connection to a peer, so only members can open one. Then both ends serve them in
+//! tasks. Peer TLS uses blocking sockets, so with TLS, two threads at each end encrypt and decrypt the bytes.
 //!
-//! For clients' calls, the other member's client port would not do: there, nobody may say on behalf of a client whom its certificate names. Nor would
-//! copying a client's connection: its calls may be for several keyspaces, by host name or metadata.
+//! Clients' calls cannot be forwarded to the other member's client port, because that port lets no caller
+//! claim the name in another client's certificate. Nor can a client's connection be copied as a whole: its
+//! calls may be for several keyspaces, chosen by host name or metadata.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -22,7 +23,7 @@ use super::socket::{read_some, write_all};
 use super::stream::Stream;
 use crate::node::threads;
 
-/// Bytes that are sealed or opened at a time; a record of TLS has as many at most.
+/// The number of bytes encrypted or decrypted at a time, which is the maximum size of a TLS record.
 const PIECE_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -33,22 +34,22 @@ pub enum Purpose {
     Files,
 }
 
-/// The end of a connection where calls come out in the clear. Not blocking.
+/// The plaintext end of a tunnel. The socket is non-blocking.
 #[derive(Debug)]
 pub enum Tunnel {
     Tcp(TcpStream),
-    /// To the threads that do the TLS.
+    /// A socket to the threads that handle TLS.
     Unix(UnixStream),
 }
 
-/// What takes the tunnels that peers open.
+/// A handler for the tunnels that peers open.
 pub type TakeTunnel = Box<dyn Fn(Tunnel) + Send + Sync>;
 
 impl Peers {
-    /// Open a tunnel to a peer. Blocks until it answers.
+    /// Opens a tunnel to a peer. Blocks until the peer answers.
     ///
     /// # Errors
-    /// It cannot be reached, or does not take calls.
+    /// The peer cannot be reached, or does not accept the tunnel.
     pub fn open_tunnel(&self, to: NodeId, purpose: Purpose) -> io::Result<Tunnel> {
         let link = self.link(to).ok_or(io::ErrorKind::NotConnected)?;
         let mut stream = dial(self, to, &link.addresses())?;
@@ -94,8 +95,9 @@ impl Tunnel {
     }
 }
 
-/// Nobody else writes to the socket: what TLS itself has to say waits for the next piece. The lock is not held while a socket
-/// blocks, or two ends that only write would wait for each other.
+/// Encrypts the bytes from `inner` and writes them to `socket`. No other thread writes to the socket, so
+/// TLS's own messages wait for the next piece. The lock is not held while a socket blocks, or two ends that
+/// only write would deadlock.
 fn seal(tls: &Mutex<Connection>, inner: &mut impl Read, socket: &mut impl Write) -> io::Result<()> {
     let (mut piece, mut sealed) = (vec![0; PIECE_BYTES], Vec::new());
     loop {
@@ -128,7 +130,7 @@ fn open(tls: &Mutex<Connection>, socket: &mut impl Read, inner: &mut impl Write)
             connection.process_new_packets().map_err(io::Error::other)?;
             read_opened(&mut connection, &mut opened)?;
         }
-        // The first time, the handshake may have left something.
+        // In the first iteration, the handshake may have left plaintext in the buffer.
         read_opened(&mut connection, &mut opened)?;
         drop(connection);
         inner.write_all(&opened)?;

@@ -1,7 +1,8 @@
-//! What the members store, once or as the progress of long work.
+//! Reports the members' storage status, once or as the progress of a long operation.
 //!
-//! Invariants of a stream of progress: its first message is from before the work, and the one that says `done` from after it; it holds
-//! one message for a client that does not read; and it ends when the client has gone or the member stops.
+//! Invariants of a stream of progress: its first message is from before the work, and the one that says
+//! `done` from after it; it holds one message for a client that does not read; and it ends when the client
+//! has gone or the member stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +59,7 @@ fn health_message(health: Health) -> pb::FilesHealth {
     }
 }
 
-/// Ends soon, also if members hang.
+/// Returns the current status. It finishes soon even if members hang.
 pub async fn current(group: &Group, files: &Files) -> pb::FilesStatusResponse {
     let _ = group.confirm_read_by(group.deadline(Some(CONFIRM_TIMEOUT))).await;
     describe(group, files.survey_members(Some(REPORT_TIMEOUT_MS)).await)
@@ -89,7 +90,7 @@ fn describe(group: &Group, reports: Vec<(u64, Option<Report>, Option<Health>)>) 
     }
 }
 
-/// Run work that takes as long as there are data, for as long as the client listens.
+/// Runs work whose duration grows with the data, and streams its progress for as long as the client listens.
 pub fn with_progress(
     group: &Arc<Group>,
     store: &ObjectStore,
@@ -136,7 +137,8 @@ impl Progress {
         Ok(())
     }
 
-    /// It waits for members as long as the work does: one that is only slow must not pass for absent.
+    /// Sends a progress message. It waits for members as long as the work does, so that a slow member is not
+    /// reported as absent.
     async fn send(&self, done: bool) {
         let status = Some(describe(&self.group, self.files.survey_members(None).await));
         let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;

@@ -11,20 +11,20 @@ use super::{config, free_ports};
 use crate::services;
 use crate::start::running::Node;
 
-/// All RPCs but gRPC's own, as (service, method).
+/// Returns all RPCs but gRPC's own, as (service, method).
 pub(super) fn rpcs() -> Vec<(String, String)> {
     let methods = Schema::get().methods().iter().filter(|method| !method.service.starts_with("grpc."));
     methods.map(|method| (method.service.clone(), method.name.clone())).collect()
 }
 
-/// A call with an empty message and this header.
+/// Returns a call with an empty message and this header.
 fn call(service: &str, method: &str, header: (&str, &str)) -> Request<Body> {
     let request = Request::post(format!("http://node/{service}/{method}"));
     let request = request.header("content-type", "application/grpc").header(header.0, header.1);
     request.body(Body::from(vec![0; 5])).expect("a request")
 }
 
-/// The gRPC code and text of a response.
+/// Returns the gRPC code and text of a response.
 fn status(response: &Response<Body>) -> (&str, String) {
     let header = |name| response.headers().get(name).map_or("", |value| value.to_str().expect("text"));
     (header("grpc-status"), header("grpc-message").replace("%20", " "))
@@ -34,7 +34,8 @@ fn status(response: &Response<Body>) -> (&str, String) {
 fn every_rpc_is_admitted_first() {
     let rpcs = rpcs();
     assert!(rpcs.len() > 30, "{rpcs:?}");
-    // The other member never starts, so there is no leader: the admission check refuses whoever requires one.
+    // The other member never starts, so there is no leader: the admission check refuses every call that
+    // requires one.
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(config(0, &free_ports(4), directory.path())).expect("a node");
     let group = node.first();
@@ -51,7 +52,7 @@ fn every_rpc_is_admitted_first() {
     node.shutdown();
 }
 
-/// On a member that leads itself, so that every call gets as far as its handler.
+/// Runs on a member that is the leader, so that every call reaches its handler.
 #[test]
 fn no_rpc_is_unimplemented() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -64,7 +65,7 @@ fn no_rpc_is_unimplemented() {
     }
     for (service, method) in &rpcs() {
         let mut routes = services::routes(group);
-        // Some wait for what never comes.
+        // Some calls would wait for ever.
         let call = call(service, method, ("grpc-timeout", "300m"));
         let response = node.node.runtime.block_on(routes.call(call)).expect("infallible");
         let (code, text) = status(&response);

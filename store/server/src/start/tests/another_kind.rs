@@ -1,6 +1,7 @@
-//! Another kind of group, by the recipe in `docs/changing.md`: a log of records that are numbered as they are appended.
+//! Another kind of group, by the recipe in `docs/changing.md`: a log of records that are numbered as they are
+//! appended.
 //!
-//! This is all of it. Real nodes order it, store it, place it and move it.
+//! This file is the whole kind. Real members order, store, place and move it.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ use crate::replica::{MAX_REQUESTS, Replica};
 use crate::start::groups::{Service, entropy};
 use crate::start::running::Node;
 
-/// Of the names of such groups.
+/// The prefix of the names of such groups.
 pub const PREFIX: &str = "records-";
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -108,7 +109,7 @@ impl RecordLog {
     }
 }
 
-/// Stands for the port at which clients would find them.
+/// A registry that stands in for the port at which clients would find the logs.
 static LOGS: Mutex<Vec<Weak<RecordLog>>> = Mutex::new(Vec::new());
 
 pub fn service(replica: &Arc<Replica>, state: State<Store>) -> Service {
@@ -119,7 +120,7 @@ pub fn service(replica: &Arc<Replica>, state: State<Store>) -> Service {
     Service { on_start: Box::new(move || LOGS.lock().push(Arc::downgrade(&log))), ..service }
 }
 
-/// Wait until this node has the only replica.
+/// Waits until this member has the only replica.
 fn only_at(node: &Node) -> Arc<RecordLog> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -158,7 +159,7 @@ fn another_kind_is_replicated_moved_and_restarted() {
     change(KeyspaceChange::Create { name, settings, write_quorum: 0, replicas: vec![old.id()] });
     assert_eq!(["zero", "one"].map(|record| only_at(&old).append(record)), [Some(0), Some(1)]);
 
-    // The new replica begins with an image.
+    // The new replica begins with a snapshot.
     drain(new.id(), false);
     drain(old.id(), true);
     assert_eq!(only_at(&new).append("two"), Some(2));

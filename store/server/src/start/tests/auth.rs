@@ -47,7 +47,7 @@ impl Single {
         Raw::new(services::routes(self.group()))
     }
 
-    /// Carry out a command as the node.
+    /// Carries out a command as the member.
     fn apply(&self, command: Command) {
         let applied = self.block_on(self.group().propose_as_node(&command)).expect("applied");
         applied.outcome.unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -57,7 +57,8 @@ impl Single {
         self.apply(Command::Auth(Box::new(change)));
     }
 
-    /// The users `root` and `u`, whose passwords are their names, and the role `r` of `u`: read and write `k/`.
+    /// Adds the users `root` and `u`, whose passwords are their names, and gives `u` the role `r`, which may
+    /// read and write `k/`.
     fn add_users(&self) {
         for name in ["root", "u"] {
             let hash = self.block_on(self.group().authenticator.passwords.hash(name, name.into()));
@@ -83,8 +84,8 @@ fn put(key: &str) -> pb::PutRequest {
     pb::PutRequest { key: Bytes::copy_from_slice(key.as_bytes()), ..Default::default() }
 }
 
-/// From the entry in the log that turns authentication on, nobody writes without saying who it is: neither who was already
-/// on the way, nor who comes later.
+/// After the log entry that turns authentication on, no anonymous write succeeds, whether it was already in
+/// flight or comes later.
 #[test]
 fn authentication_is_turned_on_under_load() {
     let single = Single::start(|_| {});
@@ -118,7 +119,7 @@ fn authentication_is_turned_on_under_load() {
     single.node.shutdown();
 }
 
-/// Identities survive what does not concern them, and end with what does.
+/// A token survives unrelated changes, and is invalidated by those that concern it.
 #[test]
 fn a_token_ends_with_its_password() {
     let single = Single::start(|_| {});

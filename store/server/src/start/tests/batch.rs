@@ -1,4 +1,4 @@
-//! The edge's batch, without a socket: calls in, answers out.
+//! Tests of the edge's batch, without a socket.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -72,7 +72,7 @@ impl Client {
         assert!(self.batch.call(method, context, message, reply).is_none(), "the message is well-formed");
     }
 
-    /// The next answer.
+    /// Returns the next answer.
     fn answer(&mut self) -> (usize, CallResult) {
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
@@ -86,7 +86,7 @@ impl Client {
     }
 }
 
-/// A node of a cluster with this many members, of which the others never start.
+/// Starts one member of a cluster with this many members. The others never start.
 fn node(directory: &std::path::Path, members: usize) -> Node {
     let node = Node::start(config(0, &free_ports(2 * members), directory)).expect("a node");
     assert!(members > 1 || node.wait_ready(TIMEOUT));
@@ -106,7 +106,7 @@ fn txn(success: Vec<pb::request_op::Request>) -> pb::TxnRequest {
     pb::TxnRequest { success, ..Default::default() }
 }
 
-/// Requests of every kind, valid and not. None changes what another answers, apart from revisions.
+/// Returns requests of every kind, valid and not. None changes what another answers, apart from revisions.
 fn requests() -> Vec<(Method, Bytes)> {
     use pb::request_op::Request::{RequestPut, RequestRange};
     let ranges = [
@@ -137,7 +137,7 @@ fn requests() -> Vec<(Method, Bytes)> {
     all.map(|(method, message)| (method, message.into())).collect()
 }
 
-/// An answer as text, without revisions and versions.
+/// Formats an answer as text, without revisions and versions.
 fn text(method: Method, answer: &CallResult) -> String {
     let message = match answer {
         Ok(message) => message,
@@ -158,7 +158,7 @@ fn text(method: Method, answer: &CallResult) -> String {
     })
 }
 
-/// The services' answer to the same request.
+/// Returns the services' answer to the same request.
 async fn served(group: &Arc<Group>, method: Method, message: &Bytes) -> CallResult {
     let mut body = vec![0];
     body.extend((message.len() as u32).to_be_bytes());
@@ -240,7 +240,7 @@ fn a_client_that_does_not_read_is_answered_later() {
 #[test]
 fn deadlines_and_cancellation_end_waiting() {
     let directory = tempfile::tempdir().expect("a directory");
-    // Without a leader nothing is answered otherwise.
+    // There is no leader, so only timeouts answer the calls.
     let node = node(directory.path(), 2);
     let group = node.first();
     let mut client = Client::new(group);
@@ -267,7 +267,7 @@ fn deadlines_and_cancellation_end_waiting() {
     client.cancelled.store(true, Ordering::SeqCst);
     client.batch.sweep(tokio::time::Instant::now());
     assert!(!client.batch.is_waiting() && client.answers.try_recv().is_err());
-    // The node's own announcement waits, too.
+    // The member's own announcement waits, too.
     assert!(group.node.metrics.pending.get() <= 1);
     drop(client);
     node.shutdown();
@@ -289,7 +289,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     std::thread::sleep(Duration::from_millis(100));
     client.batch.run();
     assert!(client.answers.try_recv().is_err() && !served.is_finished());
-    // As after a snapshot: it brings a state that is on the disk.
+    // Simulate the installation of a snapshot, whose state is already on disk.
     group.unsaved.set(0);
     assert_eq!(client.answer().0, 0);
     assert!(node.node.runtime.block_on(served).expect("it ends").is_ok());
@@ -301,12 +301,12 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
 #[test]
 fn a_batch_that_ends_answers_its_calls() {
     let directory = tempfile::tempdir().expect("a directory");
-    // Without a leader nothing is answered otherwise.
+    // There is no leader, so the calls stay pending.
     let node = node(directory.path(), 2);
     let group = node.first();
     let mut client = Client::new(group);
     let calls = [(Method::Range, range("a", "").encode_to_vec()), (Method::Put, put("a", 1).encode_to_vec())];
-    // Two are under way, and two have just come.
+    // Two calls are in flight, and two have just arrived.
     for number in 0..4 {
         let (method, message) = &calls[number % 2];
         client.call(number, *method, &HeaderMap::new(), message.clone().into());
@@ -327,7 +327,7 @@ fn a_batch_that_ends_answers_its_calls() {
     }
     numbers.sort_unstable();
     assert_eq!(numbers, [0, 1, 2, 3]);
-    // The node's own announcement waits, too.
+    // The member's own announcement waits, too.
     assert!(group.node.metrics.pending.get() <= 1);
     node.shutdown();
 }

@@ -1,4 +1,4 @@
-//! HTTP/2 connections to a running node.
+//! HTTP/2 connections to a running member.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ use crate::start::running::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A node with a single member and this setting, and its client port.
+/// Starts a single-member cluster with this setting. Returns the member and its client port.
 fn node(directory: &std::path::Path, max_concurrent_streams: u32) -> (Node, u16) {
     let ports = free_ports(2);
     let config = Config { max_concurrent_streams, ..config(0, &ports, directory) };
@@ -34,7 +34,7 @@ async fn connect(port: u16) -> (SendRequest<Bytes>, Ended) {
     (client.ready().await.expect("a connection"), tokio::spawn(connection))
 }
 
-/// Begin a put. Returns what is still to be sent of it.
+/// Begins a put. Also returns the bytes of it that are still to be sent.
 fn begin_put(client: &mut SendRequest<Bytes>) -> (ResponseFuture, h2::SendStream<Bytes>, Bytes) {
     let message = pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() }.encode_to_vec();
     let frame = Bytes::from([&[0, 0, 0, 0, message.len() as u8][..], &message].concat());
@@ -87,7 +87,8 @@ fn running_calls_finish_before_the_ports_are_closed() {
     node.shutdown();
 }
 
-/// A call that fails like this was not taken, and can be made elsewhere.
+/// Returns true for a graceful GOAWAY. A call that fails like this was not processed, and can be made
+/// elsewhere.
 fn is_gone_away(error: &h2::Error) -> bool {
     error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR)
 }
@@ -97,7 +98,7 @@ async fn get_version(client: &mut SendRequest<Bytes>) -> Result<StatusCode, h2::
     Ok(client.send_request(request, true)?.0.await?.status())
 }
 
-/// Connect and make a call until the port is closed.
+/// Connects and makes a call, repeatedly until the port is closed.
 async fn connect_until_refused(port: u16, connected: Arc<AtomicUsize>) {
     while let Ok(socket) = TcpStream::connect(("127.0.0.1", port)).await {
         let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
@@ -136,7 +137,7 @@ fn a_connection_has_as_many_calls_as_allowed() {
     let (node, port) = node(directory.path(), 2);
     node.node.runtime.clone().block_on(async {
         let (mut client, _ended) = connect(port).await;
-        // The node's settings come with its first answer.
+        // The member's settings come with its first answer.
         let (response, mut stream, rest) = begin_put(&mut client);
         stream.send_data(rest, true).expect("an open stream");
         assert!(is_answered(response).await);

@@ -20,7 +20,8 @@ fn start(config: Config) -> Node {
     Node::start(config).expect("a node")
 }
 
-/// Three members with some data, started again after the last one's have been damaged. The others run.
+/// Starts three members and writes some data. The last member is restarted, after its data are damaged if
+/// `is_damaged`; the others keep running.
 fn cluster(directory: &Path, is_damaged: bool, adapt: impl Fn(Config) -> Config) -> Vec<Node> {
     let ports = free_ports(6);
     let config = |own| adapt(config(own, &ports, directory));
@@ -40,7 +41,7 @@ fn cluster(directory: &Path, is_damaged: bool, adapt: impl Fn(Config) -> Config)
     nodes
 }
 
-/// Change a value in the state of a member that does not run.
+/// Changes a value in the state of a member that does not run.
 fn damage(config: &Config) {
     let found = bootstrap(config, "raft").expect("it has run");
     let mut opened = data_dir::open(config, "raft", found).expect("a directory");

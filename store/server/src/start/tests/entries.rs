@@ -17,7 +17,8 @@ use crate::start::running::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A command as a later release might write it: its tag, after the version and two numbers, is unknown.
+/// Returns a command as a later release might write it: its tag, after the version and two numbers, is
+/// unknown.
 fn unknown_command() -> Bytes {
     let known = quorate_keyspace::request::encode_request(3, 1, 1, &Command::Compact { revision: 1 })
         .expect("a command");
@@ -26,14 +27,15 @@ fn unknown_command() -> Bytes {
     bytes.into()
 }
 
-/// A transaction across keyspaces whose operations are unknown.
+/// Returns a transaction across keyspaces whose operations are unknown.
 fn unknown_operations() -> Bytes {
     let txn = TxnId { epoch: 1, coordinator: SiteId(1), number: 1 };
     let work = Work { payload: unknown_command(), ..Work::default() };
     quorate_group::commits::encode_record(&Record::Local { txn, age: Age(1), work, ts: Timestamp(1) })
 }
 
-/// Append an entry to the log of a node that does not run: as its only member, it will find it committed.
+/// Appends an entry to the log of a stopped member. As the cluster's only member, it will find the entry
+/// committed.
 fn append(config: &Config, kind: EntryKind, data: Bytes) {
     let found = bootstrap(config, "raft").expect("it has run");
     let Opened { mut wal, groups, .. } = data_dir::open(config, "raft", found).expect("a directory");

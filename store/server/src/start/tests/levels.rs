@@ -12,7 +12,7 @@ use crate::start::running::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Long enough for a leader to ask several times.
+/// A time long enough for a leader to ask several times.
 const SEVERAL_ROUNDS: Duration = Duration::from_secs(1);
 
 fn start(own: usize, ports: &[u16], directory: &Path, max_level: u32) -> Node {

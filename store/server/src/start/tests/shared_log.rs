@@ -1,7 +1,7 @@
-//! Two keyspaces on each of three nodes, over one log and one connection for each pair of nodes.
+//! Two keyspaces on each of three members, over one log and one connection for each pair of members.
 //!
-//! Each node is a process of its own, so that it can be killed: this test binary, started again with [`NODE`] set. It takes
-//! commands on its standard input and ends with it.
+//! Each member is a process of its own, so that it can be killed: this test binary, started again with
+//! [`NODE`] set. It takes commands on its standard input and ends with it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -17,10 +17,10 @@ use crate::group::Group;
 use crate::replica::checkpoint::checkpoint;
 use crate::start::running::Node;
 
-/// Set in a node's process: its number, the directory, and all ports.
+/// The environment variable that is set in a member's process, with its number, the directory, and all ports.
 const NODE: &str = "QUORATE_TEST_NODE";
 
-/// Begins every answer, to tell it from the output of the test runner.
+/// The prefix of every answer, to tell it from the output of the test runner.
 const ANSWER: &str = "answer: ";
 
 const TEST: &str = "start::tests::shared_log::a_killed_node_recovers_both";
@@ -46,7 +46,7 @@ impl Process {
         Process { child, input, output }
     }
 
-    /// Send a command and wait for its answer.
+    /// Sends a command and waits for its answer.
     fn ask(&mut self, command: &str) -> String {
         writeln!(self.input, "{command}").expect("the node runs");
         let mut line = String::new();
@@ -59,7 +59,7 @@ impl Process {
         }
     }
 
-    /// Repeat a command until it succeeds: a group without a leader answers with an error.
+    /// Repeats a command until it succeeds: a group without a leader answers with an error.
     fn ask_until_ok(&mut self, command: &str) -> String {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
@@ -93,7 +93,7 @@ fn create(name: &str) -> KvCommand {
     })
 }
 
-/// The group of a keyspace that this node serves.
+/// Returns the group of a keyspace that this member serves.
 fn group(node: &Node, keyspace: &str) -> Option<Arc<Group>> {
     match keyspace {
         "default" => Some(Arc::clone(node.first())),
@@ -101,7 +101,7 @@ fn group(node: &Node, keyspace: &str) -> Option<Arc<Group>> {
     }
 }
 
-/// `create KEYSPACE`, `put KEYSPACE KEY VALUE` or `get KEYSPACE KEY`.
+/// Executes `create KEYSPACE`, `put KEYSPACE KEY VALUE` or `get KEYSPACE KEY`.
 fn execute(node: &Node, command: &str) -> Result<String, String> {
     let words: Vec<&str> = command.split(' ').collect();
     let propose = |group: &Group, command: &KvCommand| {
@@ -130,7 +130,7 @@ fn execute(node: &Node, command: &str) -> Result<String, String> {
     }
 }
 
-/// Run a node until the standard input ends.
+/// Runs a member until the standard input ends.
 fn run_node(parameters: &str) {
     let mut words = parameters.split(' ');
     let own = words.next().and_then(|own| own.parse().ok()).expect("a number");
@@ -156,7 +156,7 @@ fn a_killed_node_recovers_both() {
     let mut nodes: Vec<Process> = (0..3).map(|own| Process::start(own, directory.path(), &ports)).collect();
 
     nodes[1].ask_until_ok("create b");
-    // They share nothing: the same key has a value in each.
+    // The keyspaces share nothing: the same key has a value in each.
     nodes[0].ask_until_ok("put default k first");
     nodes[1].ask_until_ok("put b k second");
     assert_eq!(nodes[2].ask_until_ok("get default k"), "first");
@@ -173,7 +173,7 @@ fn a_killed_node_recovers_both() {
         assert_eq!(nodes[2].ask_until_ok(&format!("get b k{n}")), format!("-{n}"));
     }
 
-    // With another node gone, each group needs the one that came back.
+    // With another member gone, each group needs the one that came back.
     nodes[0].kill();
     nodes[1].ask_until_ok("put default k third");
     nodes[1].ask_until_ok("put b k fourth");
@@ -204,7 +204,7 @@ fn a_deleted_keyspace_leaves_nothing() {
     propose(&group(&node, "b").expect("served"), &KvCommand::Put(put));
     propose(node.first(), &KvCommand::Keyspace(KeyspaceChange::Delete { name: "b".into() }));
     wait_for(&node, false);
-    // A new one of the same name is empty, also after a restart.
+    // A new keyspace of the same name is empty, also after a restart.
     propose(node.first(), &create("b"));
     wait_for(&node, true);
     assert_eq!(group(&node, "b").expect("served").revision(), 1);
@@ -218,7 +218,7 @@ fn a_deleted_keyspace_leaves_nothing() {
     assert!(!data_dir.join("state-2").exists(), "the log brings it back");
 }
 
-/// The bytes of the files in a directory.
+/// Returns the bytes of the files in a directory.
 fn size(directory: &Path) -> u64 {
     let files = std::fs::read_dir(directory).expect("a directory");
     files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |metadata| metadata.len())).sum()
@@ -252,11 +252,11 @@ fn an_idle_keyspace_does_not_pin_the_log() {
     let mut largest = 0;
     for n in 0..80 {
         put(node.first(), format!("k{}", n % 4), vec![b'v'; 1 << 20]);
-        // On a fast disk, the busy one would otherwise keep the log itself, until its next checkpoint.
+        // On a fast disk, the busy keyspace would otherwise keep the log itself, until its next checkpoint.
         checkpoint(&node.first().replica).expect("a checkpoint");
         largest = largest.max(size(&wal));
     }
     node.shutdown();
-    // Without rewriting, 80 MiB of entries would be kept for the one entry of the other.
+    // Without rewriting, 80 MiB of entries would be kept for the one entry of the idle keyspace.
     assert!(largest < 30 * segment_bytes, "{} segments", largest / segment_bytes);
 }

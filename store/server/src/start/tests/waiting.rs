@@ -1,4 +1,4 @@
-//! Calls that wait: as long as their client does, and no longer.
+//! Calls wait as long as their client does, and no longer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use crate::replica::conditions::Deadline;
 use crate::services;
 use crate::start::running::Node;
 
-/// A node that gives up requests sooner than others, so that the tests need not wait long.
+/// Starts a member with a short request timeout, so that the tests need not wait long.
 fn single(directory: &tempfile::TempDir) -> Node {
     let config = Config {
         request_timeout: Duration::from_millis(1_300),
@@ -30,7 +30,7 @@ fn single(directory: &tempfile::TempDir) -> Node {
 
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// More than a request may take that waits for nobody.
+/// Returns a duration longer than the timeout of a request that does not wait for other clients.
 fn long(group: &Group) -> Duration {
     group.node.request_timeout() + Duration::from_millis(300)
 }
@@ -40,7 +40,7 @@ fn a_physical_compaction_is_awaited() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
     let (group, runtime) = (node.first(), &node.node.runtime);
-    // Enough for a checkpoint, which waits for the state's files; compactions advance after it.
+    // Write enough for a checkpoint, which waits for the state's files; compactions advance after it.
     let files = group.files_lock.lock();
     for _ in 0..10 {
         let put = Put { key: "k".into(), value: vec![0; 1 << 20].into(), ..Put::default() };
@@ -59,7 +59,7 @@ fn a_physical_compaction_is_awaited() {
     runtime.block_on(compaction).expect("a task").expect("compacted");
     assert!(begun.elapsed() < Duration::from_secs(10), "it has waited for another entry");
     assert_eq!(group.state.read().meta().finished_compaction, 5);
-    // Nothing else is written, and what was removed takes no space any more.
+    // Nothing else is written, and the removed records take no space any more.
     while group.state.read().storage().size().in_use > 8 << 20 {
         assert!(begun.elapsed() < Duration::from_secs(10), "its space is not given back");
         std::thread::sleep(Duration::from_millis(10));
@@ -81,7 +81,7 @@ fn a_login_waits_for_its_turn() {
     change(AuthChange::UserAdd { name: "root".into(), password: Some(hash) });
     change(AuthChange::UserGrantRole { user: "root".into(), role: "root".into() });
     change(AuthChange::Enable);
-    // Others have all turns.
+    // Other callers hold all turns.
     let other = || async {
         tokio::time::timeout(Duration::from_millis(50), group.authenticator.passwords.turns.wait("other"))
             .await

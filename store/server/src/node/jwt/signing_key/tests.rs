@@ -155,7 +155,7 @@ fn keys_that_do_not_fit_are_refused() {
     assert!(matches!(refused(EdDsa, Some(ED25519), Some("no key")), KeyError::Unusable { .. }));
 }
 
-/// Every cut of a key is refused without a panic.
+/// Every truncated key is refused without a panic.
 #[test]
 fn malformed_keys_never_panic() {
     for pem in [EC, EC_PUBLIC] {

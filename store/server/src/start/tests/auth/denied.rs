@@ -1,4 +1,4 @@
-//! Every RPC of the proto files refuses whoever may not call it.
+//! Every RPC of the proto files refuses callers that lack permission.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ const EMPTY: &str = "etcdserver: user name is empty";
 const INVALID: &str = "etcdserver: invalid auth token";
 const DENIED: &str = "etcdserver: permission denied";
 
-/// Served to everybody, and why.
+/// The RPCs served to every caller, and why.
 const FOR_ALL: [(&str, &str); 2] = [
     ("Authenticate", "this is how a client says who it is"),
     ("AuthStatus", "a client must be able to find out whether it has to"),
 ];
 
-/// Served to users without any right, and why.
+/// The RPCs served to users without any right, and why.
 const FOR_USERS: [(&str, &str); 4] = [
     ("LeaseGrant", "a lease alone touches no key"),
     ("MemberList", "clients find the members by it"),
@@ -33,7 +33,7 @@ const FOR_USERS: [(&str, &str); 4] = [
     ("Alarm", "asked what alarms there are"),
 ];
 
-/// The message that asks for the key `secret`, or for the lease 7 that holds it.
+/// Returns the message that asks for the key `secret`, or for the lease 7 that holds it.
 fn message(method: &str) -> Vec<u8> {
     let key = || "secret".into();
     let put = || pb::PutRequest { key: key(), ..Default::default() };
@@ -72,7 +72,7 @@ fn status(headers: &HeaderMap) -> Option<Status> {
 }
 
 impl Single {
-    /// The text of the error that a call ends with; empty if it succeeds.
+    /// Returns the text of the error that a call ends with; empty if it succeeds.
     fn call(&self, service: &str, method: &str, token: &str) -> String {
         let message = message(method);
         let length = u32::try_from(message.len()).expect("short").to_be_bytes();
@@ -149,7 +149,7 @@ fn every_rpc_refuses_who_may_not_call_it() {
     for (service, method) in all.iter().filter(|(_, method)| !is_listed(&FOR_ALL, method)) {
         assert_eq!(single.call(service, method, &user), INVALID, "{service}/{method} with an expired token");
     }
-    // The same calls are not refused to root: it was the caller, not the message.
+    // Root is not refused the same calls, so the cause was the caller, not the message.
     let root = single.token("root");
     for (service, method) in all.iter().filter(|(_, method)| method != "AuthDisable") {
         let answer = single.call(service, method, &root);

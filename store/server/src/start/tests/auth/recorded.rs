@@ -1,7 +1,8 @@
-//! What etcd 3.5.1 answered to one sequence of requests, and what is answered here.
+//! Compares Quorate's answers to a sequence of requests with the recorded answers of etcd 3.5.1.
 //!
-//! Each line of `recorded.txt` is a request and its answer: the store's revision and what else the response says, or code and
-//! text of the error. [`NEWER`] lists where a later release of etcd, which is followed, answers otherwise.
+//! Each line of `recorded.txt` is a request and its answer: the store's revision and what else the response
+//! says, or code and text of the error. [`NEWER`] lists where a later release of etcd, which Quorate follows,
+//! answers differently.
 
 use std::fmt::Write;
 
@@ -15,7 +16,7 @@ use super::{Single, put};
 const NOT_KNOWN: &str = "InvalidArgument etcdserver: user name is empty";
 const DENIED: &str = "PermissionDenied etcdserver: permission denied";
 
-/// Request, answer, reason.
+/// The answers that differ from the recording, as (request, answer, reason).
 const NEWER: [(&str, &str, &str); 23] = [
     ("grantperm bad range", "InvalidArgument etcdserver: invalid auth management", "3.6: it covers no key"),
     ("grantperm empty key", "InvalidArgument etcdserver: invalid auth management", "3.6: it covers no key"),
@@ -54,7 +55,7 @@ const NEWER: [(&str, &str, &str); 23] = [
     ("authstatus after", "18 off 15", ""),
 ];
 
-/// The put that was refused then: from here on the store is one revision ahead of the recorded one.
+/// The put that etcd 3.5.1 refused. From here on the store is one revision ahead of the recorded one.
 const ONE_MORE: &str = "u1 put bearer authorization";
 
 struct Replay<'a> {
@@ -63,7 +64,7 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// Note an answer, as `describe` sums it up.
+    /// Records an answer, as `describe` sums it up.
     fn note<T>(
         &mut self,
         label: &str,
@@ -78,7 +79,7 @@ impl Replay<'_> {
     }
 }
 
-/// Note an answer of which only the header counts.
+/// Records an answer of which only the header matters.
 macro_rules! note {
     ($replay:ident, $label:literal, $call:expr) => {
         $replay.note($label, $call, |answer| at(answer.header))
@@ -153,7 +154,7 @@ fn names(header: Option<pb::ResponseHeader>, names: &[String]) -> String {
     [&[at(header)], names].concat().join(" ")
 }
 
-/// Users and roles while authentication is off.
+/// Sets up users and roles while authentication is off.
 fn set_up(replay: &mut Replay<'_>, nobody: &Client) {
     replay.note("authstatus", nobody.call(pb::AuthStatusRequest {}), status);
     note!(replay, "authenticate disabled", nobody.call(login("root", "rpw")));
@@ -207,7 +208,7 @@ fn as_nobody(replay: &mut Replay<'_>, nobody: &Client) {
     note!(replay, "authenticate nopw", nobody.call(login("nopw", "x")));
 }
 
-/// The tokens of `root` and `u1`.
+/// Returns the tokens of `root` and `u1`.
 fn log_in(replay: &mut Replay<'_>, nobody: &Client) -> (String, String) {
     let mut tokens = Vec::new();
     let who = [
@@ -262,7 +263,7 @@ fn as_user(replay: &mut Replay<'_>, nobody: &Client, root: &Client, u1: &str) {
     note!(replay, "u1 leases", u1.call(pb::LeaseLeasesRequest {}));
 }
 
-/// The first answer to a watch.
+/// Records the first answer to each watch.
 fn watches(replay: &mut Replay<'_>, nobody: &Client, u1: &str) {
     for (label, token, key) in [
         ("u1 watch k/", u1, "k/"),
