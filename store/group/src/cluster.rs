@@ -1,13 +1,13 @@
-//! Many groups on many nodes. The directory, in the first group's state, lists the groups and the members that ought to have their
-//! replicas.
+//! Runs many groups on many members. The directory, in the first group's state, lists the groups and the
+//! members that should hold their replicas.
 //!
 //! | step of a move | decided by | where |
 //! |---|---|---|
 //! | the directory names other members | [`Balancer`], with [`placement`]; or an operator | the first group's leader |
-//! | new members start empty replicas | [`Replicas`] | each node |
-//! | they learn, then vote; the old ones cease to | [`Orderer`](crate::Orderer) | the group's leader |
-//! | the directory is told that the move has settled | [`Replicas`] | that leader's node |
-//! | old members remove their replicas | [`Replicas`] | each node |
+//! | new members start empty replicas | [`Replicas`] | each member |
+//! | they become learners, then voters; the old members stop voting | [`Orderer`](crate::Orderer) | the group's leader |
+//! | the directory is told that the move has settled | [`Replicas`] | that leader |
+//! | old members remove their replicas | [`Replicas`] | each member |
 
 mod balancer;
 pub mod placement;

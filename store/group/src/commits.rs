@@ -1,7 +1,8 @@
-//! A group as a site of atomic commit. The protocols are in `quorate-commit`; here they are connected to the group's log.
+//! A group as a site of atomic commit. The protocols are in `quorate-commit`; this module connects them to
+//! the group's log.
 //!
-//! The established leader drives. Its records become the leader's commands, and its messages to its own site never leave. All other
-//! effects are returned to the [`Kind`](crate::Kind).
+//! The established leader drives the protocol. Its records are proposed as leader commands, and messages to
+//! its own site are delivered locally. All other effects are returned to the [`Kind`](crate::Kind).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -14,14 +15,14 @@ use quorate_protocol::codec::{Malformed, Reader, Writer};
 
 use crate::kind::Context;
 
-/// The first byte of an entry that has a record. No other command of a kind may begin with it.
+/// The first byte of an entry that holds a commit record. No other command of a kind may begin with it.
 const RECORD_TAG: u8 = 3;
 
 pub fn encode_record(record: &Record) -> Bytes {
     Writer::whole(&(RECORD_TAG, Writer::whole(record)))
 }
 
-/// The record in an entry; `None` if it has another command.
+/// Decodes the commit record in an entry. Returns `None` if the entry holds another command.
 pub fn decode_record(entry: &Bytes) -> Option<Result<Record, Malformed>> {
     (entry.first() == Some(&RECORD_TAG)).then(|| Reader::whole(Reader::whole(entry.slice(1..))?))
 }
@@ -29,7 +30,8 @@ pub fn decode_record(entry: &Bytes) -> Option<Result<Record, Malformed>> {
 #[derive(Debug)]
 pub struct Commits<R = Paper> {
     driver: Driver<R>,
-    /// Records that end a transaction. Nobody waits for them, so they go into the log with the next one, or at the next tick.
+    /// Records that end a transaction. No client waits for them, so they are proposed with the next record,
+    /// or at the next tick.
     end_records: Vec<Bytes>,
 }
 
@@ -53,7 +55,7 @@ impl<R: Rules> Commits<R> {
         self.carry_out(state, effects, context)
     }
 
-    /// For messages and requests.
+    /// Steps the driver with a message or a request.
     pub fn step<S: Resource, O>(
         &mut self,
         state: &State<S>,
@@ -80,7 +82,7 @@ impl<R: Rules> Commits<R> {
         self.step(state, Event::Drive(context.is_established), context)
     }
 
-    /// A record is proposed again a few ticks later.
+    /// Reports a dropped record to the driver, which proposes it again a few ticks later.
     pub fn on_dropped<S: Resource>(&mut self, state: &State<S>, proposal: &Bytes) {
         if let Some(Ok(record)) = decode_record(proposal) {
             self.driver.step(state, Event::Lost(record), &mut Vec::new());
@@ -109,7 +111,7 @@ impl<R: Rules> Commits<R> {
                 other => others.push(other),
             }
         }
-        // Those that are held back count among the records that the site may have proposed.
+        // End records that are held back count towards the site's limit of proposed records.
         if !context.proposals.is_empty() || self.end_records.len() >= max_proposed / 4 {
             context.proposals.append(&mut self.end_records);
         }

@@ -1,7 +1,8 @@
 //! A kind of group: its commands, and what they do.
 //!
-//! Every kind keeps its data in the multi-version store. So all have the same checkpoints, images and hashes, and nothing below the
-//! [`Machine`](crate::Machine) knows kinds. `docs/changing.md` says how to add one.
+//! Every kind keeps its data in the multi-version store. So all have the same checkpoints, snapshots and
+//! hashes, and nothing below the [`Machine`](crate::Machine) knows kinds. `docs/changing.md` says how to add
+//! one.
 
 use alloc::vec::Vec;
 
@@ -9,19 +10,20 @@ use bytes::Bytes;
 use quorate_kv::{State, Storage};
 use quorate_protocol::codec::Malformed;
 
-/// The state of a kind: the same at all replicas that have applied the same entries. The plain store is one.
+/// The replicated state of a kind, identical on all replicas that have applied the same entries. The plain
+/// store implements this trait.
 pub trait Replicated: Sized {
     type Storage: Storage;
 
     /// # Errors
-    /// What [`save`](Self::save) has put into the store cannot be read.
+    /// The data that [`save`](Self::save) wrote to the store cannot be decoded.
     fn restore(store: State<Self::Storage>) -> Result<Self, Malformed>;
 
     fn store(&self) -> &State<Self::Storage>;
 
     fn store_mut(&mut self) -> &mut State<Self::Storage>;
 
-    /// Put into the store whatever else a checkpoint must have. Called before each.
+    /// Writes to the store any other state that a checkpoint must contain. Called before each checkpoint.
     fn save(&mut self) {}
 }
 
@@ -44,23 +46,23 @@ impl<S: Storage> Replicated for State<S> {
 /// Readings of the host's clocks. Timeouts count ticks; these are for durations and times that clients see.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
-    /// Since any fixed moment. It never goes back.
+    /// Milliseconds since an arbitrary fixed moment. The value never decreases.
     pub monotonic_ms: u64,
-    /// About the same on all nodes. It may jump.
+    /// Wall-clock time, about the same on all members. It may jump.
     pub wall_us: u64,
 }
 
-/// The circumstances of a step of a kind, and its results.
+/// The environment in which a kind takes a step, and the results of that step.
 #[derive(Debug)]
 pub struct Context<O> {
     pub now: Now,
     /// The replica believes that it leads.
     pub is_leader: bool,
-    /// Moreover, it has applied an entry of its own round.
+    /// The replica leads and has applied an entry of its own round.
     pub is_established: bool,
-    /// Commands of the leader itself. They are dropped if it does not lead any more.
+    /// Commands that the leader itself proposes. They are dropped if it no longer leads.
     pub proposals: Vec<Bytes>,
-    /// For the host.
+    /// Outputs for the host.
     pub outputs: Vec<O>,
 }
 
@@ -68,17 +70,19 @@ pub struct Context<O> {
 pub trait Kind {
     type State: Replicated;
     type Command;
-    /// From the host: requests and messages that do not go through the log.
+    /// Requests and messages from the host that do not go through the log.
     type Input;
     type Output;
 
-    /// `max_level`: the highest [level](quorate_protocol::level) that this member can do.
+    /// Decodes the command in an entry. `max_level` is the highest [level](quorate_protocol::level) that this
+    /// member supports.
     ///
     /// # Errors
     /// This release does not know the command.
     fn decode(entry: Bytes, max_level: u32) -> Result<Self::Command, Malformed>;
 
-    /// Carry out the command of an entry, with [`State::execute_by`]. The change must depend on state and command alone.
+    /// Executes the command of an entry, with [`State::execute_by`]. The change must depend only on the state
+    /// and the command.
     fn apply(
         &mut self,
         state: &mut Self::State,
@@ -89,15 +93,16 @@ pub trait Kind {
 
     fn step(&mut self, _state: &Self::State, _input: Self::Input, _context: &mut Context<Self::Output>) {}
 
-    /// The role has changed, or the leader has become established. Everything committed before is applied.
+    /// Called when the role has changed or the leader has become established. All entries committed earlier
+    /// are applied.
     fn on_role(&mut self, _state: &Self::State, _context: &mut Context<Self::Output>) {}
 
-    /// The log has refused a proposal.
+    /// Called when the log has refused a proposal.
     fn on_dropped(&mut self, _state: &Self::State, _proposal: Bytes) {}
 
     fn tick(&mut self, _state: &Self::State, _context: &mut Context<Self::Output>) {}
 
-    /// Returns true while it needs ticks.
+    /// Returns true while the kind needs ticks.
     fn is_active(&self, _state: &Self::State) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! A group as a value: everything that a replica decides, whatever its protocol and whatever its kind of state.
+//! A replication group without I/O: all the decisions of a replica, for any protocol and any kind of state.
 //!
 //! ```text
 //!   peers, log, clock            committed entries, confirmed reads, roles
@@ -12,10 +12,10 @@
 //! | [`orderer`] | the order of commands, by a consensus core; retention of the log, changes of the membership, quiescence |
 //! | [`machine`] | what committed entries do to the state of a [`Kind`], and when reads may be served |
 //! | [`commits`] | a group's part in transactions across groups |
-//! | [`cluster`] | where groups have their replicas, and which of them a node starts and removes |
+//! | [`cluster`] | where groups have their replicas, and which of them a member starts and removes |
 //!
-//! The server runs these with threads, files and sockets, the simulator with simulated ones. Ordering and applying are two values
-//! so that they can run in parallel.
+//! The server runs these with threads, files and sockets, the simulator with simulated ones. Ordering and
+//! applying are two values so that they can run in parallel.
 #![no_std]
 #![forbid(unsafe_code)]
 

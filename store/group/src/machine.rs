@@ -1,10 +1,11 @@
-//! Applies committed entries to the state of a [`Kind`], and says what follows from them.
+//! Applies committed entries to the state of a [`Kind`], and returns the resulting outputs.
 //!
-//! The state is not inside, so that a host can share it with readers. [`decode`] does not need it, [`Machine::step`] reads it, and
-//! only [`Machine::apply`] writes it.
+//! The machine does not own the state, so that a host can share it with readers. [`decode`] does not need it,
+//! [`Machine::step`] reads it, and only [`Machine::apply`] writes it.
 //!
-//! An entry that this member cannot read is not left out: its data would differ from the others' from then on. So the member ends.
-//! A client cannot bring that about, because whoever proposes encodes what it has understood.
+//! An entry that this member cannot decode is never skipped, because its data would then diverge from the
+//! other members'. The member stops instead. A client cannot cause this, because the proposing member encodes
+//! only commands that it has understood.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -67,9 +68,9 @@ pub fn decode<K: Kind>(entry: Entry, max_level: u32) -> Result<Decoded<K::Comman
 
 #[derive(Debug)]
 pub enum Input<I> {
-    /// Needed only while the machine [is active](Machine::is_active).
+    /// A clock tick, needed only while the machine [is active](Machine::is_active).
     Tick,
-    /// In the orderer's order: after the entries that were committed before.
+    /// A role change, delivered in the orderer's order: after the entries that were committed before it.
     Role {
         role: Role,
         round: u64,
@@ -80,7 +81,7 @@ pub enum Input<I> {
     },
     /// The orderer has refused these proposals.
     Dropped(Vec<Bytes>),
-    /// The state is that of a checkpoint, at the start, or of an image.
+    /// The state was restored from a checkpoint (at startup) or from a snapshot.
     Restored,
     Kind(I),
 }
@@ -88,7 +89,7 @@ pub enum Input<I> {
 #[derive(Debug)]
 pub enum Output<O> {
     Kind(Vec<O>),
-    /// For the orderer.
+    /// Commands of the leader, to be passed to the orderer.
     LeaderCommands {
         round: u64,
         commands: Vec<Bytes>,
@@ -100,7 +101,7 @@ pub enum Output<O> {
         table: Arc<Members>,
         membership: Membership,
     },
-    /// The orderer needs its [`Target`](crate::Target) anew.
+    /// The orderer needs a new [`Target`](crate::Target).
     NeedsTarget,
     /// This leader's first entry is applied, and so is everything that its predecessors have committed.
     NewLeader(NodeId),
@@ -112,7 +113,7 @@ pub enum Output<O> {
 
 type Outputs<K> = Vec<Output<<K as Kind>::Output>>;
 
-/// See the [module](self).
+/// The state machine of a replica. See the [module](self).
 #[derive(Debug)]
 pub struct Machine<K: Kind> {
     pub kind: K,
@@ -121,14 +122,14 @@ pub struct Machine<K: Kind> {
     is_established: bool,
     /// Reads that wait for entries up to the index.
     reads: Vec<(Index, Vec<ReadId>)>,
-    /// This and the following: as last reported.
+    /// The members as last reported. `directory` and `level` also hold the last reported values.
     members: (Arc<Members>, Bytes),
     directory: Option<Arc<Directory>>,
     level: u32,
 }
 
 impl<K: Kind> Machine<K> {
-    /// Its first input is [`Input::Restored`].
+    /// Creates a machine. Its first input must be [`Input::Restored`].
     pub fn new(kind: K, state: &K::State) -> Self {
         let meta = state.store().meta();
         let members = (Arc::clone(&meta.members), meta.membership.clone());
@@ -147,7 +148,7 @@ impl<K: Kind> Machine<K> {
         self.kind.is_active(state)
     }
 
-    /// Entries that the state contains already are passed over.
+    /// Applies committed entries, skipping those that the state already contains.
     pub fn apply(
         &mut self,
         state: &mut K::State,
@@ -173,7 +174,7 @@ impl<K: Kind> Machine<K> {
         if self.is_established != self.has_applied_own(state) {
             self.on_role(state, &mut context);
         }
-        // First, so that a client that has changed the members finds them changed.
+        // Report changes first, so that a client that has changed the members sees its change.
         self.report_changes(state, new_leader.is_some(), out);
         self.finish(context, out);
         out.extend(new_leader.map(Output::NewLeader));

@@ -1,16 +1,20 @@
-//! A consensus core with what every host needs around it.
+//! A consensus core, wrapped in the logic that every host needs.
 //!
-//! Proposals wait while no leader is known instead of being lost. Reads are grouped, and retried when a leadership ends. Committed
-//! entries come out ready to be applied, and a bounded part of the log is retained for followers that were away for a moment. A
-//! leader changes the membership to its target, and lets an idle group rest.
+//! Proposals wait while no leader is known instead of being lost. Reads are grouped, and retried when a
+//! leadership ends. Committed entries come out ready to be applied, and a bounded part of the log is retained
+//! for followers that were away for a moment. A leader changes the membership to its target, and quiesces an
+//! idle group.
 //!
 //! # Invariants
 //!
-//! 1. Entries come out in order, each once in a life of the replica, beginning after what the state machine held at the start.
-//! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was requested.
+//! 1. Entries come out in order, each once per incarnation of the replica, beginning after what the state
+//!    machine held at the start.
+//! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was
+//!    requested.
 //! 3. Waiting proposals and reads are bounded in number and in time.
-//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. More would end a promise that it gave
-//!    before it restarted, while a leader still relies on it; fewer would prolong a lease.
+//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. More ticks would
+//!    cut short a promise that it gave before it restarted, while a leader still relies on it; fewer would
+//!    prolong a lease.
 
 mod contract;
 mod quiescence;
@@ -36,12 +40,12 @@ const OWN_READ: ReadId = ReadId(0);
 
 type Outputs<C> = Vec<Output<<C as Consensus>::Message>>;
 
-/// See the [module](self).
+/// Orders the commands of a replica. See the [module](self).
 #[derive(Debug)]
 pub struct Orderer<C: Consensus> {
     core: C,
     limits: Limits,
-    /// Ticks that the core has had.
+    /// The number of ticks that the core has received.
     now: u64,
     role: Role,
     round: u64,
@@ -60,7 +64,7 @@ pub struct Orderer<C: Consensus> {
     quiescence: Quiescence,
     is_machine_active: bool,
     is_suspended: bool,
-    /// Kept for its capacity.
+    /// A buffer for the core's effects, reused to avoid allocations.
     effects: Vec<Effect<C::Message>>,
 }
 
@@ -96,7 +100,7 @@ impl<C: Consensus> Orderer<C> {
         &self.core
     }
 
-    /// The last write that is known to be durable.
+    /// Returns the last write that is known to be durable.
     pub fn durable(&self) -> Seq {
         self.durable
     }
@@ -123,7 +127,8 @@ impl<C: Consensus> Orderer<C> {
         !self.quiescence.is_silent()
     }
 
-    /// The [version](crate::Target::version) of the target, if this replica leads and has completed the move to it.
+    /// Returns the [version](crate::Target::version) of the target, if this replica leads and has completed
+    /// the move to it.
     pub fn settled(&self) -> Option<u64> {
         self.reconciler.settled()
     }
@@ -159,8 +164,8 @@ impl<C: Consensus> Orderer<C> {
         self.start_reads(out);
     }
 
-    /// Call this after each batch of inputs. When it is due, a leader takes the next step towards the target, or lets the group
-    /// rest; and the status before that is returned, for the host to publish.
+    /// Takes a leader's next step towards the target, or quiesces the group, when a check is due. Returns the
+    /// status from before that step, for the host to publish. Call this after each batch of inputs.
     pub fn reconcile(
         &mut self,
         is_connected: impl Fn(NodeId) -> bool,
@@ -188,7 +193,8 @@ impl<C: Consensus> Orderer<C> {
         Some(status)
     }
 
-    /// Returns true if the group rests and `leader` leads it. A resting group would not notice its silence.
+    /// Returns true if the group is quiescent and `leader` leads it. A quiescent group would not notice that
+    /// its leader is silent.
     pub fn rests_under(&self, leader: NodeId) -> bool {
         self.is_resting() && self.core.status().leader == Some(leader)
     }
@@ -233,7 +239,7 @@ impl<C: Consensus> Orderer<C> {
         self.campaign_first(out);
     }
 
-    /// See [`Limits::single_voter_ticks`].
+    /// Campaigns at once if this replica is the only voter. See [`Limits::single_voter_ticks`].
     fn campaign_if_only_voter(&mut self, out: &mut Outputs<C>) {
         let Status { id, membership, .. } = self.core.status();
         let alone = membership.voters().nodes() == [id] && membership.outgoing().nodes().is_empty();
@@ -245,8 +251,9 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// See [`Limits::first_leader_ticks`]. A campaign needs several round trips and writes, and one more would end it: so each
-    /// pause is twice as long as the one before.
+    /// Campaigns early if this replica should lead first. See [`Limits::first_leader_ticks`]. A campaign
+    /// needs several round trips and writes, and a new campaign would abort it, so each pause is twice as
+    /// long as the one before.
     fn campaign_first(&mut self, out: &mut Outputs<C>) {
         if self.leader.is_some() {
             self.limits.first_leader_ticks = 0;
@@ -313,7 +320,7 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Reads the next group, if none is in flight.
+    /// Starts the next group of reads, if none is in flight.
     fn start_reads(&mut self, out: &mut Outputs<C>) {
         while self.leader.is_some()
             && let Some(group) = self.reads.next_group(self.now)
@@ -337,10 +344,11 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Returns true if a leader has just become known, which may be the same one in a later round.
+    /// Translates one effect of the core. Returns true if a leader has just become known, which may be the
+    /// same one in a later round.
     fn translate(&mut self, effect: Effect<C::Message>, out: &mut Outputs<C>) -> bool {
         let found_leader = matches!(effect, Effect::Role { leader: Some(_), .. });
-        // A leader that is awake sends heartbeats without anything to do.
+        // Sends do not count as activity while the group is awake: an idle leader still sends heartbeats.
         if !matches!(effect, Effect::Send { .. }) || self.is_resting() {
             self.quiescence.wake();
         }
@@ -365,7 +373,7 @@ impl<C: Consensus> Orderer<C> {
     }
 
     fn apply(&mut self, upto: Index, out: &mut Outputs<C>) {
-        // An install in the same step may have covered what was committed before it.
+        // A snapshot installed in the same step may cover entries that were committed before it.
         if upto <= self.applied {
             return;
         }

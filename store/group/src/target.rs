@@ -1,8 +1,9 @@
 //! The members that a group ought to have.
 //!
-//! They are replicated apart from the consensus core's membership: in the members table for the first group, in the directory for
-//! all others. A core knows ids and quorums, not names, URLs and reasons to refuse a change; and its steps may have to wait, or be
-//! continued by the next leader. While the two differ, only the membership says what a quorum is.
+//! The target is replicated separately from the consensus core's membership: in the members table for the
+//! first group, in the directory for all others. A core knows ids and quorums, not names, URLs and reasons to
+//! refuse a change; and the steps of a change may have to wait, or be continued by the next leader. While the
+//! two differ, only the membership says what a quorum is.
 
 use alloc::vec::Vec;
 
@@ -11,10 +12,10 @@ use quorate_protocol::{Membership, NodeId, PeerStatus, Status};
 
 use crate::GroupId;
 
-/// Entries that a learner may lack when it is to become a voter.
+/// The maximum number of entries by which a learner may lag when it is promoted to voter.
 const MAX_LAG: u64 = 100;
 
-/// The default asks for nothing.
+/// The desired membership of a group. The default value requests no change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
     members: Membership,
@@ -22,19 +23,21 @@ pub struct Target {
     learners_first: bool,
     /// The directory waits to be told that the target is reached.
     pub(crate) is_moving: bool,
-    /// The applied index of the first group when the directory said so. Targets can arrive out of order.
+    /// The applied index of the first group at which the target was read from the directory. Targets can
+    /// arrive out of order.
     pub version: u64,
 }
 
 impl Target {
-    /// Of the first group.
+    /// Returns the target of the first group.
     pub fn of_members(table: &Members) -> Self {
         let members = Membership::new(table.voters().map(NodeId), table.learners().map(NodeId));
         Target { members, ..Target::default() }
     }
 
-    /// Of another group, from the first group's state; `None` if it is deleted. Call this after a linearizable read of the first
-    /// group: an old directory could ask for members that have removed their replicas.
+    /// Returns the target of another group from the first group's state, or `None` if the group is deleted.
+    /// Call this after a linearizable read of the first group: a stale directory could name members that have
+    /// removed their replicas.
     pub fn of_directory(first: &Meta, group: GroupId) -> Option<Self> {
         let (_, listed) = first.directory.as_deref()?.iter().find(|(_, listed)| listed.id == group)?;
         Some(Target {
@@ -45,7 +48,8 @@ impl Target {
         })
     }
 
-    /// The final membership. The write quorum stays as at `present`, or becomes all voters where there are no longer as many.
+    /// Returns the final membership. The write quorum stays as in `present`, or becomes all voters if there
+    /// are now fewer voters than that.
     pub fn membership(&self, present: &Membership) -> Membership {
         with_quorum_of(self.members.clone(), present)
     }
@@ -54,7 +58,8 @@ impl Target {
         self.membership(present) == *present
     }
 
-    /// A leader's next step. New voters learn until all of them have caught up, so a group never waits for a voter without data.
+    /// Returns the membership for a leader's next step. New voters stay learners until all of them have
+    /// caught up, so a group never waits for a voter without data.
     pub(crate) fn next_membership(&self, status: &Status) -> Membership {
         let present = &status.membership;
         let is_new = |node: &NodeId| self.learners_first && !present.is_voter(*node);
@@ -70,7 +75,8 @@ impl Target {
         }
     }
 
-    /// The peer to which a leader that goes transfers its leadership: of the voters that answer and stay, the one with the longest log.
+    /// Returns the peer to which a departing leader transfers its leadership: the one with the longest log
+    /// among the active voters that stay.
     pub fn successor(&self, present: &Membership, peers: &[PeerStatus]) -> Option<NodeId> {
         let stays = |peer: &&PeerStatus| {
             peer.active && self.members.is_voter(peer.node) && present.is_voter(peer.node)
@@ -98,7 +104,8 @@ pub(crate) mod tests {
         Target { members: members(voters, &[]), learners_first: true, ..Target::default() }
     }
 
-    /// Node 1 leads the voters 1 to 3, and has committed all its 500 entries. `matched`: of its peers, from node 2 on.
+    /// Returns the status of member 1, which leads voters 1 to 3 and has committed all its 500 entries.
+    /// `matched` has the indexes of its peers, from member 2 on.
     pub fn leader(learners: &[u64], matched: &[u64]) -> Status {
         let peer = |(id, &matched)| PeerStatus {
             node: NodeId(id),

@@ -1,8 +1,9 @@
 //! A state that lags behind the log must not restore former members.
 //!
-//! Tested with Multi-Paxos, which makes the error likely: a leader proposes anew what it finds, so that old entries are
-//! applied under its own ballot, and a state that has applied some of those is no more current than before. (Found by
-//! `sim --protocol paxos --seed 601814`: a node that had been removed and switched off was made a voter again.)
+//! Tested with Multi-Paxos, which makes the error likely: a leader re-proposes the entries that it finds, so
+//! that old entries are applied under its own ballot, and a state that has applied some of those is no more
+//! current than before. (Found by `sim --protocol paxos --seed 601814`: a member that had been removed and
+//! switched off was made a voter again.)
 
 use bytes::Bytes;
 use quorate_group::Target;
@@ -16,8 +17,8 @@ use quorate_protocol::{
 
 const OWN: NodeId = NodeId(1);
 
-/// A restarted replica: its state stands at slot 1, where nodes 1 and 2 voted; its log goes on to slot 4, where it
-/// votes alone.
+/// Returns a restarted replica. Its state is at slot 1, where members 1 and 2 were voters; its log extends to
+/// slot 4, where it is the only voter.
 fn restarted() -> Orderer<Paxos> {
     let ballot = Ballot { round: 3, node: OWN };
     let of = |voters: &[u64]| Membership::new(voters.iter().copied().map(NodeId), []);
@@ -80,7 +81,7 @@ fn a_state_that_lags_behind_the_log_may_not_change_the_membership() {
     );
     assert_eq!(status.membership.voters().nodes().len(), 1);
 
-    // The state has applied slots up to 2, where node 2 still voted: its request may be obsolete.
+    // The state has applied slots up to 2, where member 2 still voted: its request may be obsolete.
     for at in [2, 4] {
         step(&mut replica, Input::Target { target: both.clone(), at: Index(at) });
         assert_eq!(replica.core().status().membership, status.membership, "at {at}");

@@ -1,5 +1,6 @@
-//! A replica that should lead a new group first does, at once on a fast network, and also where a message takes longer than a
-//! tick. (Under Zab, on a machine whose processors were all busy, it began one election after the other, and none could end.)
+//! The replica chosen to lead a new group first does become its leader: at once on a fast network, and also
+//! when a message takes longer than a tick. (Under Zab, on a machine whose processors were all busy, it began
+//! one election after another, and none could finish.)
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,8 @@ use quorate_zab::Zab;
 
 const FIRST: usize = 1;
 
-/// The ticks until the first leader of a new group of three knows itself to lead, if each message takes `delay` ticks.
+/// Returns the ticks until the first leader of a new group of three knows itself to lead, if each message
+/// takes `delay` ticks.
 fn election_ticks<C: Consensus>(delay: usize) -> usize {
     let voters: Vec<NodeId> = (1..=3).map(NodeId).collect();
     let mut replicas: Vec<Orderer<C>> = (0..3)
@@ -57,7 +59,8 @@ fn the_first_leader_is_elected_at_any_speed() {
     }
 }
 
-/// The ticks until a replica that has just started campaigns, if it is to lead first or is the only voter.
+/// Returns the ticks until a replica that has just started campaigns, if it is to lead first or is the only
+/// voter.
 fn campaign_ticks<C: Consensus>(voters: u64, lease_drift_percent: Option<u8>) -> u32 {
     let config = Config { lease_drift_percent, ..Config::new(NodeId(1), (1..=voters).map(NodeId).collect()) };
     let ticks = 4 * config.election_ticks;
@@ -74,7 +77,8 @@ fn campaign_ticks<C: Consensus>(voters: u64, lease_drift_percent: Option<u8>) ->
     (1..=ticks).find(has_begun).expect("it campaigns")
 }
 
-/// Before it restarted, it may have promised a leader not to. So may the only voter: to the leader that was removing itself.
+/// Before it restarted, a replica may have promised a leader not to campaign. Even the only voter may have,
+/// to a leader that was removing itself.
 #[test]
 fn with_read_leases_nobody_campaigns_early() {
     let promised = Config::new(NodeId(1), Vec::new()).election_ticks;

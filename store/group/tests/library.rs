@@ -1,6 +1,6 @@
-//! A program as others write it against the libraries: three replicas of any protocol, each with a store.
+//! A program as a user of the libraries would write it: three replicas of any protocol, each with a store.
 //!
-//! It must go on compiling and working as it stands. Whoever changes a public name keeps the old one as an alias.
+//! It must keep compiling and working unchanged. When a public name changes, the old one stays as an alias.
 
 use std::collections::VecDeque;
 
@@ -39,7 +39,7 @@ fn key(key: &'static str) -> KeyRange {
     KeyRange { key: key.into(), end: Bytes::new() }
 }
 
-/// The log has their numbers.
+/// Returns the commands of the test. Log entries hold only their numbers.
 fn commands() -> [Command; 3] {
     let put = |value: &'static str| Put { key: "x".into(), value: value.into(), ..Put::default() };
     let compare =

@@ -1,4 +1,4 @@
-//! Moves replicas and leaderships to where they ought to be ([`placement`]), some at a time.
+//! Moves replicas and leaderships to the members that [`placement`] chooses, a few at a time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,43 +9,46 @@ use quorate_protocol::NodeId;
 use super::placement;
 use crate::{FIRST_GROUP, GroupId};
 
-/// Entries of a kind that are being moved at a time, at most. Volumes can take hours, and must not hold up keyspaces.
+/// The maximum number of directory entries of one kind that move at a time. The limit is per kind because
+/// volumes can take hours, and must not hold up keyspaces.
 const MAX_MOVING: usize = 16;
 
-/// Leaderships that a node transfers at a time, at most: each group pauses for a moment.
+/// The maximum number of leaderships that a member transfers at a time. Each transfer pauses its group
+/// briefly.
 const MAX_TRANSFERS: usize = 4;
 
-/// A node's priority counts in the first group only. Elsewhere, the core and the balancer would pass the leadership back and forth.
+/// Returns the member's election priority in a group. The configured priority applies only to the first
+/// group: in the others, the core and the balancer would pass the leadership back and forth.
 pub fn election_priority(group: GroupId, configured: u8) -> u8 {
     if group == FIRST_GROUP { configured } else { 0 }
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Until the next look while something moves.
+    /// The interval between checks while a move is in progress.
     pub busy_ticks: u64,
-    /// The same while nothing does.
+    /// The interval between checks while no move is in progress.
     pub idle_ticks: u64,
-    /// Between two rounds of transfers.
+    /// The interval between two rounds of leadership transfers.
     pub transfer_ticks: u64,
     /// After this long without a connection a member counts as dead, and its replicas are replaced.
     pub dead_ticks: u64,
 }
 
 impl Default for Timing {
-    /// For ticks of 10 ms.
+    /// Returns the defaults for ticks of 10 ms.
     fn default() -> Self {
         Timing { busy_ticks: 10, idle_ticks: 500, transfer_ticks: 100, dead_ticks: 30_000 }
     }
 }
 
-/// The cluster as one node sees it.
+/// The cluster as one member sees it.
 pub struct Cluster<'a> {
     pub own: NodeId,
     pub members: &'a Members,
     pub directory: &'a Directory,
     pub is_connected: &'a dyn Fn(NodeId) -> bool,
-    /// Whether this node leads a group.
+    /// Whether this member leads a group.
     pub leads: &'a dyn Fn(GroupId) -> bool,
 }
 
@@ -54,7 +57,7 @@ impl Cluster<'_> {
         member == self.own.0 || (self.is_connected)(NodeId(member))
     }
 
-    /// Who should lead each group.
+    /// Returns the member that should lead each group.
     pub fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         placement::leaders(self.members, self.directory, |member| self.is_up(member))
     }
@@ -62,18 +65,19 @@ impl Cluster<'_> {
 
 #[derive(Debug)]
 pub struct Moves {
-    /// To be proposed to the first group.
+    /// Replica moves to propose to the first group.
     pub replicas: Vec<Placed>,
-    /// Of groups that this node leads.
+    /// Leadership transfers for groups that this member leads.
     pub leaderships: Vec<(GroupId, NodeId)>,
-    /// When to look again, unless the members or the directory change before.
+    /// Ticks until the next check, unless the members or the directory change earlier.
     pub wait_ticks: u64,
 }
 
 #[derive(Debug, Default)]
 pub struct Balancer {
     timing: Timing,
-    /// Since when a member cannot be reached, as the first group's leader sees it.
+    /// The tick since which each unreachable member has been unreachable, as the first group's leader sees
+    /// it.
     silent: BTreeMap<u64, u64>,
     transferred_at: u64,
 }
@@ -83,7 +87,7 @@ impl Balancer {
         Balancer { timing, ..Balancer::default() }
     }
 
-    /// `now`: ticks since the node started.
+    /// Returns the moves to start now. `now` is in ticks since the member started.
     pub fn balance(&mut self, cluster: &Cluster<'_>, now: u64) -> Moves {
         let moving = cluster.directory.iter().filter(|(_, group)| !group.is_settled()).count();
         let replicas = self.place(cluster, now);

@@ -1,5 +1,6 @@
-//! Where the replicas of keyspaces ought to be, and which of them ought to lead: the ring's choice, with bounded loads
-//! (`quorate-ring`). Each kind is balanced by itself: a member with more than its share of idle keyspaces still has room for volumes.
+//! Chooses the members that hold the replicas of each keyspace, and the one that leads, by consistent hashing
+//! with bounded loads (`quorate-ring`). Each kind is balanced separately: a member with more than its share
+//! of idle keyspaces still has room for volumes.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -8,10 +9,10 @@ use quorate_kv::{Directory, GroupKind, Keyspace, KeyspaceSettings, Member, Membe
 use quorate_protocol::NodeId;
 use quorate_ring::{self as ring, Factor, Key, Node, Ring};
 
-/// Points of each node on the ring.
+/// The number of points that each member has on the ring.
 const RING_POINTS: u32 = 64;
 
-/// No member has more than this percentage of its fair share, of groups' replicas and of leaders.
+/// No member has more than this percentage of its fair share of replicas or of leaderships.
 const MAX_LOAD_PERCENT: u32 = 110;
 
 /// The replicas of dead members are replaced only while at least this many members are alive.
@@ -25,7 +26,8 @@ fn factor() -> Factor {
     Factor::percent(MAX_LOAD_PERCENT)
 }
 
-/// Volumes are few and of one size, and decide how full the disks are. So their shares are exact.
+/// Balances the groups of one kind. Volumes get exact shares, because they are few, have the same size, and
+/// determine how full the disks are.
 fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
     match kind {
         GroupKind::Volume => ring::equalize(ring, groups),
@@ -41,13 +43,13 @@ fn group(keyspace: &Keyspace) -> ring::Group {
     }
 }
 
-/// The voters that may have replicas.
+/// Returns the ring of the voters that may hold replicas.
 fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Ring {
     let settings = |id: u64| directory.nodes().get(&id).cloned().unwrap_or_default();
     let zones: BTreeSet<&str> = directory.nodes().values().map(|node| &*node.zone).collect();
     let zone =
         |settings: &NodeSettings| zones.iter().position(|zone| *zone == settings.zone).unwrap_or(0) as u32;
-    // One that has just been added gets its replicas once it has started.
+    // A member that has just been added gets its replicas once it has started.
     let with_replicas: BTreeSet<u64> =
         directory.iter().flat_map(|(_, keyspace)| keyspace.replicas.iter().copied()).collect();
     let is_ready = |member: &Member| {
@@ -62,12 +64,13 @@ fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bo
     Ring::of(RING_POINTS, &nodes.collect::<Vec<_>>()).expect("the members are distinct")
 }
 
-/// The members on which a keyspace begins. Empty if none is ready: then all voters should have it.
+/// Returns the members on which a new keyspace starts. The result is empty if no member is ready; all voters
+/// should then hold the keyspace.
 pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u64> {
     begin(members, directory, GroupKind::Keyspace, wanted, 1).pop().unwrap_or_default()
 }
 
-/// [`choose`] for so many new entries of a kind, with the default number of replicas.
+/// Like [`choose`], for `count` new entries of a kind, each with the default number of replicas.
 pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, count: usize) -> Vec<Vec<u64>> {
     begin(members, directory, kind, KeyspaceSettings::default().wanted_replicas(), count)
 }
@@ -86,7 +89,7 @@ fn begin(
     groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
 }
 
-/// The moves that are needed, of the entries of a kind that are not moving already.
+/// Returns the moves that are needed for the entries of a kind that are not moving already.
 pub fn plan(
     members: &Members,
     directory: &Directory,
@@ -106,7 +109,8 @@ pub fn plan(
     planned.collect()
 }
 
-/// Who should lead each keyspace, of the members that can be reached and have all data.
+/// Returns the member that should lead each keyspace, chosen among those that are reachable and have all its
+/// data.
 pub fn leaders(
     members: &Members,
     directory: &Directory,

@@ -1,14 +1,17 @@
-//! The replicas that a node has of groups other than the first, kept in line with the directory.
+//! Reconciles a member's replicas of all groups but the first with the directory.
 //!
-//! A node's directory can be old: the node may lag in the first group, and after a restart it begins with its last checkpoint. An old
-//! directory may not name it for a replica that votes by now, or name it for a group that it has deleted. Therefore:
+//! A member's directory can be stale: the member may lag in the first group, and after a restart it begins
+//! with its last checkpoint. A stale directory may omit the member from a group in which it now votes, or
+//! list it for a group that it has deleted. Therefore:
 //!
-//! 1. No replica is created before the first group has caught up after the start. Those on the disk are resumed at once.
-//! 2. A replica that is no longer named is first *suspended*: it answers nobody, so no leader can make it a voter again. It is removed
-//!    only if a linearizable read that began after that confirms the directory.
+//! 1. No replica is created before the first group has caught up after the start. Replicas on the disk are
+//!    resumed at once.
+//! 2. A replica that is no longer named is first *suspended*: it ignores its peers, so no leader can make it
+//!    a voter again. It is removed only if a linearizable read that began after that confirms the directory.
 //!
-//! A replica that leaves keeps its promises in the log. The member has the same id when it gets a replica again, and the group may
-//! still count what it said then. An id for each replica would do, too, but every message would need a translation.
+//! A replica that leaves keeps its promises in the log. The member has the same id when it gets a replica
+//! again, and the group may still count its earlier promises. A separate id for each replica would also work,
+//! but every message would need its ids translated.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,13 +21,13 @@ use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Recovered};
 
 use crate::GroupId;
 
-/// The log of a deleted group is reset to this entry. Its id is never used again.
+/// The log of a deleted group is reset to this entry. The group's id is never reused.
 pub const DELETED: LogId = LogId { ballot: Ballot { round: 0, node: NodeId(0) }, index: Index(1 << 62) };
 
-/// What a node that starts finds of a group on its disk.
+/// The data of a group that a starting member finds on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stored {
-    /// A mark in the log, and perhaps files that are to be removed.
+    /// A deletion mark in the log, and perhaps files that must still be removed.
     Deleted,
     /// The promises of a replica that has left.
     Promises,
@@ -47,7 +50,7 @@ impl Stored {
     }
 }
 
-/// What a replica starts with, beside what the log has of its group.
+/// The state with which a replica starts, in addition to its group's records in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The state on the disk.
@@ -61,20 +64,21 @@ pub enum Origin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Start(Origin),
-    /// The replica's orderer needs its [`Target`](crate::Target) anew.
+    /// The replica's orderer needs a new [`Target`](crate::Target).
     Retarget,
-    /// Tell its orderer to answer nobody; with `false`, to go on.
+    /// Tell the replica's orderer to ignore its peers (`true`) or to resume (`false`).
     Suspend(bool),
-    /// End the replica if it runs, empty its log but for the promises, and then remove its state.
+    /// Stop the replica if it runs, clear its log except for the promises, and then remove its state.
     Leave,
-    /// The same, but reset its log to [`DELETED`].
+    /// Like `Leave`, but reset the log to [`DELETED`].
     Delete,
 }
 
 #[derive(Debug)]
 enum Replica {
     Stopped(Stored),
-    /// With its entry in the directory, and the first group's index at which that was first seen.
+    /// A running replica, with its directory entry and the first group's index at which that entry was first
+    /// seen.
     Running(Keyspace, Index),
 }
 
@@ -106,17 +110,18 @@ impl Replicas {
         }
     }
 
-    /// The first group has applied everything that was committed when this node started.
+    /// Records that the first group has applied everything that was committed when this member started.
     pub fn set_caught_up(&mut self) {
         self.has_caught_up = true;
     }
 
-    /// What to do about the directory as of this index of the first group. `is_removed`: this node has been removed from the cluster.
-    /// It keeps its replicas then, since their groups may need its vote to go on without it.
+    /// Returns the actions required by the directory as of index `at` of the first group. `is_removed` means
+    /// that this member has been removed from the cluster. It then keeps its replicas, because their groups
+    /// may need its vote to remove it.
     pub fn follow(&mut self, directory: &Directory, at: Index, is_removed: bool) -> Vec<(GroupId, Action)> {
         let groups = directory.iter().filter(|(name, _)| GroupKind::of(name).has_consensus());
         let listed: BTreeMap<GroupId, &Keyspace> = groups.map(|(_, group)| (group.id, group)).collect();
-        // However old the directory is, an id that it has given out and no longer lists is deleted.
+        // However stale the directory is, a group whose id it has assigned and no longer lists is deleted.
         let deleted = self.groups.extract_if(..=directory.last_id(), |id, _| !listed.contains_key(id));
         let mut actions: Vec<_> = deleted.map(|(id, _)| (id, Action::Delete)).collect();
         self.suspended.retain(|id, _| listed.contains_key(id));
@@ -173,7 +178,8 @@ impl Replicas {
         begins
     }
 
-    /// That read has ended. The next [`follow`](Self::follow) gets a directory from after it.
+    /// Records that the linearizable read has ended. The next [`follow`](Self::follow) gets a directory that
+    /// is at least as recent as the read.
     pub fn end_read(&mut self, is_confirmed: bool) {
         self.is_reading = false;
         self.advance(
@@ -186,8 +192,9 @@ impl Replicas {
         self.suspended.values_mut().filter(|state| **state == from).map(|state| *state = to).count() > 0
     }
 
-    /// The report to the directory of the moves that are complete, if any are. It may arrive late, and more than once. `settled`:
-    /// [`Orderer::settled`](crate::Orderer::settled) of a group.
+    /// Returns the change that reports completed moves to the directory, if there are any. The report may
+    /// arrive late, and more than once. `settled` returns a group's
+    /// [`Orderer::settled`](crate::Orderer::settled).
     pub fn settled(&self, settled: impl Fn(GroupId) -> Option<u64>) -> Option<KeyspaceChange> {
         let complete = self.groups.iter().filter_map(|(&id, replica)| match replica {
             Replica::Running(group, since) if !group.is_settled() && settled(id)? >= since.0 => Some(group),

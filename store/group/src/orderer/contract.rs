@@ -8,20 +8,22 @@ use quorate_protocol::{Effect, Entry, Event, Index, NodeId, ReadId};
 use super::quiescence::Resting;
 use crate::target::Target;
 
-/// With read leases, the orderer ignores `single_voter_ticks`, `first_leader_ticks` and `resting`.
+/// The limits and timeouts of an orderer. With read leases, it ignores `single_voter_ticks`,
+/// `first_leader_ticks` and `resting`.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Ticks after which a proposal or read that finds no leader fails.
     pub request_ticks: u64,
     /// Ticks between two attempts at a read.
     pub retry_ticks: u64,
-    /// A single voter waits for no other leader when it starts: with its first tick it gets up to this many more, until
-    /// it campaigns. Must exceed the election timeout; 0 to wait like others.
+    /// Lets a single voter campaign at startup without waiting for a leader: its first tick is followed by up
+    /// to this many extra ticks, until it campaigns. Must exceed the election timeout; 0 disables this.
     pub single_voter_ticks: u32,
-    /// This replica should lead a new group first: with its first tick it gets up to this many more, until it campaigns, and
-    /// so again after ever longer pauses, until it has known a leader. Must exceed the election timeout; 0 to wait like others.
+    /// Makes this replica the first leader of a new group: its first tick is followed by up to this many
+    /// extra ticks, until it campaigns. This repeats after growing pauses until it has known a leader. Must
+    /// exceed the election timeout; 0 disables this.
     pub first_leader_ticks: u32,
-    /// Proposals waiting for a leader.
+    /// The maximum number of proposals that wait for a leader.
     pub max_proposals: usize,
     pub max_reads: usize,
     /// Applied entries retained for followers.
@@ -31,12 +33,13 @@ pub struct Limits {
     pub reconcile_ticks: u64,
     /// Ticks for which a leader that is being removed tries to transfer its leadership.
     pub transfer_ticks: u64,
-    /// `None` if the group never rests.
+    /// The timing of quiescence; `None` if the group never quiesces.
     pub resting: Option<Resting>,
 }
 
 impl Default for Limits {
-    /// For ticks of 10 ms: 7 s for a request, as etcd's default; half a heartbeat between attempts.
+    /// Returns the defaults for ticks of 10 ms: 7 s for a request, as in etcd, and half a heartbeat interval
+    /// between attempts.
     fn default() -> Self {
         Limits {
             request_ticks: 700,
@@ -56,18 +59,18 @@ impl Default for Limits {
 
 #[derive(Debug)]
 pub enum Input<M> {
-    /// An event for the core. Proposals and reads wait for a leader. `Compact` says how far the durable checkpoint goes; less of the
-    /// log is dropped.
+    /// An event for the core. Proposals and reads wait for a leader. `Compact` gives the index of the durable
+    /// checkpoint; the orderer retains a tail of the log before it.
     Core(Event<M>),
     /// Reads that arrive together. Their ids are not 0.
     Reads(Vec<ReadId>),
-    /// Commands that count only while this replica is the leader of this round.
+    /// Commands that are proposed only while this replica is the leader of this round.
     LeaderCommands { round: u64, commands: Vec<Bytes> },
     /// The members that the group ought to have, determined after everything up to `at` was applied.
     Target { target: Target, at: Index },
-    /// The leader of this round lets the group rest after this entry.
+    /// The leader of this round quiesces the group after entry `last`.
     Rest { leader: NodeId, round: u64, last: Index },
-    /// The state machine begins or ceases to need ticks. The group does not rest while it does.
+    /// The state machine starts or stops needing ticks. The group does not quiesce while it needs them.
     MachineActive(bool),
     /// While it is [suspended](crate::cluster::Action::Suspend), a replica ignores its peers.
     Suspend(bool),
@@ -79,12 +82,12 @@ impl<M> From<Event<M>> for Input<M> {
     }
 }
 
-/// To be carried out by the host, in order.
+/// An action that the host must carry out, in output order.
 #[derive(Debug)]
 pub enum Output<M> {
     /// An effect of the core, but never `Commit` or `ReadReady`. `Dropped` and `ReadFailed` are final.
     Core(Effect<M>),
-    /// Apply these, in order.
+    /// Apply these entries, in order.
     Apply(Vec<Entry>),
     /// These reads may be served once the state machine has applied up to `index`.
     ReadsConfirmed { ids: Vec<ReadId>, index: Index },

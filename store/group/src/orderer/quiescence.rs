@@ -1,15 +1,18 @@
-//! When a group may rest: it sends no heartbeats and has no clock until there is something to do. CockroachDB calls this quiescence,
-//! TiKV hibernated regions. It costs less than heartbeats that idle groups share.
+//! Decides when a group may quiesce: it then sends no heartbeats and gets no ticks until there is work. The
+//! term is CockroachDB's; TiKV calls this hibernated regions. It costs less than heartbeats that idle groups
+//! share.
 //!
-//! - The *leader* begins it, when everything is committed and all members that are connected have it. It tells them, and stops its
-//!   clock.
-//! - A *follower* that has committed all of that stops its clock, too. Any other goes on; it will campaign, which wakes the others.
-//! - A group wakes for a request, for whatever makes its core write, apply or send, and for each connection that begins or ends: a leader
-//!   that dies would not be missed otherwise. A leader that stops answering pings counts as such an end.
-//! - A message wakes it, too, unless it can still be an answer to the last heartbeat. A follower that did not come to rest campaigns, and
-//!   those that have a leader ignore that without a word.
+//! - The *leader* quiesces when all entries are committed and all connected members have them. It tells those
+//!   members, and stops its clock.
+//! - A *follower* that has committed all those entries stops its clock, too. Any other follower keeps
+//!   ticking; it will campaign, which wakes the others.
+//! - A group wakes on a request, on any event that makes its core write, apply or send, and whenever a
+//!   connection opens or closes; otherwise a dead leader would go unnoticed. A leader that stops answering
+//!   pings counts as a closed connection.
+//! - A message also wakes the group, unless it can still be a reply to the last heartbeat. This is needed
+//!   because a follower that did not quiesce campaigns, and replicas that have a leader silently ignore that.
 //!
-//! To a consensus core, time that stands still is a slow clock, which is safe. Only leases for reads rely on clocks.
+//! To a consensus core, a stopped clock is a slow clock, which is safe. Only read leases rely on clocks.
 
 use alloc::vec::Vec;
 
@@ -17,18 +20,18 @@ use quorate_protocol::{Index, NodeId, Role, Status};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Resting {
-    /// Ticks without anything to do after which a leader lets its group rest.
+    /// Idle ticks after which a leader quiesces its group.
     pub idle_ticks: u64,
-    /// Ticks after that for which a message counts as an answer to the last heartbeat.
+    /// Ticks after quiescing during which a message counts as a reply to the last heartbeat.
     pub answer_ticks: u64,
 }
 
 #[derive(Debug)]
 pub struct Quiescence {
-    /// `None` for a group that never rests.
+    /// `None` for a group that never quiesces.
     limits: Option<Resting>,
     is_resting: bool,
-    /// Since there was something to do, or since the group came to rest.
+    /// Ticks since the last activity, or since the group quiesced.
     ticks: u64,
 }
 
@@ -45,7 +48,7 @@ impl Quiescence {
         !self.is_resting && self.limits.is_some_and(|limits| self.ticks >= limits.idle_ticks)
     }
 
-    /// Returns true if the group rests, and no answer is expected any more.
+    /// Returns true if the group is quiescent and expects no more replies.
     pub fn is_silent(&self) -> bool {
         self.is_resting && self.limits.is_some_and(|limits| self.ticks >= limits.answer_ticks)
     }
@@ -63,7 +66,8 @@ impl Quiescence {
     }
 }
 
-/// Whether the leader of an idle group may let it rest. Returns the members to tell. `is_up`: of a peer that is connected.
+/// Returns the members to notify if the leader of an idle group may quiesce it, and `None` otherwise. `is_up`
+/// is true for a connected peer.
 pub fn may_rest(status: &Status, is_up: impl Fn(NodeId) -> bool) -> Option<Vec<NodeId>> {
     if status.role != Role::Leader || status.commit != status.last.index || status.membership.is_joint() {
         return None;
@@ -76,8 +80,8 @@ pub fn may_rest(status: &Status, is_up: impl Fn(NodeId) -> bool) -> Option<Vec<N
     (has_quorum && are_equal).then(|| connected().map(|peer| peer.node).collect())
 }
 
-/// Whether a follower may rest, after this leader has said that the group does, with this last entry. What the follower's log has
-/// beyond is of an earlier leader, and was never chosen.
+/// Returns true if a follower may quiesce after `leader` has announced quiescence at entry `last`. Any later
+/// entries in the follower's log are from an earlier leader, and were never chosen.
 pub fn may_follow(status: &Status, leader: NodeId, last: Index) -> bool {
     status.leader == Some(leader) && status.commit == last
 }
@@ -89,7 +93,8 @@ mod tests {
 
     const OWN: NodeId = NodeId(1);
 
-    /// Of three voters, all entries up to 7 committed. `matched`: of the other two.
+    /// Returns the status of one of three voters, with all entries up to 7 committed. `matched` has the
+    /// indexes of the other two.
     fn status(role: Role, last: u64, matched: [u64; 2]) -> Status {
         let mut status = Status { role, commit: Index(7), ..leader(&[], &matched) };
         status.last.index = Index(last);
@@ -109,7 +114,8 @@ mod tests {
         assert_eq!(rests(&status(Role::Follower, 7, [7, 7]), &[2, 3]), None);
     }
 
-    /// Found by a seeded run under Paxos: a node had accepted an entry that was never chosen, and kept its keyspace awake for ever.
+    /// Found by a seeded run under Paxos: a member had accepted an entry that was never chosen, and kept its
+    /// keyspace awake for ever.
     #[test]
     fn a_follower_rests_with_more_than_its_leader_has() {
         let follower = status(Role::Follower, 8, [0, 0]);

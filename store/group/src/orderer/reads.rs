@@ -1,7 +1,8 @@
-//! Groups of reads.
+//! Batches linearizable reads into groups.
 //!
-//! One read of the core is in flight at a time, on behalf of a group; reads that arrive meanwhile form the next group.
-//! If it fails (the leadership ended, or no leader is known) it is retried a little later, until the reads time out.
+//! One read of the core is in flight at a time, on behalf of a group; reads that arrive meanwhile form the
+//! next group. If it fails (the leadership ended, or no leader is known) it is retried a little later, until
+//! the reads time out.
 
 use alloc::vec::Vec;
 
@@ -14,7 +15,7 @@ type Waiting = (ReadId, u64);
 pub(crate) struct Reads {
     waiting: Vec<Waiting>,
     in_flight: Option<(ReadId, Vec<Waiting>)>,
-    /// Groups so far.
+    /// The number of groups started so far.
     groups: u64,
     /// No group is read before this tick.
     not_before: u64,
@@ -44,7 +45,7 @@ impl Reads {
         Some(group)
     }
 
-    /// The core has answered. Returns the reads of the group.
+    /// Returns the reads of a group that the core has confirmed.
     pub fn answered(&mut self, group: ReadId) -> Vec<ReadId> {
         match self.in_flight.take_if(|(in_flight, _)| *in_flight == group) {
             Some((_, reads)) => reads.into_iter().map(|(id, _)| id).collect(),
@@ -52,7 +53,7 @@ impl Reads {
         }
     }
 
-    /// The core's read failed: the group's reads wait again.
+    /// Queues a group's reads again after the core's read has failed.
     pub fn failed(&mut self, group: ReadId, not_before: u64) {
         if let Some((_, mut reads)) = self.in_flight.take_if(|(in_flight, _)| *in_flight == group) {
             reads.append(&mut self.waiting);
@@ -61,7 +62,7 @@ impl Reads {
         }
     }
 
-    /// The waiting reads that have timed out; those in flight are left to the core.
+    /// Removes and returns the waiting reads that have timed out. Reads in flight are left to the core.
     pub fn expired(&mut self, now: u64) -> Vec<ReadId> {
         if self.waiting.iter().all(|(_, deadline)| *deadline > now) {
             return Vec::new();

@@ -1,12 +1,13 @@
 //! Changes the membership of a leader's core towards the [`Target`], one change at a time.
 //!
-//! 1. A target counts only if it was determined after everything was applied that the log held when this leadership began. An older
-//!    one could restore former members, which may be switched off. An applied entry of the leader's own ballot proves nothing:
-//!    Multi-Paxos proposes old entries anew under it.
-//! 2. A leader that is to lose its vote first transfers its leadership, or the group would have no leader for an election timeout.
-//!    If no voter takes over in time, the change is made all the same.
-//! 3. A move is *settled*, and the former members remove their replicas, only when the target is in force and committed, and a quorum
-//!    has confirmed the leadership since. A deposed leader may have the right members because it has missed a change.
+//! 1. A target counts only if it was determined after everything was applied that the log held when this
+//!    leadership began. An older target could restore former members, which may be switched off. An applied
+//!    entry of the leader's own ballot proves nothing: Multi-Paxos proposes old entries anew under it.
+//! 2. A leader that is to lose its vote first transfers its leadership, or the group would have no leader for
+//!    an election timeout. If no voter takes over in time, the change is made anyway.
+//! 3. A move is *settled*, and the former members remove their replicas, only when the target is in force and
+//!    committed, and a quorum has confirmed the leadership since. A deposed leader may have the right members
+//!    because it has missed a change.
 
 use quorate_protocol::{Index, Membership, NodeId, Status};
 
@@ -14,7 +15,7 @@ use crate::target::Target;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// A core may ignore this or a transfer: both are repeated.
+    /// Change the membership. A core may ignore a change or a transfer, so both are repeated.
     Change(Membership),
     Transfer(NodeId),
     /// Confirm the leadership by a read, then call [`Reconciler::confirmed`].
@@ -24,7 +25,7 @@ pub enum Action {
 #[derive(Debug, Default)]
 pub struct Reconciler {
     target: Target,
-    /// The group had applied this much before the target was determined.
+    /// The group's applied index before the target was determined.
     at: Index,
     leadership: Option<Leadership>,
     /// The round and the target's version for which a read is in flight.
@@ -34,7 +35,7 @@ pub struct Reconciler {
 #[derive(Debug, Default)]
 struct Leadership {
     round: u64,
-    /// The last index of the log when it began.
+    /// The last index of the log when this leadership began.
     first: Index,
     /// The last index of the log when the target was found to be in force.
     reached: Option<Index>,
@@ -52,12 +53,12 @@ impl Reconciler {
         }
     }
 
-    /// The round in which this replica leads.
+    /// Returns the round in which this replica leads.
     pub fn round(&self) -> Option<u64> {
         self.leadership.as_ref().map(|leadership| leadership.round)
     }
 
-    /// `last`: the last index of the log.
+    /// Sets the round in which this replica leads, if any. `last` returns the last index of the log.
     pub fn set_round(&mut self, round: Option<u64>, last: impl FnOnce() -> Index) {
         if round != self.round() {
             self.leadership = round.map(|round| Leadership { round, first: last(), ..Leadership::default() });
@@ -70,7 +71,7 @@ impl Reconciler {
         has_reached && (!self.target.is_moving || self.settled().is_some())
     }
 
-    /// The version of the target, if its move has settled.
+    /// Returns the version of the target, if its move has settled.
     pub fn settled(&self) -> Option<u64> {
         self.leadership.as_ref()?.settled.filter(|version| *version == self.target.version)
     }
