@@ -1,4 +1,5 @@
-//! Carries out the commands of a keyspace, and the leader's own work: it lets leases expire and drives transactions.
+//! Executes the commands of a keyspace, and does the leader's own work: expiring leases and driving
+//! transactions.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -22,12 +23,12 @@ use crate::transactions::{Outgoing, Transactions, TxnMessage};
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub commit: quorate_commit::Config,
-    /// A new leader adds this to every lease, for the time without a leader.
+    /// A new leader extends every lease by this much, to make up for the time without a leader.
     pub lease_grace_ms: u64,
 }
 
 impl Config {
-    /// For ticks of 10 ms.
+    /// Returns the configuration for ticks of 10 ms.
     pub fn new(group: GroupId, lease_grace_ms: u64) -> Self {
         let commit =
             quorate_commit::Config { close_ticks: 0, ..quorate_commit::Config::new(SiteId(group.into())) };
@@ -38,26 +39,27 @@ impl Config {
 /// The content of an entry.
 #[derive(Debug)]
 pub enum Proposal {
-    /// With its bytes, for a command that has to wait.
+    /// A request with its encoded bytes, which are kept if the command has to wait for locks.
     Request(Request, Bytes),
-    /// Of a transaction across keyspaces.
+    /// A record of a transaction across keyspaces.
     Record(Record),
 }
 
 #[derive(Debug)]
 pub enum Input {
-    /// Revoke at most this many expired leases. Leases expire in a keyspace that rests, too, so this does not come with ticks.
+    /// Revoke at most this many expired leases. Leases also expire in a quiescent keyspace, so expiry is not
+    /// driven by ticks.
     ExpireLeases(usize),
     Txn(TxnMessage),
 }
 
 #[derive(Debug)]
 pub enum Output {
-    /// After a command about users or roles, with those that there are then.
+    /// An executed command. A command about users or roles comes with the resulting users and roles.
     Executed(Executed, Option<Arc<Auth>>),
     /// The changes of a transaction across keyspaces, and their revision.
     Events(i64, Vec<Event>),
-    /// The store has the content of a snapshot at this revision, which came without events.
+    /// The store was loaded from a snapshot at this revision, which produces no events.
     Loaded(i64),
     /// This replica leads, and has leases that may expire.
     LeasesTakenOver,
@@ -72,7 +74,7 @@ impl From<Outgoing> for Output {
     }
 }
 
-/// See the [module](self).
+/// The volatile part of a keyspace. See the [module](self).
 pub struct Executor<S> {
     pub lessor: Lessor,
     lease_grace_ms: u64,
@@ -115,7 +117,8 @@ impl<S: Storage> Executor<S> {
         context.outputs.push(Output::Executed(executed, auth));
     }
 
-    /// As the leader's own commands: one that was suspended finds leases expired that its successor has renewed since.
+    /// Proposes to revoke expired leases. The revocations are leader commands, because a leader that was
+    /// suspended sees leases as expired that its successor has since renewed.
     fn expire_leases(&mut self, state: &Keyspace<S>, max: usize, context: &mut Context<Output>) {
         if has_alarm(state.meta(), AlarmKind::Corrupt) {
             return;
@@ -126,7 +129,7 @@ impl<S: Storage> Executor<S> {
         }
         context.outputs.push(Output::LeasesExpired(expired.len()));
         let principal = if state.auth().is_enabled() { Principal::Node } else { Principal::Anonymous };
-        // No member waits for them.
+        // Origin and request are 0: no member waits for these commands.
         let revoke = |id| encode_request_by(Levels::OWN.min, &principal, 0, 0, &Command::LeaseRevoke { id });
         context.proposals.extend(expired.into_iter().flat_map(revoke));
     }

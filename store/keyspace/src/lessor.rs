@@ -1,9 +1,9 @@
 //! Expiry of leases.
 //!
 //! Leases are part of the replicated state; their deadlines are not. Only the leader keeps them, by its own
-//! monotonic clock. A new leader gives every lease its full time again, so that none
-//! expires early because a leader was lost; expiring late is tolerated (etcd's rule). An expired lease is revoked by a
-//! command through the log; from its expiry on it can no longer be renewed.
+//! monotonic clock. A new leader gives every lease its full time again, so that none expires early because a
+//! leader was lost; expiring late is tolerated (etcd's rule). An expired lease is revoked by a command
+//! through the log; from its expiry on it can no longer be renewed.
 //!
 //! Times are milliseconds on a clock of the host's choosing that never goes back.
 
@@ -19,7 +19,7 @@ const REVOKE_AGAIN_MS: u64 = 2_000;
 struct Deadline {
     ttl: i64,
     expires_ms: u64,
-    /// The expiry, or the next attempt to revoke the lease.
+    /// The time of the expiry, or of the next attempt to revoke the lease.
     due_ms: u64,
 }
 
@@ -39,12 +39,13 @@ impl Lessor {
         self.leading
     }
 
-    /// Returns true if there are leases that this node may have to let expire.
+    /// Returns true if there are leases that this member may have to expire.
     pub fn has_leases(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// This node leads now: every lease gets its full time, and `grace_ms` more for the time without a leader.
+    /// Takes over the leases when this member becomes leader. Every lease gets its full time, plus `grace_ms`
+    /// for the time without a leader.
     pub fn lead(&mut self, leases: impl Iterator<Item = (LeaseId, i64)>, now_ms: u64, grace_ms: u64) {
         self.stop();
         self.leading = true;
@@ -76,14 +77,14 @@ impl Lessor {
         Some(ttl)
     }
 
-    /// Seconds left (0 or less once expired) and seconds granted.
+    /// Returns a lease's remaining seconds (0 or less once expired) and its granted seconds.
     pub fn remaining(&self, id: LeaseId, now_ms: u64) -> Option<(i64, i64)> {
         let deadline = self.deadlines.get(&id)?;
         let left_ms = deadline.expires_ms as i64 - now_ms as i64;
         Some((left_ms.div_euclid(1000), deadline.ttl))
     }
 
-    /// At most `max` leases to revoke now; each is returned again after a while if it still exists.
+    /// Returns at most `max` leases to revoke now. Each is returned again after a while if it still exists.
     pub fn expired(&mut self, now_ms: u64, max: usize) -> Vec<LeaseId> {
         let mut expired = Vec::new();
         while expired.len() < max

@@ -1,5 +1,5 @@
-//! The keyspace, a [kind of group](quorate_group::Kind): etcd's store with its leases, its quota, and its part in transactions across
-//! keyspaces.
+//! The keyspace, a [kind of group](quorate_group::Kind): etcd's store with its leases, its quota, and its
+//! part in transactions across keyspaces.
 //!
 //! | replicated | volatile |
 //! |---|---|

@@ -1,10 +1,11 @@
 //! How long a linearizable read waits for transactions across keyspaces.
 //!
-//! A transaction that has locked a key here may have been acknowledged already, so a read that was confirmed waits for its decision.
+//! A transaction that has locked a key here may have been acknowledged already, so a read that was confirmed
+//! waits for its decision.
 //!
 //! | read | waits |
 //! |---|---|
-//! | of one key | for the transaction that held the key at the first look. A later one was not decided when the read began, and nothing changes the key while it holds it. So the read is ordered just before it |
+//! | of one key | for the transaction that held the key at the first check. A later one was not decided when the read began, and nothing changes the key while it holds it. So the read is ordered just before it |
 //! | of several keys | until none of them is locked. Otherwise it could miss a later transaction in one key, and see in another a write that began after that was acknowledged |
 
 use alloc::vec::Vec;
@@ -15,11 +16,11 @@ use quorate_kv::{Range, Storage, Txn};
 use crate::spans::{span, txn_work};
 use crate::state::Keyspace;
 
-/// The wait of one read. The host looks first once the read is confirmed, and again after entries were applied. It answers from the
-/// very state that does not block the read.
+/// The wait of one read for locks. The host checks once the read is confirmed, and again after entries are
+/// applied. It must answer from the same state in which it found the read unblocked.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockWait {
-    /// Of a read of one key.
+    /// For a read of one key, the transaction that held the key at the first check.
     holder: Option<TxnId>,
 }
 
@@ -28,7 +29,7 @@ impl LockWait {
         self.is_blocked(state, || Work { reads: Vec::from([span(&range.range)]), ..Work::default() })
     }
 
-    /// For a transaction that only reads.
+    /// Returns true if a read-only transaction must wait.
     pub fn is_txn_blocked<S: Storage>(&mut self, state: &Keyspace<S>, txn: &Txn) -> bool {
         self.is_blocked(state, || txn_work(txn))
     }

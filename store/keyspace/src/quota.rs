@@ -1,15 +1,17 @@
-//! Whether a write may be proposed: the quota of the store, and the alarms (`docs/etcd.md`, Maintenance).
+//! Decides whether a write may be proposed, given the store's quota and the alarms (`docs/etcd.md`,
+//! Maintenance).
 //!
-//! What counts against the quota is the size of the store after the last entry applied, and what this member has proposed
-//! since. Other members' proposals count once they are applied.
+//! The quota covers the size of the store after the last applied entry, plus the writes that this member has
+//! proposed since. Other members' proposals count once they are applied.
 //!
-//! A member whose quota is reached raises the alarm `NOSPACE`, and clears it once there is room again. The alarm is replicated: the
-//! whole group stops growing, and operators see why. That of a member which has no replica any more is cleared by the others.
+//! A member whose quota is reached raises the alarm `NOSPACE`, and clears it once there is room again. The
+//! alarm is replicated: the whole group stops growing, and operators see why. The alarm of a member that no
+//! longer has a replica is cleared by the others.
 
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn};
 use quorate_protocol::NodeId;
 
-/// The size of a record beside its key and value, and that of a lease, about.
+/// The approximate size of a record without its key and value, and of a lease.
 const OVERHEAD_BYTES: u64 = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +20,7 @@ pub enum Refusal {
     Corrupt,
 }
 
-/// All sizes are in bytes.
+/// The quota of a keyspace and its current use. All sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quota {
     pub limit: Option<u64>,
@@ -45,10 +47,11 @@ impl Quota {
         (self.is_full, self.is_corrupt) = (is_full, has_alarm(meta, AlarmKind::Corrupt));
     }
 
-    /// Check that a command may be proposed. Returns what it will take of the quota. `proposed`: the same of what is proposed already.
+    /// Checks that a command may be proposed. Returns the bytes of the quota that it will take. `proposed` is
+    /// the sum of those bytes over the commands already proposed.
     ///
     /// # Errors
-    /// It may not.
+    /// The quota or an alarm forbids the command.
     pub fn admit(&mut self, command: &Command, proposed: u64) -> Result<u64, Refusal> {
         if self.is_corrupt && changes_data(command) {
             return Err(Refusal::Corrupt);
@@ -57,7 +60,8 @@ impl Quota {
         if bytes == 0 || !self.is_full && self.fits(proposed + bytes) {
             return Ok(bytes);
         }
-        // Whatever is deleted, a larger one has no room: an alarm would stop all others for nothing.
+        // A request above the limit can never fit, so an alarm for it would block all other writes
+        // needlessly.
         if self.limit.is_none_or(|limit| bytes <= limit) {
             self.refused = self.refused.max(bytes);
         }
@@ -73,8 +77,8 @@ impl Quota {
         !self.is_full && (self.refused > 0 || !self.fits(1))
     }
 
-    /// The change of the alarms that this member should propose now. Ask from time to time while there is an alarm: space becomes free
-    /// without a command.
+    /// Returns the alarm change that this member should propose now. Call this periodically while there is an
+    /// alarm, because space can become free without a command.
     pub fn alarm_change(&self, meta: &Meta, own: NodeId, max_request_bytes: u64) -> Option<AlarmChange> {
         if self.needs_alarm() {
             return Some(AlarmChange {
@@ -96,14 +100,15 @@ impl Quota {
         self.limit.is_none_or(|limit| self.in_use.saturating_add(bytes) <= limit)
     }
 
-    /// Returns true if there is room for everything that was refused; and for the largest request, or a tenth of a small quota.
+    /// Returns true if there is room for the largest refused request, and for the largest allowed request or
+    /// a tenth of the quota, whichever is less.
     fn has_room(&self, max_request_bytes: u64) -> bool {
         let margin = max_request_bytes.min(self.limit.unwrap_or(0) / 10);
         self.fits(margin.max(self.refused).max(1))
     }
 }
 
-/// By how much a command can make the store larger, about; 0 if it cannot.
+/// Returns about how many bytes a command can add to the store; 0 if it cannot add any.
 fn growth(command: &Command) -> u64 {
     match command {
         Command::Put(put) => OVERHEAD_BYTES + (put.key.len() + put.value.len()) as u64,
@@ -135,7 +140,7 @@ fn txn_growth(txn: &Txn) -> u64 {
     sum(&txn.success).max(sum(&txn.failure))
 }
 
-/// Returns true for what the alarm `CORRUPT` forbids.
+/// Returns true for the commands that the alarm `CORRUPT` forbids.
 fn changes_data(command: &Command) -> bool {
     matches!(
         command,

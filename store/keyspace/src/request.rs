@@ -1,24 +1,25 @@
 //! The encoding of commands.
 //!
-//! A request consists of a version byte, the proposing node (`origin`), that node's number for the request (`request`),
-//! and the command: its layout is in `store/kv/src/layout.rs`. The log contains these bytes. The
-//! proposing node finds its waiting client by `(origin, request)`, which [`peek_origin`] reads without decoding the
-//! rest.
+//! A request consists of a version byte, the proposing member (`origin`), that member's number for the
+//! request (`request`), and the command: its layout is in `store/kv/src/layout.rs`. The log contains these
+//! bytes. The proposing member finds its waiting client by `(origin, request)`, which [`peek_origin`] reads
+//! without decoding the rest.
 //!
 //! | version | between the request's number and the command |
 //! |---|---|
-//! | 1 | nothing: the client has not said who it is |
-//! | 2 | the [`Principal`]: 1 is a node, 2 a user with its auth revision and name |
+//! | 1 | nothing: the client is anonymous |
+//! | 2 | the [`Principal`]: 1 is a member, 2 a user with its auth revision and name |
 //! | 3 | no request, but a [record of atomic commit](quorate_group::commits) |
 //!
 //! Invariants:
 //! 1. `decode_request(encode_request(o, r, c)) == (o, r, c)`.
 //! 2. Each value has exactly one encoding: unknown tags and flags, and trailing bytes, are refused.
 //! 3. Transactions nest at most [`MAX_DEPTH`] deep, checked on both sides, to prevent a stack overflow.
-//! 4. A new command has a tag of its own and a [level](quorate_protocol::level). The encoding of a command never changes.
+//! 4. A new command has a tag of its own and a [level](quorate_protocol::level). The encoding of a command
+//!    never changes.
 //!
-//! A replica that cannot decode a committed command cannot continue. So the check by the encoder is the one that
-//! matters to clients: every replica can read what it accepts.
+//! A replica that cannot decode a committed command cannot continue. So the check by the encoder is the one
+//! that matters to clients: every replica can decode a command that the encoder accepts.
 
 use bytes::Bytes;
 use quorate_kv::{Command, KeyspaceChange, Op, Principal, Txn};
@@ -26,7 +27,7 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
 pub use quorate_kv::MAX_TXN_DEPTH as MAX_DEPTH;
 
-/// The version of a request whose client has not said who it is.
+/// The version byte of a request from an anonymous client.
 pub const ANONYMOUS_VERSION: u8 = 1;
 
 /// The version of a request with a principal.
@@ -37,11 +38,11 @@ pub const PRINCIPAL_VERSION: u8 = 2;
 pub enum EncodeError {
     /// Transactions are nested deeper than [`MAX_DEPTH`].
     Depth,
-    /// Not all members may be able to read it yet.
+    /// Some members may not be able to decode the command yet.
     Level { needs: u32, level: u32 },
 }
 
-/// The lowest level whose releases can read the command.
+/// Returns the lowest level whose releases can read the command.
 pub fn level_of(command: &Command) -> u32 {
     match command {
         Command::Level(level) => *level,
@@ -57,18 +58,18 @@ pub fn level_of(command: &Command) -> u32 {
 /// A command with the origin of its request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The proposing node.
+    /// The proposing member.
     pub origin: u64,
-    /// That node's number for the request.
+    /// The proposing member's number for the request.
     pub request: u64,
     pub principal: Principal,
     pub command: Command,
 }
 
-/// Encode a request of a client that has not said who it is.
+/// Encodes a request from an anonymous client.
 ///
 /// # Errors
-/// As [`encode_request_by`].
+/// The same as for [`encode_request_by`].
 pub fn encode_request(
     level: u32,
     origin: u64,
@@ -78,7 +79,7 @@ pub fn encode_request(
     encode_request_by(level, &Principal::Anonymous, origin, request, command)
 }
 
-/// Encode a request for a cluster at this level.
+/// Encodes a request for a cluster at this level.
 ///
 /// # Errors
 /// See [`EncodeError`].
@@ -90,7 +91,7 @@ pub fn encode_request_by(
     command: &Command,
 ) -> Result<Bytes, EncodeError> {
     let needs = match command {
-        // It is proposed once all members can read it, and not before.
+        // This command is proposed only once all members can decode it.
         Command::Level(next) => next.saturating_sub(1),
         command => level_of(command),
     };
@@ -110,7 +111,7 @@ pub fn encode_request_by(
     Ok(out.into_bytes())
 }
 
-/// Decode a request. Keys and values are slices of `data`.
+/// Decodes a request. Keys and values are slices of `data`.
 ///
 /// # Errors
 /// The bytes are not a valid request.
@@ -130,7 +131,7 @@ pub fn decode_request(data: Bytes) -> Result<Request, Malformed> {
     }
 }
 
-/// The `(origin, request)` of an encoded request, without decoding its command.
+/// Returns the `(origin, request)` of an encoded request, without decoding its command.
 ///
 /// # Errors
 /// The bytes are too short or of another version.

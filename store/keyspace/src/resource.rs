@@ -12,12 +12,13 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use crate::request::{decode_request, encode_request};
 use crate::spans::txn_work;
 
-/// The first byte of a result. The states of earlier releases have protobuf messages there, which never begin with it.
+/// The first byte of a result. The states of earlier releases have protobuf messages there, which never begin
+/// with it.
 const RESULT_TAG: u8 = 0;
 
 pub struct Data<S> {
     pub store: State<S>,
-    /// In the order of the log.
+    /// The commands that wait for locks, in log order.
     pub blocked: Vec<BlockedCommand>,
     /// The changes of the transaction that was just committed.
     pub events: Vec<Event>,
@@ -29,7 +30,7 @@ pub struct BlockedCommand {
     pub work: Work,
 }
 
-/// A transaction's work in one keyspace; `None` if it is nested too deep.
+/// Encodes a transaction's work in one keyspace. Returns `None` if it is nested too deeply.
 pub fn encode_work(txn: Txn) -> Option<Work> {
     let work = txn_work(&txn);
     Some(Work { payload: encode_request(Levels::OWN.min, 0, 0, &Command::Txn(Box::new(txn))).ok()?, ..work })
@@ -42,7 +43,8 @@ pub fn decode_txn(payload: &Bytes) -> Option<Txn> {
     }
 }
 
-/// The revision and the outcome of a transaction in one keyspace; `None` if the bytes have another layout.
+/// Decodes the revision and the outcome of a transaction in one keyspace. Returns `None` if the bytes have
+/// another layout.
 pub fn decode_result(result: &Bytes) -> Option<(i64, TxnOutcome)> {
     (result.first() == Some(&RESULT_TAG)).then(|| Reader::whole(result.slice(1..)).ok())?
 }
@@ -50,7 +52,7 @@ pub fn decode_result(result: &Bytes) -> Option<(i64, TxnOutcome)> {
 impl<S: Storage> Resource for Data<S> {
     fn evaluate(&self, payload: &Bytes) -> Evaluation {
         let compared = decode_txn(payload).map(|txn| Txn { compare: txn.compare, ..Txn::default() });
-        // Without operations there is nothing to refuse.
+        // The transaction has only comparisons here, so the store cannot refuse it.
         let holds = compared.is_some_and(|txn| self.store.txn_read(&txn).is_ok_and(|found| found.succeeded));
         Evaluation { holds, answer: Bytes::new() }
     }
@@ -59,12 +61,12 @@ impl<S: Storage> Resource for Data<S> {
         let Some(txn) = decode_txn(payload) else { return Bytes::new() };
         // All keyspaces take the same branch, whatever the comparisons here say.
         let branch = Txn { success: if first { txn.success } else { txn.failure }, ..Txn::default() };
-        // Who may do this was decided before it began.
+        // Permissions were checked before the transaction began.
         let applied = self.store.execute_by(&Principal::Node, 0, &Command::Txn(Box::new(branch)));
         self.events = applied.events;
         let responses = match applied.outcome {
             Ok(Outcome::Txn(outcome)) => outcome.responses,
-            // The host lets no operations in that can be refused.
+            // The host admits no operations that the store can refuse.
             _ => Vec::new(),
         };
         let mut out = Writer::new();
@@ -73,12 +75,12 @@ impl<S: Storage> Resource for Data<S> {
         out.into_bytes()
     }
 
-    /// Reads as of a timestamp are not offered: revisions have none.
+    /// Returns nothing. Reads at a timestamp are not supported, because revisions have no timestamps.
     fn read(&self, _: Timestamp, _: &Bytes) -> Bytes {
         Bytes::new()
     }
 
-    /// The store has files of its own.
+    /// Encodes only the blocked commands. The store is saved in files of its own.
     fn encode(&self, out: &mut Writer) {
         out.list(&self.blocked);
     }
@@ -88,7 +90,7 @@ impl<S: Storage> Resource for Data<S> {
     }
 }
 
-/// Not the work itself, whose size is limited.
+/// Encodes the spans of the work instead of the `Work` value, whose encoded size is limited.
 impl Encode for BlockedCommand {
     fn encode(&self, out: &mut Writer) {
         out.bytes(&self.entry);

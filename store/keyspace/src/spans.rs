@@ -1,4 +1,4 @@
-//! What commands read and write, as spans that can be locked.
+//! The keys that commands read and write, as spans that can be locked.
 
 use alloc::vec::Vec;
 
@@ -14,7 +14,7 @@ pub fn span(range: &KeyRange) -> Span {
     }
 }
 
-/// What a command may read and write. Those that touch no keys have none.
+/// Returns the spans that a command may read and write. A command that touches no keys has none.
 pub fn work<S: Storage>(command: &Command, state: &State<S>) -> Work {
     match command {
         Command::Put(put) => Work { writes: Vec::from([Span::Key(put.key.clone())]), ..Work::default() },
@@ -24,13 +24,13 @@ pub fn work<S: Storage>(command: &Command, state: &State<S>) -> Work {
             let keys = state.lease(*id).map_or_else(Vec::new, |lease| lease.keys);
             Work { writes: keys.into_iter().map(Span::Key).collect(), ..Work::default() }
         }
-        // It needs a store that nothing is about to write.
+        // A load must wait until no transaction is about to write to the store.
         Command::Load(_) => Work { writes: Vec::from([Span::Range(Bytes::new(), None)]), ..Work::default() },
         _ => Work::default(),
     }
 }
 
-/// What a transaction may read and write in either branch.
+/// Returns the spans that a transaction may read and write in either branch.
 pub fn txn_work(txn: &Txn) -> Work {
     let mut work = Work::default();
     add(txn, &mut work);

@@ -1,14 +1,16 @@
 //! The replicated state of a keyspace.
 //!
-//! A prepared transaction has locked what it reads and writes, until the decision. Commands that touch any of that wait, in the
-//! order of the log, and are carried out with the entry that brings the decision: on every replica alike. They are not refused,
-//! since etcd's clients know no such error. Reads are the host's to hold back ([`LockWait`](crate::LockWait)). A keyspace without
-//! such transactions pays a comparison for each command.
+//! A prepared transaction holds locks on the keys that it reads and writes until the decision. Commands that
+//! touch those keys wait, in log order, and are executed with the entry that carries the decision,
+//! identically on every replica. They are not refused, because etcd's clients know no such error. The host
+//! must hold back reads ([`LockWait`](crate::LockWait)). A keyspace without such transactions pays one
+//! comparison for each command.
 //!
 //! # Invariants
 //!
-//! 1. The same entries give the same state, to the byte, also on a replica that began with an image.
-//! 2. No command changes what a prepared transaction has locked, nor overtakes a waiting one that touches the same keys.
+//! 1. The same entries give the same state, to the byte, also on a replica that started from a snapshot.
+//! 2. No command changes what a prepared transaction has locked, nor overtakes a waiting one that touches the
+//!    same keys.
 //! 3. Each command is carried out once.
 
 use alloc::vec::Vec;
@@ -31,13 +33,14 @@ pub struct Executed {
     pub applied: Applied,
 }
 
-/// See the [module](self).
+/// The replicated state of a keyspace. See the [module](self).
 pub struct Keyspace<S> {
     pub(crate) site: quorate_commit::State<Data<S>>,
 }
 
 impl<S: Storage> Keyspace<S> {
-    /// Returns `None` if the command has to wait: then it comes out of [`Keyspace::unblock`].
+    /// Executes a request. Returns `None` if the command has to wait; [`Keyspace::unblock`] then executes it
+    /// later.
     pub(crate) fn execute(&mut self, index: u64, request: Request, entry: Bytes) -> Option<Executed> {
         let blocked = &self.site.resource().blocked;
         if self.site.has_locks() || !blocked.is_empty() {
@@ -50,7 +53,7 @@ impl<S: Storage> Keyspace<S> {
         Some(self.run(index, request))
     }
 
-    /// Carry out the first command that need not wait any more.
+    /// Executes the first blocked command that no longer needs to wait.
     pub(crate) fn unblock(&mut self, index: u64) -> Option<Executed> {
         let blocked = &self.site.resource().blocked;
         let free = (0..blocked.len()).find(|&at| !self.must_wait(&blocked[at].work, &blocked[..at]))?;
@@ -76,7 +79,7 @@ impl<S: Storage> Keyspace<S> {
         self.site.conflicts(work) || ahead.iter().any(conflicts)
     }
 
-    /// The number of commands that wait for locks.
+    /// Returns the number of commands that wait for locks.
     pub fn blocked_commands(&self) -> usize {
         self.site.resource().blocked.len()
     }
@@ -103,7 +106,8 @@ impl<S: Storage> Replicated for Keyspace<S> {
         &mut self.site.resource_mut().store
     }
 
-    /// Doing this with each entry would cost stores without transactions, too.
+    /// Writes the state of transactions to the store. Doing this for each entry would also slow down stores
+    /// without transactions.
     fn save(&mut self) {
         if !self.site.is_blank() {
             let mut out = Writer::new();

@@ -1,13 +1,14 @@
-//! Transactions across keyspaces. The protocols are in `quorate-commit`; here are the messages between members, and the
-//! clients that a coordinator answers.
+//! Transactions across keyspaces. The protocols are in `quorate-commit`; here are the messages between
+//! members, and the clients that a coordinator answers.
 //!
 //! ```text
 //!  client ──▶ any member ── Begin ──▶ leader of one keyspace ────────┬── Message ──▶ leaders of the others
 //!                 ◀──────── Outcome ─────────┘   its log: records    └─ their logs: records
 //! ```
 //!
-//! The leader of a group drives its part, once it has applied an entry of its own. What goes between leaders may be lost: the
-//! protocol sends it again, and the member that the client has asked repeats the request, under the same id, to whoever leads.
+//! The leader of a group drives its part, once it has applied an entry of its own. Messages between leaders
+//! may be lost: the protocol resends them, and the member that the client has asked repeats the request,
+//! under the same id, to the current leader.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,16 +22,17 @@ use quorate_group::commits::Commits;
 use quorate_group::{Context, GroupId};
 use quorate_protocol::{NodeId, layout};
 
-/// The length of an epoch. Transactions are remembered by it.
+/// The length of an epoch. Decisions are retained by epoch.
 const EPOCH_US: u64 = 10_000_000;
 
 /// Epochs for which a decision is remembered.
 const KEPT_EPOCHS: u64 = 6;
 
-/// How long the client of a committed transaction waits for its results. They are lost if the leader has changed.
+/// How long the client of a committed transaction waits for its results. They are lost if the leader has
+/// changed.
 const RESULTS_TICKS: u64 = 50;
 
-/// The epoch of a transaction that begins at this time.
+/// Returns the epoch of a transaction that begins at this time.
 pub fn epoch(wall_us: u64) -> u64 {
     wall_us / EPOCH_US
 }
@@ -42,11 +44,11 @@ pub fn group_of(site: SiteId) -> GroupId {
 /// A message between members, addressed to a group.
 #[derive(Clone, Debug)]
 pub enum TxnMessage {
-    /// Between the sites of a transaction.
+    /// A protocol message between the sites of a transaction.
     Message(SiteId, Message),
-    /// A client's transaction, to its coordinator.
+    /// A client's transaction, sent to its coordinator.
     Begin(Begin),
-    /// Its outcome, to the member that the client has asked.
+    /// A transaction's outcome, sent to the member that the client has asked.
     Outcome(TxnId, TxnResult),
 }
 
@@ -58,7 +60,7 @@ pub struct Begin {
     pub works: Vec<(SiteId, Work)>,
     /// The member that waits for the outcome.
     pub client: NodeId,
-    /// It needs no results.
+    /// The client needs only the outcome, not the results.
     pub is_outcome_enough: bool,
 }
 
@@ -68,19 +70,19 @@ pub enum TxnResult {
     Committed {
         /// All comparisons held.
         first: bool,
-        /// Of each keyspace, if they are known.
+        /// The results of each keyspace, if they are known.
         results: Vec<(SiteId, Bytes)>,
     },
     /// Nothing was done.
     Aborted(Reason),
 }
 
-/// For the host to deliver. It may be lost.
+/// A message for the host to deliver. It may be lost.
 #[derive(Debug)]
 pub enum Outgoing {
-    /// To the leader of a group.
+    /// A message to the leader of a group.
     Message(GroupId, TxnMessage),
-    /// To the member that the client has asked.
+    /// An outcome for the member that the client has asked.
     Outcome(NodeId, TxnId, TxnResult),
 }
 
@@ -109,7 +111,7 @@ impl Transactions {
 
     pub fn on_role(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
         if !context.is_established {
-            // They will ask the next leader.
+            // The clients will ask the next leader.
             self.clients.clear();
         }
         let effects = self.commits.on_role(site, context);
@@ -156,7 +158,7 @@ impl Transactions {
                 let events = [Event::Floor(floor), Event::Begin { txn, age, protocol, works }];
                 events.into_iter().flat_map(|event| self.commits.step(site, event, context)).collect()
             }
-            // It is for the host, where the client waits.
+            // The host handles outcomes, because the client waits there.
             TxnMessage::Outcome(..) => return,
         };
         self.carry_out(effects, context);
@@ -191,7 +193,7 @@ impl Transactions {
                 return None;
             }
             Outcome::Aborted(reason) => TxnResult::Aborted(reason),
-            // It may have been committed under another leader: the request will be repeated.
+            // The transaction may have been committed under another leader: the request will be repeated.
             Outcome::Unknown | Outcome::Refused(Refusal::NotDriving | Refusal::Stale) => return None,
             Outcome::Refused(_) => TxnResult::Aborted(Reason::Overloaded),
         };

@@ -1,4 +1,4 @@
-//! Which transactions a confirmed read waits for.
+//! Tests which transactions a confirmed read waits for.
 
 use bytes::Bytes;
 use quorate_commit::{Age, Decision, Protocol, Record, SiteId, Timestamp, TxnId};

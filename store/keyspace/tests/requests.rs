@@ -179,7 +179,7 @@ fn record() -> impl Strategy<Value = (Revision, Record)> {
     })
 }
 
-/// Users with roles that exist, and roles with a few permissions.
+/// Generates users with roles that exist, and roles with a few permissions.
 fn auth() -> impl Strategy<Value = Auth> {
     let role = (".{0,5}", btree_map(keys(), 0..3_usize, 0..3));
     let user = (".{0,5}", proptest::option::of(bytes()), any::<u64>(), any::<bool>());
@@ -276,7 +276,7 @@ proptest! {
     fn arbitrary_bytes_never_panic(mut data in vec(any::<u8>(), 0..200), kind in 0u8..14) {
         let _ = peek_origin(&data);
         let _ = decode_request(data.clone().into());
-        // The same behind a good head, so that the command's decoder is reached.
+        // Repeat behind a valid header, so that the command's decoder is reached.
         data.splice(0..0, [&[1u8; 17][..], &[kind]].concat());
         let _ = decode_request(data.into());
     }
@@ -325,7 +325,7 @@ fn decoding_shares_the_buffer() {
     assert!(span.contains(&read.value.as_ptr()), "the value is a slice of the input");
 }
 
-/// The layout is what is on disks: these bytes may never change under version 1.
+/// This layout is stored on disks: these bytes may never change under version 1.
 #[test]
 fn the_layout_is_frozen() {
     let put = Put { key: "k".into(), value: "vw".into(), lease: -2, prev_kv: true, ..Put::default() };
@@ -336,7 +336,7 @@ fn the_layout_is_frozen() {
     assert_eq!(&encode_request(LEVEL, 3, 4, &Command::Put(put)).unwrap()[..], &expected[..]);
 }
 
-/// So are these: a client that says who it is.
+/// The bytes of a request from an identified client may never change either.
 #[test]
 fn the_layout_with_a_principal_is_frozen() {
     let user = Principal::User { name: "ab".into(), revision: 7 };
@@ -349,7 +349,7 @@ fn the_layout_with_a_principal_is_frozen() {
     assert_eq!(node[17..], [1, 6, 5, 0, 0, 0, 0, 0, 0, 0]);
 }
 
-/// A bit that a later release may give a meaning must not be passed over by this one.
+/// A bit that a later release may give a meaning must not be ignored by this one.
 #[test]
 fn unknown_flags_are_refused() {
     let mut data = encode_request(LEVEL, 1, 1, &Command::Put(Put::default())).unwrap().to_vec();
@@ -368,7 +368,7 @@ fn a_command_waits_for_its_level() {
     assert_eq!(encode(4, &settle), Err(EncodeError::Level { needs: 5, level: 4 }));
 }
 
-/// Each level is recorded apart.
+/// The encodings of each level are recorded separately.
 #[test]
 fn an_encoding_never_changes() {
     let kind = |request: &Request| {
