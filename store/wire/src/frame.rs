@@ -1,4 +1,4 @@
-//! Frames delimit packets on a byte stream between two nodes.
+//! Frames delimit packets on a byte stream between two members.
 //!
 //! ```text
 //! offset  0      2     3      4      8            12            16
@@ -6,13 +6,13 @@
 //!         "Qw"         0             the payload  bytes 0..12
 //! ```
 //!
-//! The header has its own checksum, so that a damaged length is detected before the decoder waits for that many bytes.
-//! TCP's checksum misses about one damaged segment in 2^16, and a damaged consensus message can lose data; hence the
-//! second checksum. The header's layout never changes: the [`Hello`](crate::Hello) in the first frame has the version,
-//! so every version can read it.
+//! The header has its own checksum, so that a damaged length is detected before the decoder waits for that
+//! many bytes. TCP's checksum misses about one damaged segment in 2^16, and a damaged consensus message can
+//! lose data; hence the second checksum. The header's layout never changes: the [`Hello`](crate::Hello) in
+//! the first frame has the version, so every version can read it.
 //!
-//! Encoding returns segments for a vectored write without copying large values; decoding returns slices of the read
-//! buffer. A slice keeps its whole read buffer alive, so copy small parts that are stored for long.
+//! Encoding returns segments for a vectored write without copying large values; decoding returns slices of
+//! the read buffer. A slice keeps its whole read buffer alive, so copy small parts that are stored for long.
 //!
 //! After an error the stream is unusable; the decoder repeats the error, and the host closes the connection.
 
@@ -37,16 +37,16 @@ pub enum Kind {
     Message = 2,
     /// A part of a snapshot.
     SnapshotChunk = 3,
-    /// A question to the node.
+    /// A question to the member.
     Request = 4,
     Response = 5,
     /// Asks for a pong.
     Ping = 6,
     /// Returns a ping's token.
     Pong = 7,
-    /// From here on the connection carries clients' calls.
+    /// The rest of the connection carries clients' calls.
     Tunnel = 8,
-    /// From here on it carries requests of the object store. Level 5.
+    /// The rest of the connection carries requests of the object store. Needs level 5.
     FileTunnel = 9,
 }
 
@@ -63,14 +63,14 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     pub kind: Kind,
-    /// Shares the read buffer.
+    /// The payload, a slice of the read buffer.
     pub payload: Bytes,
 }
 
 /// An error of the byte stream. Close the connection; reconnecting is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// Another protocol.
+    /// The stream carries another protocol.
     #[error(
         "the stream does not carry Quorate's peer frames (found bytes {0:02x?} where {MAGIC:02x?} should be): \
          check that the peer URL names a peer port and that both ends agree on TLS"
@@ -92,7 +92,7 @@ pub enum FrameError {
     TooLarge { len: u32, max: u32 },
 }
 
-/// The segments of a frame, header first, for a vectored write.
+/// Returns the segments of a frame, header first, for a vectored write.
 ///
 /// # Errors
 /// The payload exceeds [`MAX_PAYLOAD_BYTES`]; the receiver would refuse it.
@@ -100,10 +100,10 @@ pub fn encode_frame(kind: Kind, payload: Writer) -> Result<Vec<Bytes>, FrameErro
     encode_segments(kind, payload.into_segments())
 }
 
-/// [`encode_frame`] for a payload in segments.
+/// Like [`encode_frame`], for a payload in segments.
 ///
 /// # Errors
-/// As there.
+/// The same as for `encode_frame`.
 pub fn encode_segments(kind: Kind, mut segments: Vec<Bytes>) -> Result<Vec<Bytes>, FrameError> {
     let len: usize = segments.iter().map(Bytes::len).sum();
     if len > MAX_PAYLOAD_BYTES {
@@ -148,8 +148,8 @@ impl Header {
     }
 }
 
-/// Splits a byte stream into frames. Read into [`FrameDecoder::buffer`] (or use [`feed`](FrameDecoder::feed)), then
-/// call [`next_frame`](FrameDecoder::next_frame) until it returns `None`.
+/// Splits a byte stream into frames. Read into [`FrameDecoder::buffer`] (or use
+/// [`feed`](FrameDecoder::feed)), then call [`next_frame`](FrameDecoder::next_frame) until it returns `None`.
 #[derive(Debug)]
 pub struct FrameDecoder {
     buffer: BytesMut,
@@ -165,29 +165,29 @@ impl Default for FrameDecoder {
 }
 
 impl FrameDecoder {
-    /// Accept payloads of up to `max_payload_bytes` (never more than [`MAX_PAYLOAD_BYTES`]). Use a small limit before
-    /// the handshake.
+    /// Creates a decoder that accepts payloads of up to `max_payload_bytes` (never more than
+    /// [`MAX_PAYLOAD_BYTES`]). Use a small limit before the handshake.
     pub fn new(max_payload_bytes: usize) -> Self {
         let max = max_payload_bytes.min(MAX_PAYLOAD_BYTES) as u32;
         FrameDecoder { buffer: BytesMut::new(), max, header: None, failed: None }
     }
 
-    /// The buffer for received bytes. Only append to it.
+    /// Returns the buffer for received bytes. Only append to it.
     pub fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
-    /// Append received bytes, copying them.
+    /// Appends received bytes, copying them.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.put_slice(bytes);
     }
 
-    /// The number of received bytes that are not yet part of a returned frame.
+    /// Returns the number of received bytes that are not yet part of a returned frame.
     pub fn pending(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next complete frame, or `None` until more bytes arrive.
+    /// Returns the next complete frame, or `None` until more bytes arrive.
     ///
     /// # Errors
     /// The stream is invalid; every later call returns the same error.
@@ -207,8 +207,8 @@ impl FrameDecoder {
             },
         };
         if self.buffer.len() < header.len {
-            // Memory for large payloads is reserved at once, but only up to a limit: the sender has yet to prove that
-            // it has that many bytes.
+            // Memory for large payloads is reserved at once, but only up to a limit: the sender has yet to
+            // prove that it has that many bytes.
             self.buffer.reserve((header.len - self.buffer.len()).min(1 << 20));
             return Ok(None);
         }

@@ -1,30 +1,33 @@
-//! The handshake: identifies the nodes, the cluster and the protocol.
+//! The handshake: identifies the members, the cluster and the protocol.
 //!
-//! Both ends send a [`Hello`] first and check the other's with [`Hello::check`] before they process anything else. This
-//! prevents a node with a wrong address or an old disk from voting in another cluster. The incarnation increases with
-//! every start of a node, which distinguishes a restarted peer from a second connection of the same one.
+//! Both ends send a [`Hello`] first and check the other's with [`Hello::check`] before they process anything
+//! else. This prevents a member with a wrong address or an old disk from voting in another cluster. The
+//! incarnation increases with every start of a member, which distinguishes a restarted peer from a second
+//! connection of the same one.
 //!
-//! A node that joins a cluster knows neither its own id nor the cluster's. It sends a hello with zeros
-//! ([`Hello::stranger`]) and gets a hello to node 0. It is not a peer, and may only [ask](crate::peer_request) questions. A
-//! removed node is told so in the hello that answers its own, since the remaining members no longer connect to it.
+//! A process that joins a cluster knows neither its own id nor the cluster's. It sends a hello with zeros
+//! ([`Hello::stranger`]) and gets a hello addressed to id 0. It is not a peer, and may only
+//! [ask](crate::peer_request) questions. A removed member is told so in the hello that answers its own, since
+//! the remaining members no longer connect to it.
 //!
-//! The highest and the lowest [level](quorate_protocol::level) that the sender can do come first. The fields after them keep their
-//! places for ever, and new ones come behind, where earlier releases do not look. So each end understands why it is refused.
+//! The highest and the lowest [level](quorate_protocol::level) that the sender supports come first. The
+//! fields after them never move, and new fields are appended, where earlier releases ignore them. So each end
+//! understands why it is refused.
 //!
-//! Releases of level 3 begin with that number instead, have nothing behind, and refuse every other greeting. They are greeted like
-//! this as long as the cluster is at level 3.
+//! Releases of level 3 begin with that number instead, append nothing, and refuse every other hello. Members
+//! send this old format as long as the cluster is at level 3.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Malformed, Reader, Writer};
 use quorate_protocol::{Levels, NodeId, layout};
 
-/// How a greeting of level 3 begins.
+/// The first field of a hello of level 3.
 const WITHOUT_LEVELS: u32 = 3;
 
 /// The first packet in each direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The sender's levels. `None` in the greeting of level 3, which does not say.
+    /// The sender's levels. `None` in a hello of level 3, which does not include them.
     pub levels: Option<Levels>,
     /// The name of the consensus protocol.
     pub protocol: String,
@@ -34,7 +37,7 @@ pub struct Hello {
     pub from: NodeId,
     /// The intended receiver; 0 from and to a stranger.
     pub to: NodeId,
-    /// Increases with every start of `from`.
+    /// A number that increases with every start of `from`.
     pub incarnation: u64,
     /// `to` has been removed from the cluster, according to `from`.
     pub removed: bool,
@@ -65,7 +68,7 @@ pub struct Local<'a> {
     pub protocol: &'a str,
     pub cluster: u64,
     pub node: NodeId,
-    /// The node that was dialled; `None` on the accepting end, which accepts any.
+    /// The member that was dialled; `None` on the accepting end, which accepts any.
     pub dialled: Option<NodeId>,
 }
 
@@ -79,32 +82,32 @@ pub enum HelloError {
         theirs.min, theirs.max, Levels::OWN.min, Levels::OWN.max
     )]
     Levels { theirs: Levels },
-    /// Another consensus protocol.
+    /// The peer runs another consensus protocol.
     #[error(
         "member {from:x} runs {theirs}, this node runs {ours}: start all members with the same --protocol"
     )]
     Protocol { from: u64, theirs: String, ours: String },
-    /// Another cluster.
+    /// The peer belongs to another cluster.
     #[error(
         "member {from:x} belongs to cluster {theirs:x}, this node to cluster {ours:x}: most likely \
          --initial-cluster, --initial-cluster-token or --write-quorum differs between the two, or one of them kept \
          the data directory of an earlier cluster"
     )]
     Cluster { from: u64, theirs: u64, ours: u64 },
-    /// The address belongs to another node.
+    /// The address belongs to another member.
     #[error("this address belongs to member {actual:x}, not {meant:x}: check --initial-cluster")]
     WrongTarget {
         /// The intended receiver.
         meant: u64,
         actual: u64,
     },
-    /// A node connected to itself, or two nodes have the same id.
+    /// A member connected to itself, or two members have the same id.
     #[error(
         "member {0:x} is greeted by a member with its own id: a peer URL in --initial-cluster leads back to \
          it, or a copy of its data directory runs elsewhere"
     )]
     SameId(u64),
-    /// According to the peer, this node was removed. It cannot rejoin under this id.
+    /// According to the peer, this member was removed. It cannot rejoin under this id.
     #[error(
         "member {by:x} says that this member, {me:x}, has been removed from cluster {cluster:x}: to join again, \
          add it with `member add` and start it with an empty data directory and --initial-cluster-state=existing"
@@ -118,7 +121,7 @@ pub enum HelloError {
 }
 
 impl Hello {
-    /// The hello of a node that is not a member of any cluster.
+    /// Returns the hello of a process that is not a member of any cluster.
     pub fn stranger(protocol: &str, incarnation: u64) -> Hello {
         let (protocol, none) = (protocol.to_owned(), NodeId(0));
         Hello { levels: None, protocol, cluster: 0, from: none, to: none, incarnation, removed: false }
@@ -143,11 +146,11 @@ impl Hello {
         }
     }
 
-    /// Check that the sender is a valid peer.
+    /// Checks that the sender is a valid peer.
     ///
     /// # Errors
-    /// The first check that fails. Levels come first: without a common one, nothing else matters. The cluster is checked before the receiver: ids of different clusters cannot be
-    /// compared.
+    /// The first check that fails. Levels come first: without a common one, nothing else matters. The cluster
+    /// is checked before the receiver: ids of different clusters cannot be compared.
     pub fn check(&self, local: &Local<'_>) -> Result<(), HelloError> {
         let from = self.from.0;
         if let Some(theirs) = self.levels.filter(|theirs| !theirs.meet(Levels::OWN)) {

@@ -3,15 +3,15 @@
 //! | packet | from → to | meaning |
 //! |---|---|---|
 //! | `Message` | replica → replica of one group | a consensus core's own message, opaque here |
-//! | `SnapshotChunk` | leader → follower | a part of a state image; chunks of a stream go in order |
-//! | `Request`, `Response` | node ↔ node | see [`peer_request`](crate::peer_request); a token pairs them |
-//! | `Ping`, `Pong` | node ↔ node | round-trip time and liveness of the connection |
-//! | `Tunnel` | node → node | the last packet: the receiver answers with one byte, and then both speak HTTP/2 |
-//! | `FileTunnel` | node → node | the same, but `Request` and `Response` frames of the object store follow |
+//! | `SnapshotChunk` | leader → follower | a part of a snapshot; chunks of a stream go in order |
+//! | `Request`, `Response` | member ↔ member | see [`peer_request`](crate::peer_request); a token pairs them |
+//! | `Ping`, `Pong` | member ↔ member | round-trip time and liveness of the connection |
+//! | `Tunnel` | member → member | the last packet: the receiver answers with one byte, and then both speak HTTP/2 |
+//! | `FileTunnel` | member → member | the same, but `Request` and `Response` frames of the object store follow |
 //!
-//! The body of a message or a question is the rest of the payload, undecoded: the host passes it to its receiver. A
-//! question unknown to this release is answered with [`PeerResponse::Unsupported`], without closing the
-//! connection.
+//! The body of a message or a question is the rest of the payload, undecoded: the host passes it to its
+//! receiver. A question unknown to this release is answered with [`PeerResponse::Unsupported`], without
+//! closing the connection.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
@@ -36,14 +36,14 @@ pub enum Packet {
     /// A consensus core's message.
     Message {
         group: u32,
-        /// Encoded, for the core's own decoder.
+        /// The encoded message, for the core's own decoder.
         body: Bytes,
     },
     /// A part of a snapshot.
     SnapshotChunk(SnapshotChunk),
     /// A question; `body` is an encoded [`PeerRequest`].
     Request {
-        /// Returned with the answer.
+        /// A token that is returned with the answer.
         token: u64,
         body: Bytes,
     },
@@ -63,7 +63,7 @@ pub enum Packet {
     FileTunnel,
 }
 
-/// The frame of a consensus core's message, encoded in place without an intermediate buffer.
+/// Encodes a consensus core's message as a frame, in place and without an intermediate buffer.
 ///
 /// # Errors
 /// The message exceeds the maximum payload.
@@ -83,10 +83,11 @@ impl Packet {
         Packet::Response { token, body: Writer::whole(response) }
     }
 
-    /// Encode its frame as segments for a vectored write; a body is a separate segment, without a copy.
+    /// Encodes the packet as a frame, in segments for a vectored write; a body is a separate segment, without
+    /// a copy.
     ///
     /// # Errors
-    /// It exceeds the maximum payload.
+    /// The packet exceeds the maximum payload.
     pub fn encode(&self) -> Result<Vec<Bytes>, FrameError> {
         let mut out = Writer::new();
         let (kind, body) = match self {
@@ -124,7 +125,7 @@ impl Packet {
         encode_segments(kind, segments)
     }
 
-    /// Decode a frame. Bodies are slices of its payload.
+    /// Decodes a frame. Bodies are slices of its payload.
     ///
     /// # Errors
     /// The payload does not match its kind, or is a second [`Hello`].
@@ -171,7 +172,7 @@ impl Hello {
         encode_frame(Kind::Hello, out).expect("a hello is smaller than a frame may be")
     }
 
-    /// Decode the hello, which must be the first frame of a connection.
+    /// Decodes the hello, which must be the first frame of a connection.
     ///
     /// # Errors
     /// Another kind of frame, or an error of [`Hello::decode`].

@@ -1,9 +1,9 @@
-//! Questions between nodes that do not go through the log.
+//! Questions that members ask each other directly, not through the log.
 //!
-//! Only the leader renews leases, in memory, as in etcd: a follower forwards a client's request and returns the answer.
-//! Only the leader knows, too, whether a learner has caught up. A node that joins knows neither its own id nor the
-//! cluster's; it asks as a [stranger](crate::Hello::stranger), with the questions that [`PeerRequest::is_for_strangers`]
-//! allows.
+//! Only the leader renews leases, in memory, as in etcd: a follower forwards a client's request and returns
+//! the answer. Only the leader knows, too, whether a learner has caught up. A process that joins knows
+//! neither its own id nor the cluster's; it asks as a [stranger](crate::Hello::stranger), with the questions
+//! that [`PeerRequest::is_for_strangers`] allows.
 //!
 //! A question may be lost with its connection; repeating it is harmless. Layout: a tag byte, then the fields.
 
@@ -12,34 +12,34 @@ use quorate_kv::Member;
 use quorate_protocol::codec::{Malformed, Reader};
 use quorate_protocol::{Levels, layout};
 
-/// A question to a node.
+/// A question to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerRequest {
     LeaseRenew {
         id: i64,
     },
-    /// The remaining time of a lease.
+    /// Asks for the remaining time of a lease.
     LeaseRemaining {
         id: i64,
     },
-    /// The node's release.
+    /// Asks for the member's release.
     Probe,
-    /// The members of the cluster.
+    /// Asks for the members of the cluster.
     Members,
     /// Asks the leader whether a learner has caught up, so that it may be promoted.
     InSync {
         id: u64,
     },
-    /// The sender was this member and lost its disk: requests a new identity. A repeated request gets the same identity
-    /// as before, as long as that has the URLs. Refused while the member is connected: then it is running, and the
-    /// request is a mistake.
+    /// The sender was this member and lost its disk: requests a new identity. A repeated request gets the
+    /// same identity as before, as long as that identity still has the same URLs. Refused while the member is
+    /// connected: then it is running, and the request is a mistake.
     ReplaceLost {
         old: u64,
-        /// Its peer URLs, as a safeguard against mistakes, not as authentication.
+        /// The member's peer URLs, as a safeguard against mistakes, not as authentication.
         peer_urls: Vec<String>,
     },
-    /// The leader lets its group rest: nobody sends heartbeats until there is something to do. Ignored by a member that does not
-    /// have the same log.
+    /// The leader quiesces its group: no replica sends heartbeats until there is work. Ignored by a member
+    /// that does not have the same log.
     Rest {
         leader: u64,
         round: u64,
@@ -48,23 +48,25 @@ pub enum PeerRequest {
     },
     /// A message between leaders about transactions across keyspaces.
     Commit {
-        /// Opaque here.
+        /// The encoded message, opaque to this crate.
         message: Bytes,
-        /// The sender has no replica of the group, and so does not know its leader: pass it on.
+        /// The sender has no replica of the group, and so does not know its leader. The receiver must forward
+        /// the message.
         to_leader: bool,
     },
-    /// How a keyspace is, as a member knows that has a replica.
+    /// Asks a member that has a replica for the status of a keyspace.
     Keyspace,
-    /// The hash of all records up to a revision, once everything up to an entry is applied. It takes time.
+    /// Asks for the hash of all records up to `revision`, once all entries up to `applied` are applied. The
+    /// answer can take long.
     HashKv {
         applied: u64,
         revision: i64,
     },
-    /// The levels that the node can do. Releases of level 3 do not know the question.
+    /// Asks for the levels that the member supports. Releases of level 3 do not know the question.
     Levels,
-    /// Whether the node could start the replica of a new group. From level 6 on.
+    /// Asks whether the member could start the replica of a new group. Needs level 6.
     Room,
-    /// A question to another group than the first. Not nested.
+    /// A question to a group other than the first. It cannot be nested.
     InGroup {
         group: u32,
         ask: Box<PeerRequest>,
@@ -72,12 +74,12 @@ pub enum PeerRequest {
 }
 
 impl PeerRequest {
-    /// Returns true if nodes that are not (yet) members get an answer.
+    /// Returns true if processes that are not (yet) members get an answer.
     pub fn is_for_strangers(&self) -> bool {
         matches!(self, PeerRequest::Probe | PeerRequest::Members | PeerRequest::ReplaceLost { .. })
     }
 
-    /// Returns true if the peer's other messages cannot wait for the answer.
+    /// Returns true if the answer takes so long that the peer's other messages must not wait for it.
     pub fn is_long(&self) -> bool {
         match self {
             PeerRequest::InGroup { ask, .. } => ask.is_long(),
@@ -88,52 +90,52 @@ impl PeerRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerResponse {
-    /// To [`PeerRequest::LeaseRenew`].
+    /// The answer to [`PeerRequest::LeaseRenew`].
     Renewed {
         /// The granted time to live in seconds.
         ttl: i64,
     },
-    /// To [`PeerRequest::LeaseRemaining`].
+    /// The answer to [`PeerRequest::LeaseRemaining`].
     Remaining { remaining: i64, granted: i64 },
     /// There is no such lease, or no such member.
     NotFound,
-    /// Only the leader can answer, and this node is not the leader.
+    /// Only the leader can answer, and this member is not the leader.
     NotLeader,
-    /// To [`PeerRequest::Probe`].
+    /// The answer to [`PeerRequest::Probe`].
     Version {
         /// The release, as `1.2.3`.
         version: String,
     },
     /// This release does not know the question.
     Unsupported,
-    /// To [`PeerRequest::Members`].
+    /// The answer to [`PeerRequest::Members`].
     Members(Roster),
-    /// To [`PeerRequest::InSync`], [`PeerRequest::Rest`] and [`PeerRequest::Commit`].
+    /// The answer to [`PeerRequest::InSync`], [`PeerRequest::Rest`] and [`PeerRequest::Commit`].
     InSync { ready: bool },
-    /// To [`PeerRequest::ReplaceLost`].
+    /// The answer to [`PeerRequest::ReplaceLost`].
     Replaced {
         cluster: u64,
-        /// The node's new id.
+        /// The member's new id.
         id: u64,
     },
-    /// To [`PeerRequest::Keyspace`].
+    /// The answer to [`PeerRequest::Keyspace`].
     Keyspace {
-        /// 0 if unknown.
+        /// The leader's id; 0 if unknown.
         leader: u64,
         revision: i64,
         in_use_bytes: u64,
-        /// Its quota is used up.
+        /// The keyspace's quota is used up.
         is_full: bool,
     },
-    /// To [`PeerRequest::HashKv`].
+    /// The answer to [`PeerRequest::HashKv`].
     HashKv(StateHash),
-    /// To [`PeerRequest::Levels`].
+    /// The answer to [`PeerRequest::Levels`].
     Levels(Levels),
-    /// To [`PeerRequest::Room`].
+    /// The answer to [`PeerRequest::Room`].
     Room { lacks_descriptors: bool, lacks_threads: bool },
     /// The request is refused.
     Refused {
-        /// For the operator.
+        /// The reason, as a message for the operator.
         why: String,
     },
 }
@@ -143,22 +145,22 @@ pub enum PeerResponse {
 pub struct StateHash {
     /// The last entry that was applied when the hash was begun.
     pub applied: u64,
-    /// The last revision then. The hash has no later ones, and none after the revision that was asked for.
+    /// The last revision at that time. The hash covers no later revisions, and none after the requested one.
     pub revision: i64,
     pub compact_revision: i64,
-    /// As etcd's `HashKV` has it.
+    /// The hash, as etcd's `HashKV` computes it.
     pub hash: u32,
 }
 
-/// A cluster and its members, as known to the answering node.
+/// A cluster and its members, as known to the answering member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
     pub cluster: u64,
     /// The name of the consensus protocol.
     pub protocol: String,
-    /// 0 if unknown.
+    /// The leader's id; 0 if unknown.
     pub leader: u64,
-    /// In order of id.
+    /// The members, ordered by id.
     pub members: Vec<Member>,
     /// The ids of former members.
     pub removed: Vec<u64>,

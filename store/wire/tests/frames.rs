@@ -47,7 +47,7 @@ fn ask() -> impl Strategy<Value = PeerRequest> {
     prop_oneof![ask_first(), (any::<u32>(), ask_first()).prop_map(in_group)]
 }
 
-/// A question to the first group.
+/// Generates a question to the first group.
 fn ask_first() -> impl Strategy<Value = PeerRequest> {
     prop_oneof![
         strategy!(PeerRequest::LeaseRenew { id }),
@@ -105,7 +105,7 @@ fn frame_of(kind: Kind, payload: &[u8]) -> Vec<u8> {
     encode_frame(kind, out).unwrap().concat()
 }
 
-/// Everything the decoder makes of a stream that arrives in pieces of the given sizes, over and over.
+/// Decodes a stream that arrives in pieces, whose sizes cycle through `pieces`.
 fn decode(stream: &[u8], pieces: &[usize]) -> Result<Vec<Frame>, FrameError> {
     let mut decoder = FrameDecoder::default();
     let mut frames = Vec::new();
@@ -153,7 +153,7 @@ proptest! {
             let _ = Packet::decode(Frame { kind, payload: data.clone().into() });
             let _ = Hello::from_frame(Frame { kind, payload: data.clone().into() });
         }
-        // The same behind a good tag, so that what follows it is reached.
+        // Repeat behind a valid tag, so that the decoder of the fields is reached.
         for tag in 0..12 {
             let tagged = Bytes::from([&[tag], &data[..]].concat());
             let _ = Reader::whole::<PeerRequest>(tagged.clone());
@@ -230,7 +230,7 @@ fn the_header_is_frozen() {
     assert_eq!(frame.len(), HEADER_BYTES + 3);
 }
 
-/// A frame's header with some bytes replaced and its checksum made good again.
+/// Returns a frame whose header has some bytes replaced and its checksum recomputed.
 fn forged(change: impl Fn(&mut [u8])) -> Vec<u8> {
     let mut frame = frame_of(Kind::Ping, &[0; 8]);
     change(&mut frame);
@@ -337,7 +337,7 @@ fn a_release_without_a_common_level_is_told_so() {
     assert_eq!(later.check(&local()), Err(HelloError::Levels { theirs }), "whatever else is wrong");
 }
 
-/// A later release may say more, behind what is known.
+/// A later release may append fields to the known ones.
 #[test]
 fn what_a_later_release_adds_to_its_greeting_is_skipped() {
     let later = Hello { levels: Some(Levels { min: 4, max: 5 }), ..greeting() };
@@ -350,7 +350,7 @@ fn read_back(hello: &Hello) -> Result<Hello, HelloError> {
     Hello::from_frame(decode(&hello.to_frame().concat(), &[99]).unwrap().remove(0))
 }
 
-/// A joining node may send a hello and ask, and is never a peer.
+/// A joining process may send a hello and ask questions, but is never a peer.
 #[test]
 fn a_stranger_may_only_ask() {
     let stranger = Hello::stranger("raft", 7);
@@ -389,7 +389,7 @@ fn a_removed_node_is_informed() {
     assert!(matches!(other.check(&local()), Err(HelloError::WrongTarget { .. })));
 }
 
-/// No answer makes the decoder set aside more than its bytes are worth.
+/// No answer makes the decoder allocate out of proportion to its size.
 #[test]
 fn a_roster_with_a_false_count_is_refused() {
     let mut out = Writer::new();
