@@ -1,6 +1,7 @@
 //! Fields of certificates and revocation lists, beyond what `rustls` checks.
 //!
-//! They are read with `yasna`, which `rcgen` needs anyway; `x509-parser` would add 15 crates to the build.
+//! The fields are read with `yasna`, which `rcgen` needs anyway; `x509-parser` would add 15 crates to the
+//! build.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -35,7 +36,7 @@ pub(crate) struct Fields {
     pub subject: Vec<u8>,
     /// The `SubjectPublicKeyInfo`.
     pub key: Vec<u8>,
-    /// With their tag.
+    /// The extensions, including their tag.
     pub extensions: Option<Vec<u8>>,
 }
 
@@ -56,12 +57,12 @@ pub(crate) fn fields(certificate: &CertificateDer<'_>) -> ASN1Result<Fields> {
     })
 }
 
-/// The public key, as a `SubjectPublicKeyInfo`. `None` if it cannot be read.
+/// Returns the public key, as a `SubjectPublicKeyInfo`. `None` if it cannot be read.
 pub fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
     Some(fields(certificate).ok()?.key.into())
 }
 
-/// The elements of a sequence, each as DER.
+/// Returns the elements of a sequence, each as DER.
 pub(crate) fn elements(reader: BERReader<'_, '_>) -> ASN1Result<Vec<Vec<u8>>> {
     reader.collect_sequence_of(|element| element.read_der())
 }
@@ -70,7 +71,7 @@ pub(crate) fn malformed() -> ASN1Error {
     ASN1Error::new(ASN1ErrorKind::Invalid)
 }
 
-/// The subject's common name, the last one if there are several, as in Go. `None` if there is none.
+/// Returns the subject's common name, the last one if there are several, as in Go. `None` if there is none.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let subject = fields(certificate).ok()?.subject;
     let wanted = ObjectIdentifier::from_slice(&COMMON_NAME);
@@ -93,25 +94,25 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     name.filter(|name| !name.is_empty())
 }
 
-/// A certificate's number, as [`revoked_serials`] lists them.
+/// Returns a certificate's serial number, in the form that [`revoked_serials`] uses.
 pub(crate) fn serial(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     number(&fields(certificate).ok()?.serial).ok()
 }
 
-/// An integer's magnitude, without leading zeros.
+/// Returns an integer's magnitude, without leading zeros.
 fn number(der: &[u8]) -> ASN1Result<Vec<u8>> {
     let (bytes, _) = yasna::parse_der(der, |number| number.read_bigint_bytes())?;
     Ok(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
-/// The numbers in a revocation list (RFC 5280, section 5.1), of version 1 or 2.
+/// Returns the serial numbers in a revocation list (RFC 5280, section 5.1), of version 1 or 2.
 ///
 /// # Errors
-/// It is not one.
+/// The bytes are not a revocation list.
 pub fn revoked_serials(der: &[u8]) -> ASN1Result<BTreeSet<Vec<u8>>> {
     let list = yasna::parse_der(der, elements)?;
     let fields = yasna::parse_der(list.first().ok_or_else(malformed)?, elements)?;
-    // The fields before the list are optional; it follows one or two times.
+    // The fields before the list are optional; the list follows one or two time fields.
     let is_time = |field: &&Vec<u8>| matches!(field.first(), Some(&(UTC_TIME | GENERALIZED_TIME)));
     if !fields.iter().any(|field| is_time(&field)) {
         return Err(malformed());
@@ -128,7 +129,7 @@ pub fn revoked_serials(der: &[u8]) -> ASN1Result<BTreeSet<Vec<u8>>> {
     Ok(serials)
 }
 
-/// Returns true if the certificate is valid at this time, whoever has signed it.
+/// Returns true if the certificate is valid at this time. The signature is not checked.
 pub(crate) fn is_current(certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
     let validity = fields(certificate).and_then(|fields| {
         yasna::parse_der(&fields.validity, |validity| {
@@ -139,7 +140,7 @@ pub(crate) fn is_current(certificate: &CertificateDer<'_>, now: UnixTime) -> boo
     validity.is_ok_and(|(from, until)| (from..=until).contains(&now))
 }
 
-/// A time, in seconds since 1970.
+/// Reads a time, in seconds since 1970.
 fn seconds(time: BERReader<'_, '_>) -> ASN1Result<i64> {
     if time.lookahead_tag()? == yasna::tags::TAG_UTCTIME {
         return Ok(time.read_utctime()?.datetime().unix_timestamp());
@@ -154,11 +155,12 @@ pub(crate) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool
         .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
-/// Check that a peer's certificate fits the address that the peer dials from, as etcd does: one of its addresses is this one,
-/// or one of its host names belongs to this address, by a forward or a reverse lookup. A certificate without any names fits.
+/// Checks that a peer's certificate fits the address that the peer dials from, as etcd does: one of its
+/// addresses is this one, or one of its host names belongs to this address, by a forward or a reverse lookup.
+/// A certificate without any names fits.
 ///
 /// # Errors
-/// It does not; says why.
+/// The certificate does not match the address. The text says why.
 pub fn check_address(certificate: &CertificateDer<'_>, address: IpAddr) -> Result<(), String> {
     if legacy::is_legacy(certificate) {
         return Ok(());
@@ -190,7 +192,8 @@ pub fn check_address(certificate: &CertificateDer<'_>, address: IpAddr) -> Resul
     Err(format!("its certificate is for {}, none of which is the name of {address}", names.join(", ")))
 }
 
-/// Returns true if `host` is one of `names`, which may begin with `*.`. As in etcd, that stands for any number of labels.
+/// Returns true if `host` is one of `names`, which may begin with `*.`. As in etcd, the wildcard matches any
+/// number of labels.
 fn is_named(names: &[&str], host: &str) -> bool {
     names.iter().any(|name| match name.strip_prefix('*') {
         Some(domain) => host.len() > domain.len() && host.ends_with(domain),
@@ -269,7 +272,7 @@ mod tests {
         fn nothing_that_is_read_panics(noise in proptest::collection::vec(any::<u8>(), 0..200), at in 0..700usize) {
             let _ = revoked_serials(&noise);
             let _ = common_name(&CertificateDer::from(noise.as_slice()));
-            // A good one with a damaged part gets further.
+            // A valid certificate with a damaged part gets further into the parser than noise does.
             let mut damaged = issued("a", &["b", "10.0.0.1"]).to_vec();
             let at = at % damaged.len();
             let end = damaged.len().min(at + noise.len() % 5 + 1);

@@ -1,4 +1,4 @@
-//! The side that dials.
+//! The client side of TLS.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Client {
         Ok(Client { config: Renewed::new(files, move || load(&settings))? })
     }
 
-    /// For the next handshake. Looks whether the files have changed.
+    /// Returns the configuration for the next handshake, reloaded if the files have changed.
     pub fn config(&self) -> Arc<ClientConfig> {
         self.config.get()
     }

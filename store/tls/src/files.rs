@@ -22,7 +22,7 @@ pub(crate) fn content(path: &Path, why: impl ToString) -> TlsError {
     TlsError::Content { path: path.into(), why: why.to_string() }
 }
 
-/// The certificates of a PEM file; at least one.
+/// Reads the certificates of a PEM file, which must have at least one.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let pem = read(path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
@@ -33,14 +33,14 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     Ok(found)
 }
 
-/// A certificate with its chain and its key.
+/// Reads a certificate with its chain and its key.
 pub(crate) fn identity(pair: &KeyPair, provider: &CryptoProvider) -> Result<Arc<SingleCertAndKey>, TlsError> {
     let key = PrivateKeyDer::from_pem_slice(&read(&pair.key_file)?).map_err(|_| {
         content(&pair.key_file, "there is no private key in it that can be read without a password")
     })?;
     let chain = certificates(&pair.cert_file)?;
     let certified = if is_legacy(&chain[0]) {
-        // `rustls` reads the public key of version 3 only.
+        // `rustls` reads the public key only from certificates of version 3.
         provider.key_provider.load_private_key(key).and_then(|key| {
             match key.public_key().is_none_or(|own| public_key(&chain[0]).as_ref() == Some(&own)) {
                 true => Ok(CertifiedKey::new(chain, key)),
@@ -67,7 +67,7 @@ pub(crate) fn roots(
     Ok(roots)
 }
 
-/// The serial numbers in a file of revocation lists, in PEM or DER.
+/// Returns the serial numbers in a file of revocation lists, in PEM or DER.
 pub(crate) fn revoked(path: Option<&Path>) -> Result<BTreeSet<Vec<u8>>, TlsError> {
     let Some(path) = path else { return Ok(BTreeSet::new()) };
     let bytes = read(path)?;

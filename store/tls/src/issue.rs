@@ -17,21 +17,21 @@ use crate::{KeyPair, Policy, TlsError, certificate, files};
 
 const YEAR: Duration = Duration::days(365);
 
-/// An hour, for clocks that disagree.
+/// Certificates are backdated by this much, to allow for clock skew.
 const EARLIER: Duration = Duration::hours(1);
 
 /// The owner of a certificate.
 #[derive(Debug, Clone)]
 pub struct Subject {
     common_name: String,
-    /// Names and addresses.
+    /// Host names and IP addresses.
     hosts: Vec<String>,
     valid_from: OffsetDateTime,
     valid_until: OffsetDateTime,
 }
 
 impl Subject {
-    /// Valid for a year.
+    /// Creates a subject that is valid for a year.
     pub fn new(common_name: &str, hosts: &[&str]) -> Subject {
         let hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
         Subject {
@@ -42,7 +42,7 @@ impl Subject {
         }
     }
 
-    /// The same, but no longer valid.
+    /// Returns the same subject with a validity period that has ended.
     pub fn expired(self) -> Subject {
         Subject { valid_from: now() - YEAR, valid_until: now() - EARLIER, ..self }
     }
@@ -68,22 +68,22 @@ fn now() -> OffsetDateTime {
     OffsetDateTime::UNIX_EPOCH + Duration::seconds(i64::try_from(since.as_secs()).unwrap_or(0))
 }
 
-/// Signs certificates.
+/// A certificate authority.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, rcgen::KeyPair>,
 }
 
 impl Authority {
     /// # Errors
-    /// There are no random numbers.
+    /// The system's random number generator has failed.
     pub fn new(name: &str) -> Result<Authority, TlsError> {
         Authority::for_hosts(name, &[])
     }
 
-    /// An authority whose certificate can also be a server's.
+    /// Creates an authority whose certificate can also be a server's.
     ///
     /// # Errors
-    /// A host name cannot be one.
+    /// A host name is invalid.
     pub fn for_hosts(name: &str, hosts: &[&str]) -> Result<Authority, TlsError> {
         let mut params = Subject::new(name, hosts).params()?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -93,13 +93,13 @@ impl Authority {
     }
 
     /// # Errors
-    /// A host name cannot be one.
+    /// A host name is invalid.
     pub fn issue(&self, subject: &Subject) -> Result<Issued, TlsError> {
         let key = rcgen::KeyPair::generate()?;
         Ok(Issued { certificate: subject.params()?.signed_by(&key, &self.issuer)?, key })
     }
 
-    /// A revocation list with these certificates, in PEM.
+    /// Returns a revocation list with these certificates, in PEM.
     ///
     /// # Errors
     /// A file is not a certificate.
@@ -151,7 +151,7 @@ impl Issued {
         self.certificate.der().clone()
     }
 
-    /// Write both files. Only the owner may read the key.
+    /// Writes both files. Only the owner may read the key.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -161,7 +161,7 @@ impl Issued {
     }
 }
 
-/// Write a file that is whole or not there, also after a power failure.
+/// Writes a file atomically: it is complete or absent, even after a power failure.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
     let new = path.with_extension("new");
     let open = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&new);
@@ -173,11 +173,11 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
     written.map_err(|error| TlsError::Write { path: path.into(), error })
 }
 
-/// A certificate for `hosts` that is its own authority, in `directory`. One that is there already is kept, as in etcd, unless it
-/// is damaged.
+/// Creates a self-signed certificate for `hosts` in `directory`. An existing certificate is kept, as in etcd,
+/// unless it is damaged.
 ///
 /// # Errors
-/// The directory or a file in it cannot be written, or not be read.
+/// The directory or a file in it cannot be written or read.
 pub fn self_signed(directory: &Path, hosts: &[&str], valid_years: u32) -> Result<KeyPair, TlsError> {
     let pair = KeyPair { cert_file: directory.join("cert.pem"), key_file: directory.join("key.pem") };
     match files::identity(&pair, &*Policy::default().provider()?) {

@@ -1,9 +1,9 @@
-//! Certificates of X.509 version 1, as `openssl x509 -req` makes them without a file of extensions. Go takes them from clients, so
-//! many who use etcd have some; `webpki` takes version 3 only.
+//! Certificates of X.509 version 1, as `openssl x509 -req` makes them without a file of extensions. Go
+//! accepts them from clients, so many users of etcd have some; `webpki` accepts only version 3.
 //!
-//! They have no names but the subject, and no rules for their use. So they are never a server's, and what is left to check is who
-//! has signed them, and when they are valid (RFC 5280, section 6.1). The certificates above them are checked as Go does:
-//! each must be an authority that may sign certificates.
+//! These certificates have no names but the subject, and no rules for their use. So they are never accepted
+//! from a server, and only their signature and validity period remain to be checked (RFC 5280, section 6.1).
+//! The certificates above them are checked as Go does: each must be an authority that may sign certificates.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -15,7 +15,7 @@ use yasna::{ASN1Result, Tag};
 
 use crate::certificate::{Fields, elements, fields, is_current, malformed};
 
-/// More certificates between a client's and an authority that is trusted are refused.
+/// The maximum number of certificates between a client's certificate and a trusted authority.
 const MAX_INTERMEDIATES: usize = 4;
 
 /// Extension types (RFC 5280, section 4.2.1).
@@ -25,7 +25,7 @@ const EXTENDED_KEY_USAGE: [u64; 4] = [2, 5, 29, 37];
 const ANY_USAGE: [u64; 5] = [2, 5, 29, 37, 0];
 const CLIENT_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 2];
 
-/// The bit of the key usage that allows to sign certificates.
+/// The bit of the key usage that allows signing certificates.
 const SIGNS_CERTIFICATES: usize = 5;
 
 /// Returns true for a certificate without extensions, of version 1 or 2.
@@ -33,11 +33,11 @@ pub(crate) fn is_legacy(certificate: &CertificateDer<'_>) -> bool {
     fields(certificate).is_ok_and(|fields| !fields.is_version_3 && fields.extensions.is_none())
 }
 
-/// Check that a client's certificate is valid now, and signed by an authority that is trusted, or by the first of `chain`, which
-/// leads to one in its order.
+/// Checks that a client's certificate is valid now, and is signed by a trusted authority or by the first
+/// certificate of `chain`. The chain must lead, in its order, to a trusted authority.
 ///
 /// # Errors
-/// It is not.
+/// The certificate fails one of these checks.
 pub(crate) fn verify_client(
     leaf: &CertificateDer<'_>,
     chain: &[CertificateDer<'_>],
@@ -89,8 +89,8 @@ fn is_signed(
         && known.any(|algorithm| key.verify_signature(*algorithm, content, &signature).is_ok()))
 }
 
-/// Returns true for an authority that may sign certificates of clients, with `below` others in between. One without extensions must
-/// be trusted itself.
+/// Returns true for an authority that may sign certificates of clients, with `below` others in between. An
+/// issuer without extensions must itself be trusted.
 fn may_sign(issuer: &Fields, below: usize, is_root: bool) -> ASN1Result<bool> {
     let Some(extensions) = &issuer.extensions else { return Ok(is_root && !issuer.is_version_3) };
     let extensions = yasna::parse_der(extensions, |tagged| {
@@ -116,7 +116,7 @@ fn may_sign(issuer: &Fields, below: usize, is_root: bool) -> ASN1Result<bool> {
                 };
                 usages.iter().any(is_clients)
             }
-            // It may be a rule that the client's certificate breaks.
+            // An unknown critical extension may be a constraint that the client's certificate violates.
             _ => !is_critical,
         };
         if !is_fine {
@@ -136,7 +136,7 @@ fn read_extension(reader: yasna::BERReader<'_, '_>) -> ASN1Result<Extension> {
     })
 }
 
-/// Whether it is an authority's, and the number of authorities that may be below it.
+/// Returns whether the certificate is an authority's, and the number of authorities that may be below it.
 fn basic_constraints(value: &[u8]) -> ASN1Result<(bool, Option<u64>)> {
     yasna::parse_der(value, |constraints| {
         constraints.read_sequence(|fields| {
@@ -146,7 +146,7 @@ fn basic_constraints(value: &[u8]) -> ASN1Result<(bool, Option<u64>)> {
     })
 }
 
-/// The owner's signature in a handshake of TLS 1.2.
+/// Verifies the certificate owner's signature in a TLS 1.2 handshake.
 pub(crate) fn verify_tls12_signature(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -166,7 +166,7 @@ pub(crate) fn verify_tls12_signature(
     }
 }
 
-/// The owner's signature in a handshake of TLS 1.3.
+/// Verifies the certificate owner's signature in a TLS 1.3 handshake.
 pub(crate) fn verify_tls13_signature(
     message: &[u8],
     certificate: &CertificateDer<'_>,

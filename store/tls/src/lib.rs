@@ -5,15 +5,17 @@
 //! | [`settings`] | what a server or a client is given: files, allowed names, versions, cipher suites |
 //! | [`server`], [`client`] | `rustls` configurations made from the settings |
 //! | [`renewal`] | files are read again when they change |
-//! | [`verify`] | what is asked of the other side's certificate |
+//! | [`verify`] | the requirements on the other side's certificate |
 //! | [`legacy`] | certificates of version 1, which `webpki` does not read |
-//! | [`certificate`] | what is read out of certificates and revocation lists |
+//! | [`certificate`] | the fields of certificates and revocation lists |
 //! | [`issue`] | certificates that Quorate makes itself |
 //!
-//! The rules are etcd's (`client/pkg/transport`): a revocation list is a list of serial numbers, whose signature is not looked
-//! at; allowed names are compared with verified certificates only; a peer's certificate must fit the address it comes from.
+//! The rules are etcd's (`client/pkg/transport`): a revocation list is a list of serial numbers, whose
+//! signature is not checked; allowed names are compared with verified certificates only; a peer's certificate
+//! must fit the address it comes from.
 //!
-//! Sessions are never resumed: a client whose certificate was revoked or has expired would otherwise come back without it.
+//! Sessions are never resumed: a client whose certificate was revoked or has expired could otherwise
+//! reconnect without presenting it.
 #![forbid(unsafe_code)]
 
 pub mod certificate;

@@ -1,8 +1,9 @@
-//! A value that is made from files, and made again when one of them has changed.
+//! A value that is loaded from files, and reloaded when one of them has changed.
 //!
-//! The files are looked at each time the value is needed, that is once for each handshake. So a renewed certificate is in force
-//! from the next connection on, however it was put there: written in place, renamed, or by changing a symbolic link. While new
-//! files cannot be used (a certificate without its key yet, for example), the old value stays in force.
+//! The files are checked each time the value is needed, that is once for each handshake. So a renewed
+//! certificate is in force from the next connection on, however it was put there: written in place, renamed,
+//! or by changing a symbolic link. While new files cannot be used (a certificate without its key yet, for
+//! example), the old value stays in force.
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt;
@@ -22,12 +23,13 @@ pub struct Renewed<T> {
 }
 
 struct State<T> {
-    /// The files as they were when the value was last made, or tried to.
+    /// The stamps of the files at the last attempt to load the value.
     seen: Vec<Option<Stamp>>,
     value: Arc<T>,
 }
 
-/// Differs after any change of a file: inode, size, and the time of the last change in nanoseconds.
+/// A fingerprint that differs after any change of a file: inode, size, and the time of the last change in
+/// nanoseconds.
 #[derive(PartialEq, Eq)]
 struct Stamp(u64, u64, i64, i64);
 
@@ -38,12 +40,12 @@ fn stamp(path: &Path) -> Option<Stamp> {
 
 impl<T> Renewed<T> {
     /// # Errors
-    /// `load` fails. Later it may: the last good value is kept.
+    /// `load` fails. If a later reload fails, the last good value is kept.
     pub fn new(
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
-        // Looked at before they are read: a change in between is then seen the next time.
+        // Stamp the files before reading them, so that a change in between is detected the next time.
         let seen = files.iter().map(|path| stamp(path)).collect();
         let value = Arc::new(load()?);
         Ok(Renewed { files, load: Box::new(load), state: Mutex::new(State { seen, value }) })

@@ -1,4 +1,4 @@
-//! The server's side.
+//! The server side of TLS.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ impl Server {
         Ok(Server { config: Renewed::new(files, move || load(&settings))? })
     }
 
-    /// For the next handshake. Looks whether the files have changed.
+    /// Returns the configuration for the next handshake, reloaded if the files have changed.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.config.get()
     }

@@ -18,9 +18,10 @@ pub struct KeyPair {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerSettings {
     pub certificate: KeyPair,
-    /// Clients must show a certificate that one of these authorities has signed. `None`: they are not asked for one.
+    /// Clients must show a certificate that one of these authorities has signed. `None`: they are not asked
+    /// for one.
     pub trusted_ca_file: Option<PathBuf>,
-    /// Certificates that are refused, in PEM or DER.
+    /// A file that lists revoked certificates, in PEM or DER.
     pub crl_file: Option<PathBuf>,
     pub allowed: Allowed,
     pub policy: Policy,
@@ -30,9 +31,9 @@ pub struct ServerSettings {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientSettings {
-    /// Shown to servers that ask for one.
+    /// The certificate presented to servers that ask for one.
     pub certificate: Option<KeyPair>,
-    /// The authorities of servers. `None`: those of the system.
+    /// The authorities trusted to sign server certificates. `None` uses the system's.
     pub trusted_ca_file: Option<PathBuf>,
     pub crl_file: Option<PathBuf>,
     pub allowed: Allowed,
@@ -42,7 +43,7 @@ pub struct ClientSettings {
     pub protocols: &'static [&'static str],
 }
 
-/// Whose certificates are taken, of those that an authority has signed.
+/// Restricts which certificates are accepted, among those that an authority has signed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Allowed {
     #[default]
@@ -63,7 +64,8 @@ pub enum Version {
 pub struct Policy {
     pub min: Version,
     pub max: Version,
-    /// For TLS 1.2, by their IANA names. Empty for all. Those of TLS 1.3 are always on, as in Go.
+    /// The cipher suites for TLS 1.2, by their IANA names. Empty allows all. The suites of TLS 1.3 are always
+    /// enabled, as in Go.
     pub cipher_suites: Vec<String>,
 }
 
@@ -73,7 +75,8 @@ impl Default for Policy {
     }
 }
 
-/// Suites that etcd takes and that are not served, for they are weak: no forward secrecy, or a cipher in CBC mode.
+/// Suites that etcd accepts and Quorate does not, because they are weak: they have no forward secrecy, or use
+/// CBC mode.
 const WEAK_SUITES: [&str; 16] = [
     "TLS_RSA_WITH_RC4_128_SHA",
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -95,12 +98,12 @@ const WEAK_SUITES: [&str; 16] = [
 
 impl Policy {
     /// # Errors
-    /// Nothing could be agreed on with these settings, or a suite has no such name.
+    /// No handshake could succeed with these settings, or the name of a suite is unknown.
     pub fn validate(&self) -> Result<(), TlsError> {
         self.provider().map(drop)
     }
 
-    /// The names in `cipher_suites` that are known and not served.
+    /// Returns the names in `cipher_suites` that are known and not served.
     pub fn weak_suites(&self) -> Vec<&str> {
         let weak = |name: &&str| WEAK_SUITES.contains(name);
         self.cipher_suites.iter().map(String::as_str).filter(weak).collect()
@@ -152,13 +155,13 @@ impl Policy {
     }
 }
 
-/// The IANA name of a suite.
+/// Returns the IANA name of a suite.
 fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
     // `rustls` marks the suites of TLS 1.3, IANA does not.
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
-/// Go has older names for two suites.
+/// Returns the IANA name for a configured name. Go has older names for two suites.
 fn canonical(name: &str) -> String {
     if name.ends_with("_CHACHA20_POLY1305") { format!("{name}_SHA256") } else { name.to_owned() }
 }

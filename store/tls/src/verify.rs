@@ -1,7 +1,8 @@
-//! The requirements on the other side's certificate: an authority's signature, then no revocation, then an allowed name.
+//! The requirements on the other side's certificate: an authority's signature, then no revocation, then an
+//! allowed name.
 //!
-//! A certificate that is itself in the file of authorities is trusted as it is, as Go does. `webpki` refuses the most common
-//! kind, a self-signed one that `openssl req -x509` marks as an authority.
+//! A certificate that is itself in the file of authorities is trusted as it is, as Go does. `webpki` refuses
+//! the most common kind, a self-signed one that `openssl req -x509` marks as an authority.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ impl Rules {
 
     fn check(&self, leaf: &CertificateDer<'_>, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
         let is_revoked = |certificate: &CertificateDer<'_>| {
-            // One whose number cannot be read may be any of them.
+            // A certificate whose serial number cannot be read may be any of the revoked ones.
             serial(certificate).is_none_or(|serial| self.revoked.contains(&serial))
         };
         if !self.revoked.is_empty() && (is_revoked(leaf) || chain.iter().any(is_revoked)) {
@@ -89,7 +90,7 @@ macro_rules! handshake_signatures {
     };
 }
 
-/// Verifies clients' certificates. There must be one.
+/// Verifies clients' certificates. Every client must present one.
 #[derive(Debug)]
 pub(crate) struct Clients {
     inner: Arc<dyn ClientCertVerifier>,
@@ -118,7 +119,7 @@ impl ClientCertVerifier for Clients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if self.rules.is_itself_trusted(leaf, now) {
-            // Nobody need have signed it.
+            // A certificate that is itself trusted needs no signature.
         } else if is_legacy(leaf) {
             legacy::verify_client(leaf, chain, &self.rules.trusted, &self.algorithms, now)?;
         } else {
@@ -134,14 +135,14 @@ impl ClientCertVerifier for Clients {
 /// Verifies servers' certificates.
 #[derive(Debug)]
 pub(crate) struct Servers {
-    /// `None`: any certificate will do, if the server has its key.
+    /// `None` accepts any certificate whose key the server holds.
     inner: Option<Arc<WebPkiServerVerifier>>,
     rules: Rules,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Servers {
-    /// `roots`: `None` to take any certificate.
+    /// Creates a verifier. If `roots` is `None`, it accepts any certificate.
     pub fn new(
         roots: Option<RootCertStore>,
         rules: Rules,
@@ -170,7 +171,7 @@ impl ServerCertVerifier for Servers {
                 return Err(CertificateError::NotValidForName.into());
             }
         } else if is_legacy(leaf) {
-            // It names no host.
+            // A certificate of version 1 names no host.
             return Err(CertificateError::NotValidForName.into());
         } else {
             inner.verify_server_cert(leaf, chain, name, ocsp, now)?;

@@ -1,4 +1,5 @@
-//! Handshakes between a server and a client in memory: who is let in, who is not, and that changed files count at once.
+//! In-memory handshakes between a server and a client: which clients are accepted, and that changed files
+//! take effect at once.
 
 use std::path::Path;
 
@@ -8,7 +9,7 @@ use quorate_tls::rustls::pki_types::ServerName;
 use quorate_tls::rustls::{ClientConnection, Connection, ServerConnection};
 use quorate_tls::{Allowed, Client, ClientSettings, KeyPair, Policy, Server, ServerSettings, Version};
 
-/// An authority, and the directory of what it has signed.
+/// An authority, and the directory of the certificates that it has signed.
 struct Office {
     directory: tempfile::TempDir,
     authority: Authority,
@@ -41,7 +42,7 @@ impl Office {
         std::fs::write(self.path("crl.pem"), list).expect("written");
     }
 
-    /// Asks for certificates of this office.
+    /// Returns the settings of a server that requires client certificates from this authority.
     fn server(&self) -> ServerSettings {
         ServerSettings {
             certificate: self.issue("server", &Subject::new("server", &["localhost", "127.0.0.1"])),
@@ -53,7 +54,7 @@ impl Office {
         }
     }
 
-    /// Trusts this office, and shows this certificate.
+    /// Returns the settings of a client that trusts this authority and presents `certificate`.
     fn client(&self, certificate: Option<KeyPair>) -> ClientSettings {
         ClientSettings {
             certificate,
@@ -63,7 +64,7 @@ impl Office {
     }
 }
 
-/// Who the client is to the server, or the first error of the two.
+/// Runs a handshake. Returns the client's name as the server sees it, or the first error on either side.
 fn shake(server: &Server, client: ClientSettings) -> Result<Option<String>, String> {
     let client = Client::new(client).map_err(|error| error.to_string())?;
     let name = ServerName::try_from("localhost").expect("a name");
@@ -160,7 +161,7 @@ fn revocations_and_renewals_count_from_the_next_connection_on() {
     assert!(refusal(shake(&alice)).contains("Revoked"));
     assert_eq!(shake(&bob), Ok(Some("bob".into())));
 
-    // A broken list, and a certificate without its key: what was in force stays so.
+    // A broken list, and a certificate without its key: the previous configuration stays in force.
     std::fs::write(office.path("crl.pem"), "nonsense").expect("written");
     assert!(refusal(shake(&alice)).contains("Revoked"));
     office.revoke("bob");
@@ -182,7 +183,7 @@ fn versions_are_kept_to() {
     assert!(refusal(shake(&server, client(Version::Tls12))).contains("server: "));
 }
 
-/// `openssl req -x509` marks what it makes as an authority, and people use it as a server's certificate.
+/// `openssl req -x509` marks its certificates as authorities, and people use them as server certificates.
 #[test]
 fn a_certificate_can_be_its_own_authority() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -198,7 +199,7 @@ fn a_certificate_can_be_its_own_authority() {
     check_own_authority(&own, &own.cert_file);
 }
 
-/// As a power failure has left them, before they were written safely.
+/// A power failure could leave empty files like these when they were not yet written atomically.
 #[test]
 fn a_damaged_certificate_of_our_own_is_made_again() {
     let directory = tempfile::tempdir().expect("a directory");

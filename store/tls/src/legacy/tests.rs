@@ -1,4 +1,5 @@
-//! Certificates of version 1: made from others by leaving out what is new, and signing the rest again.
+//! Tests with certificates of version 1, made from newer ones by removing the newer fields and signing the
+//! rest again.
 
 use std::time::Duration;
 
@@ -37,7 +38,7 @@ fn below(issuer: &Issuer, params: CertificateParams) -> Issuer {
     CertifiedIssuer::signed_by(params, key(), issuer).expect("a certificate")
 }
 
-/// The same certificate in version 1.
+/// Returns the same certificate in version 1.
 fn version_1(certificate: &CertificateDer<'_>, issuer: &KeyPair) -> CertificateDer<'static> {
     let sequence = |elements: &[Vec<u8>]| {
         yasna::construct_der(|writer| {
@@ -115,7 +116,7 @@ fn it_must_be_valid_now() {
     assert_eq!(verify_client(&late, &[], &[ca.der().clone()], &algorithms, then), Ok(()));
 }
 
-/// The whole way: files, and handshakes of both versions.
+/// An end-to-end test, with files and with handshakes of both TLS versions.
 #[test]
 fn a_client_with_such_a_certificate_is_let_in() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -146,7 +147,7 @@ fn a_client_with_such_a_certificate_is_let_in() {
         let insecure = Client::new(ClientSettings { skips_verification: true, ..client.clone() });
         let (server, insecure) = (server.expect("a server"), insecure.expect("a client"));
         assert_eq!(shake(&server, &insecure), Ok(()), "{version:?}");
-        // Its own certificate names no host.
+        // A certificate of version 1 names no host.
         let strict = Client::new(ClientSettings { trusted_ca_file: Some(authority.clone()), ..client });
         assert_eq!(shake(&server, &strict.expect("a client")), Err(CertificateError::NotValidForName.into()));
     }
