@@ -1,4 +1,5 @@
-//! A connection as the bounds see it: whose it is, and for how long the member has been waiting for it.
+//! The state of a connection that limits depend on: whether its client is known, and how long the member has
+//! been waiting for that client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,22 +12,23 @@ use crate::pace::Direction;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Every connection begins so.
+    /// The client is not authenticated. Every connection starts in this state.
     Stranger,
-    /// The port has verified its credentials, or needs none.
+    /// The port has verified the client's credentials, or needs none.
     Known,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// How far a transfer may fall behind `least_bytes_per_second`. One that moves nothing ends after this time.
+    /// How far a transfer may fall behind `least_bytes_per_second`. A transfer that moves no bytes ends after
+    /// this time.
     pub stall: Duration,
     pub least_bytes_per_second: u32,
-    /// How far a stranger may fall behind while others wait for what it holds.
+    /// How far a stranger may fall behind while others wait for resources that it holds.
     pub contended_stranger: Duration,
-    /// The same for a known client.
+    /// How far a known client may fall behind while others wait for resources that it holds.
     pub contended_known: Duration,
-    /// How long a connection is safe from being closed for another, when it is new or has just been answered.
+    /// How long a new or just answered connection is safe from eviction.
     pub grace: Duration,
     /// How long a request waits for memory.
     pub queue: Duration,
@@ -45,7 +47,7 @@ impl Default for Timeouts {
     }
 }
 
-/// See the [module](self). The default belongs to no port.
+/// A handle to the state of one connection. See the [module](self). The default value belongs to no port.
 #[derive(Clone, Debug)]
 pub struct Client(Arc<Shared>);
 
@@ -54,7 +56,7 @@ struct Shared {
     timeouts: Timeouts,
     activity: Mutex<Activity>,
     is_ended: watch::Sender<bool>,
-    /// Of its port.
+    /// The number of strangers on the client's port.
     strangers: Arc<AtomicUsize>,
 }
 
@@ -64,24 +66,24 @@ struct Activity {
     requests: usize,
     /// When the last request ended.
     idle_since: Instant,
-    /// By [`Direction`].
+    /// The time since which the client has been behind, indexed by [`Direction`].
     behind_since: [Option<Instant>; 2],
 }
 
-/// A client at one moment.
+/// The condition of a client at one moment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Condition {
-    /// `None` for a known client.
+    /// How long the client has been a stranger; `None` for a known client.
     pub stranger_for: Option<Duration>,
-    /// How long it has been idle, or how far it is behind.
+    /// How long the client has been idle, or how far it is behind.
     pub delay: Duration,
-    /// It has had no request for longer than the grace.
+    /// The client has had no request for longer than the grace period.
     pub is_idle: bool,
-    /// It is so far behind that it must give way to others.
+    /// The client is so far behind that it may be evicted for others.
     pub is_stalled: bool,
 }
 
-/// A request is in progress until this is dropped.
+/// A guard that marks a request as in progress until it is dropped.
 #[derive(Debug)]
 pub struct Busy(Client);
 
@@ -92,7 +94,7 @@ impl Default for Client {
 }
 
 impl Client {
-    /// One that belongs to no port.
+    /// Creates a client that belongs to no port.
     pub fn new(timeouts: Timeouts) -> Client {
         Client::counted(timeouts, Arc::default())
     }
@@ -138,7 +140,8 @@ impl Client {
         Busy(self.clone())
     }
 
-    /// Completes when the connection is evicted. The task that serves it must then drop the connection and its buffers.
+    /// Completes when the connection is evicted. The task that serves it must then drop the connection and
+    /// its buffers.
     pub async fn ended(&self) {
         // An error would mean that the sender, which `self` holds, is gone.
         _ = self.0.is_ended.subscribe().wait_for(|is_ended| *is_ended).await;
@@ -148,7 +151,7 @@ impl Client {
         *self.0.is_ended.borrow()
     }
 
-    /// Returns false if it was ended before.
+    /// Ends the connection. Returns false if it was already ended.
     pub(crate) fn end(&self) -> bool {
         !self.0.is_ended.send_replace(true)
     }

@@ -1,8 +1,10 @@
-//! The connections of a port.
+//! Limits the number of connections to a port.
 //!
-//! Nobody knows whose a new connection is, so refusing it when the port is full would let strangers shut out everybody. Instead another
-//! is closed for it: that of the stranger for whom the member has waited longest. A known client's is closed only if it is idle or has
-//! stalled, and only if strangers have little of the port, so that a flood of them does not take the connections that clients keep.
+//! The client of a new connection is not yet known, so refusing it when the port is full would let strangers
+//! (unauthenticated clients) lock out all others. Instead another connection is evicted: that of the stranger
+//! for which the member has waited longest. A known client's connection is evicted only if it is idle or has
+//! stalled, and only if strangers hold a small share of the port, so that a flood of strangers does not
+//! displace the connections that clients keep open.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -16,13 +18,13 @@ use tokio::sync::Notify;
 use crate::Usage;
 use crate::client::{Client, Timeouts};
 
-/// How often a connection that waits looks for another to close.
+/// How often a waiting connection looks for another to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
-/// While strangers have fewer than one in so many connections, known clients make room, too.
+/// While strangers hold less than 1/N of the port's limit, connections of known clients may be evicted, too.
 const NEWCOMERS_DIVISOR: usize = 8;
 
-/// See the [module](self).
+/// The open connections of a port, and their limit. See the [module](self).
 #[derive(Debug)]
 pub struct Connections {
     name: &'static str,
@@ -43,7 +45,7 @@ struct State {
     has_warned: bool,
 }
 
-/// Room for one connection, until it is dropped.
+/// A permit for one connection, released on drop.
 #[derive(Debug)]
 pub struct Slot {
     connections: Arc<Connections>,
@@ -52,7 +54,8 @@ pub struct Slot {
 }
 
 impl Connections {
-    /// `name` says whose they are. `max_strangers` bounds the buffers of strangers where `limit` is large.
+    /// Creates the limit for a port. `name` identifies its connections in the log. `max_strangers` bounds the
+    /// buffers of strangers when `limit` is large.
     pub fn new(name: &'static str, limit: usize, max_strangers: usize, timeouts: Timeouts) -> Arc<Self> {
         let state = Mutex::new(State { limit, ..State::default() });
         Arc::new(Connections {
@@ -65,7 +68,8 @@ impl Connections {
         })
     }
 
-    /// Makes room if it can. Returns `None` if the connection must be closed. Accept no other one meanwhile: each takes a descriptor.
+    /// Admits a connection, evicting another if necessary. Returns `None` if the new connection must be
+    /// closed. Do not accept further connections meanwhile: each takes a descriptor.
     pub async fn admit(self: &Arc<Self>) -> Option<Slot> {
         loop {
             let mut freed = pin!(self.freed.notified());
@@ -75,7 +79,7 @@ impl Connections {
             }
             {
                 let mut state = self.state.lock();
-                // A stranger whose grace has not ended is worth the wait.
+                // Keep waiting if there is a stranger: it can be evicted when its grace period ends.
                 if !self.evict(&mut state, 1, Instant::now()) && self.strangers.load(Ordering::Relaxed) == 0 {
                     state.refusals += 1;
                     return None;
@@ -85,7 +89,8 @@ impl Connections {
         }
     }
 
-    /// Returns `None` if the port is full. The first time, and again once a quarter was free, that is logged.
+    /// Admits a connection without evicting. Returns `None` if the port is full. That is logged the first
+    /// time, and again after a quarter of the port has been free.
     pub fn try_admit(self: &Arc<Self>) -> Option<Slot> {
         let mut state = self.state.lock();
         let is_full = state.open.len() >= state.limit;
@@ -106,7 +111,7 @@ impl Connections {
         Some(Slot { connections: Arc::clone(self), number, client })
     }
 
-    /// Those above a lower limit are closed as they would be for new ones.
+    /// Sets the limit. Connections above it are evicted by the same rules as for new connections.
     pub fn set_limit(&self, limit: usize) {
         let mut state = self.state.lock();
         state.limit = limit;
@@ -117,7 +122,7 @@ impl Connections {
         }
     }
 
-    /// End all that are idle or have stalled, for a member that stops.
+    /// Ends all connections that are idle or have stalled. Used when the member stops.
     pub fn end_inactive(&self) {
         let now = Instant::now();
         for client in self.state.lock().open.values() {
@@ -138,7 +143,7 @@ impl Connections {
         }
     }
 
-    /// End up to `count` connections. Returns false if none may be ended.
+    /// Ends up to `count` connections. Returns false if none may be ended.
     fn evict(&self, state: &mut State, count: usize, now: Instant) -> bool {
         let strangers = self.strangers.load(Ordering::Relaxed);
         let takes_known = strangers < (state.limit / NEWCOMERS_DIVISOR).clamp(1, self.max_strangers.max(1));

@@ -1,4 +1,5 @@
-//! Bounds on what clients take of a member, whatever protocol they speak.
+//! Limits on the resources that clients take from a member, whatever protocol they speak. A *stranger* is a
+//! client that the port has not authenticated yet.
 //!
 //! | type | bounds | when it is used up |
 //! |---|---|---|
@@ -6,11 +7,13 @@
 //! | [`Budget`] | bytes in memory | a request waits its turn; holders that have stalled are ended; then it is refused |
 //! | [`Pace`], [`Paced`] | the time that a client takes to send or to read | its connection ends |
 //!
-//! A port admits a connection, and so gets its [`Client`]. It marks each request, says when it knows the caller, takes a [`Lease`]
-//! before it keeps anything large, and drops the connection when [`Client::ended`] completes.
+//! A port admits a connection, and so gets its [`Client`]. It marks each request, reports when it has
+//! authenticated the caller, takes a [`Lease`] before it keeps anything large, and drops the connection when
+//! [`Client::ended`] completes.
 //!
 //! Invariants:
-//! 1. Strangers together have only a share of each bound. They never cause a known client's request to be ended.
+//! 1. Strangers together have only a share of each bound. They never cause a known client's request to be
+//!    ended.
 //! 2. A known client's request is ended only if the member has been waiting for that client.
 #![forbid(unsafe_code)]
 
@@ -24,7 +27,7 @@ pub use connections::{Connections, Slot};
 pub use memory::{Budget, Exhausted, Lease, Memory};
 pub use pace::{Direction, Pace, Paced, TooSlow};
 
-/// Of one bound, for metrics.
+/// The usage of one limit, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub used: usize,

@@ -1,8 +1,8 @@
-//! Bytes that requests may hold in memory.
+//! Limits the bytes that requests may hold in memory.
 //!
-//! A request takes its lease before it allocates, and for the most that it will hold: if it took them piece by piece, many requests
-//! that are half done could wait for each other. Those that wait are served in order. A stranger first waits for the strangers' share,
-//! so no more than that share is ever in line before a known client.
+//! A request takes its lease before it allocates, and for the most that it will hold: if requests took bytes
+//! piece by piece, many half-done requests could deadlock. Waiting requests are served in order. A stranger
+//! first waits for the strangers' share, so no more than that share is ever in line before a known client.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -20,22 +20,22 @@ use crate::client::{Client, Standing};
 /// How often a request that waits looks for holders that have stalled.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Strangers together get one in so many bytes.
+/// Strangers together get 1/N of a budget.
 const STRANGERS_DIVISOR: usize = 8;
 
 /// The budgets of a member, which all its ports share.
 #[derive(Clone, Debug)]
 pub struct Memory {
-    /// Requests and answers that are held whole.
+    /// The budget for requests and responses that are held in memory whole.
     pub bodies: Budget,
-    /// What streams hold on their way to or from the disks.
+    /// The budget for the data that streams buffer on the way to or from the disks.
     pub blocks: Budget,
 }
 
 impl Memory {
     pub const DEFAULT_BYTES: usize = 1 << 30;
 
-    /// A quarter is for bodies.
+    /// Splits `bytes` into a quarter for bodies and the rest for blocks.
     pub fn new(bytes: usize) -> Memory {
         Memory { bodies: Budget::new("bodies", bytes / 4), blocks: Budget::new("blocks", bytes - bytes / 4) }
     }
@@ -47,7 +47,7 @@ impl Default for Memory {
     }
 }
 
-/// See the [module](self).
+/// A limit on bytes in memory. See the [module](self).
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Shared>);
 
@@ -56,7 +56,7 @@ struct Shared {
     name: &'static str,
     all: Share,
     strangers: Share,
-    /// With their bytes, by the numbers of their leases.
+    /// The client and the bytes of each lease, by lease number.
     holders: Mutex<HashMap<u64, (Client, usize)>>,
     next_lease: AtomicU64,
     refusals: AtomicU64,
@@ -69,12 +69,12 @@ struct Share {
     free: Arc<Semaphore>,
 }
 
-/// Nothing was taken.
+/// The budget has no room for the request. No bytes were taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member's memory for {0} is in use by other requests: try again")]
 pub struct Exhausted(&'static str);
 
-/// Bytes of a budget, until this is dropped.
+/// Bytes taken from a budget, returned on drop.
 #[derive(Debug)]
 pub struct Lease {
     budget: Budget,
@@ -89,7 +89,8 @@ impl Share {
         Share { limit, free: Arc::new(Semaphore::new(limit)) }
     }
 
-    /// A request for more than there is gets all of it, so that a small budget still serves one request at a time.
+    /// Returns the permits needed for `bytes`. A request above the limit gets the whole budget, so that a
+    /// small budget still serves one request at a time.
     fn permits(&self, bytes: usize) -> u32 {
         u32::try_from(bytes.min(self.limit)).unwrap_or(u32::MAX)
     }
@@ -120,10 +121,11 @@ impl Budget {
         }))
     }
 
-    /// Waits for its turn, and meanwhile ends holders that have stalled. It needs a runtime with timers.
+    /// Waits until the bytes are free, and meanwhile ends holders that have stalled. Needs a runtime with
+    /// timers.
     ///
     /// # Errors
-    /// The turn has not come within [`Timeouts::queue`](crate::Timeouts::queue).
+    /// The bytes were not granted within [`Timeouts::queue`](crate::Timeouts::queue).
     pub async fn acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
         if let Some(lease) = self.take_now(client, bytes) {
             return Ok(lease);
@@ -146,10 +148,11 @@ impl Budget {
         Err(self.refuse())
     }
 
-    /// For bytes that are in memory already, so that waiting would not spare them.
+    /// Takes a lease without waiting. Use it for bytes that are already in memory, where waiting would save
+    /// nothing.
     ///
     /// # Errors
-    /// They are not free now.
+    /// The bytes are not free now.
     pub fn try_acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
         self.take_now(client, bytes).ok_or_else(|| {
             self.evict(client.standing(), bytes, Instant::now());
@@ -157,7 +160,8 @@ impl Budget {
         })
     }
 
-    /// For what a request can do without, such as reading ahead: granted only while half of the budget stays free.
+    /// Takes a lease for optional work, such as reading ahead. It is granted only while half of the budget
+    /// stays free.
     pub fn acquire_spare(&self, client: &Client, bytes: usize) -> Option<Lease> {
         let mut shares = self.share_of(client).into_iter().chain([&self.0.all]);
         shares.all(|share| share.has_half_free_after(bytes)).then(|| self.take_now(client, bytes))?
@@ -206,7 +210,8 @@ impl Budget {
         Exhausted(self.0.name)
     }
 
-    /// End stalled holders of so many bytes: strangers first, and of those the one that is furthest behind.
+    /// Ends stalled holders until `bytes` are covered: strangers first, and among them the one that is
+    /// furthest behind.
     fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
         let stalled = |(client, held): &(Client, usize)| {
             let condition = client.condition(now);
@@ -230,7 +235,7 @@ impl Lease {
         self.of_all.num_permits()
     }
 
-    /// Give back what it has beyond these bytes.
+    /// Returns to the budget all bytes of the lease above `bytes`.
     pub fn shrink_to(&mut self, bytes: usize) {
         let excess = self.bytes().saturating_sub(bytes);
         self.of_strangers.iter_mut().chain([&mut self.of_all]).for_each(|permit| drop(permit.split(excess)));

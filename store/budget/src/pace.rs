@@ -1,8 +1,9 @@
 //! Ends transfers that stall or trickle.
 //!
-//! The time for which the member waits for a client is that client's debt. Each byte that moves pays back what it would take at the
-//! least rate, but earns no credit. So a pause is forgiven once data flow again, a byte now and then does not keep a transfer alive, and
-//! time that the member takes itself never counts.
+//! The time for which the member waits for a client is that client's debt. Each byte that moves pays back the
+//! time that it would take at the minimum rate, but earns no credit. So a pause is forgiven once data flow
+//! again, a byte now and then does not keep a transfer alive, and time that the member takes itself never
+//! counts.
 
 use std::io;
 use std::pin::Pin;
@@ -14,7 +15,7 @@ use tokio::time::Sleep;
 
 use crate::client::{Client, Standing};
 
-/// What is read from a stranger at a time. Libraries enlarge their buffers when a read fills them.
+/// The maximum size of one read from a stranger. Libraries enlarge their buffers when a read fills them.
 const STRANGER_READ_BYTES: usize = 12 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +31,7 @@ pub struct TooSlow {
     least_bytes_per_second: u32,
 }
 
-/// Of one direction of a connection.
+/// Tracks the transfer rate in one direction of a connection.
 #[derive(Debug)]
 pub struct Pace {
     client: Client,
@@ -45,7 +46,8 @@ impl Pace {
         Pace { client: client.clone(), direction, debt: Duration::ZERO, waiting_since: None, timer: None }
     }
 
-    /// Call it whenever the client is not ready. It needs a runtime with timers.
+    /// Becomes ready when the client is too slow. Call it whenever the client is not ready. Needs a runtime
+    /// with timers.
     pub fn poll_wait(&mut self, context: &mut Context) -> Poll<TooSlow> {
         let timeouts = *self.client.timeouts();
         let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeouts.stall)));
@@ -63,7 +65,7 @@ impl Pace {
         })
     }
 
-    /// The client was ready, and these bytes have moved.
+    /// Records that the client was ready and that `bytes` were transferred.
     pub fn advance(&mut self, bytes: usize) {
         if let Some(since) = self.waiting_since.take() {
             self.debt += since.elapsed();
@@ -82,8 +84,8 @@ impl Drop for Pace {
     }
 }
 
-/// A socket whose writes fail if the client reads too slowly. Only a protocol knows when a client owes bytes, so it keeps the [`Pace`]
-/// of reads itself.
+/// A socket whose writes fail if the client reads too slowly. Only a protocol knows when a client owes bytes,
+/// so it keeps the [`Pace`] of reads itself.
 #[derive(Debug)]
 pub struct Paced<S> {
     socket: S,
@@ -165,7 +167,7 @@ mod tests {
     use super::*;
     use crate::Timeouts;
 
-    /// The debt after each of these waits in seconds, each followed by so many bytes.
+    /// Returns the debt after each step. A step is a wait in seconds, followed by a transfer of some bytes.
     fn debts(steps: &[(u64, usize)]) -> Vec<u64> {
         let mut pace = Pace::new(&Client::default(), Direction::FromClient);
         let step = |&(seconds, bytes): &(u64, usize)| {
