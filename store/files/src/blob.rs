@@ -7,7 +7,7 @@ use quorate_protocol::layout;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BlobId {
     pub volume: u32,
-    /// Of the bucket, when the upload began.
+    /// The bucket's epoch when the upload began.
     pub epoch: u32,
     pub nonce: u64,
 }
@@ -20,14 +20,14 @@ pub struct Blob {
     pub block_bytes: u32,
 }
 
-/// Ordered by volume first, so that a disk can list the blocks of one.
+/// Identifies a block. Ids are ordered by volume first, so that a disk can list the blocks of one volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BlockId {
     pub volume: u32,
     pub bucket: u32,
     pub epoch: u32,
     pub nonce: u64,
-    /// Within the blob, from 0.
+    /// The block's position within the blob, from 0.
     pub index: u32,
 }
 
@@ -36,13 +36,14 @@ impl BlobId {
         BlockId { volume: self.volume, bucket, epoch: self.epoch, nonce: self.nonce, index }
     }
 
-    /// Returns true if its bucket, at this epoch, takes it only if it lists it already.
+    /// Returns true if the blob is fenced: at this epoch, its bucket accepts it only if it lists it already.
     pub fn is_fenced(self, epoch: u32) -> bool {
         epoch.saturating_sub(self.epoch) >= FENCE_EPOCHS
     }
 }
 
-/// Epochs after which an upload can no longer be committed. One would not do: it may end just after the upload has begun.
+/// The number of epochs after which an upload can no longer be committed. One is not enough: an epoch may end
+/// just after the upload has begun.
 pub(crate) const FENCE_EPOCHS: u32 = 2;
 
 impl Blob {
@@ -56,17 +57,17 @@ impl BlockId {
         BlobId { volume: self.volume, epoch: self.epoch, nonce: self.nonce }
     }
 
-    /// The least id in a volume.
+    /// Returns the least id in a volume.
     pub fn first_of(volume: u32) -> BlockId {
         BlockId { volume, ..BlockId::default() }
     }
 
-    /// The least id after this one.
+    /// Returns the least id after this one.
     pub(crate) fn next(self) -> BlockId {
         BlockId { index: self.index.saturating_add(1), ..self }
     }
 
-    /// The least id after those of this one's bucket in its volume.
+    /// Returns the least id after all blocks of this block's bucket in its volume.
     pub(crate) fn after_bucket(self) -> Option<BlockId> {
         match self.bucket.checked_add(1) {
             Some(bucket) => Some(BlockId { bucket, ..BlockId::first_of(self.volume) }),
@@ -74,7 +75,7 @@ impl BlockId {
         }
     }
 
-    /// Its key on a disk. Keys have the order of ids.
+    /// Returns the block's key on disk. Keys sort in the same order as ids.
     pub fn to_key(self) -> [u8; 24] {
         let high = u128::from(self.volume) << 96
             | u128::from(self.bucket) << 64

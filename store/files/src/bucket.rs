@@ -1,10 +1,11 @@
-//! A bucket as a [`Kind`] of group: its commands change records in the multi-version store, and queries read them.
+//! A bucket as a [`Kind`] of group: its commands change records in the multi-version store, and queries read
+//! them.
 //!
-//! A command is one revision of the store, or none if it fails. So a condition and its write are one step, and a listing that is read
-//! at a revision shows each command whole or not at all.
+//! A command is one revision of the store, or none if it fails. So a condition and its write are one step,
+//! and a listing that is read at a revision shows each command whole or not at all.
 //!
-//! A record is removed or replaced only by a command whose conditions hold when it is applied. History is compacted only when it is
-//! two sweeps old.
+//! A record is removed or replaced only by a command whose conditions hold when it is applied. History is
+//! compacted only when it is two sweeps old.
 
 mod change;
 mod expiry;
@@ -29,10 +30,10 @@ use crate::object::Versioning;
 use change::Change;
 pub use read::query;
 
-/// Sweeps for which history is kept, and so a listing can go on at its revision.
+/// The number of sweeps for which history is kept. A listing can continue at its revision for that long.
 const KEPT_SWEEPS: usize = 2;
 
-/// The kind. It has no volatile state.
+/// The group kind of buckets. It has no volatile state.
 #[derive(Debug)]
 pub struct Buckets<S>(PhantomData<fn() -> S>);
 
@@ -72,10 +73,10 @@ impl<S: Storage> Kind for Buckets<S> {
     }
 }
 
-/// Carry out the command of a log entry.
+/// Executes the command of a log entry.
 ///
 /// # Errors
-/// Nothing has changed.
+/// The command has failed, and has changed nothing.
 pub fn apply<S: Storage>(
     state: &mut State<S>,
     index: u64,

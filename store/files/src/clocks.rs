@@ -1,24 +1,26 @@
-//! The cluster's time, as one member works it out from the clocks of the voters.
+//! The cluster's time, as one member computes it from the clocks of the voters.
 //!
-//! An age is the difference of two times, so a wrong clock can destroy data at either end. Each end errs to its safe side:
+//! An age is the difference of two times, so a wrong clock can destroy data at either end. Each end errs to
+//! its safe side:
 //!
 //! | time | is | so a minority of wrong clocks |
 //! |---|---|---|
 //! | by which things expire | the latest that a majority has reached | cannot make it too late |
 //! | with which a write is stamped | the earliest that a majority has not passed | cannot make it too early |
 //!
-//! Both are the median if the voters are odd in number and all answer. If two clocks differ and no third decides, writes get the later
-//! time and expiry the earlier, so things expire late. A lone member has only its own clock.
+//! Both are the median if the voters are odd in number and all answer. If two clocks differ and no third
+//! decides, writes get the later time and expiry the earlier, so things expire late. A lone member has only
+//! its own clock.
 //!
-//! A clock is kept as its *base*: what it showed when this member's monotonic clock showed 0. So a stamp needs no message, and a jump
-//! of this member's wall clock moves only its own vote.
+//! A clock is kept as its *base*: its value when this member's monotonic clock was 0. So a stamp needs no
+//! message, and a jump of this member's wall clock moves only its own vote.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use quorate_group::Now;
 
-/// Clocks that differ by no more than this agree. It is above the time that an answer may take.
+/// Clocks that differ by no more than this agree. The tolerance exceeds the time that an answer may take.
 const TOLERANCE_MS: u64 = 5_000;
 
 /// After this time without a round, a write waits for one.
@@ -35,8 +37,8 @@ pub fn own_base(now: Now) -> i64 {
     base(now.wall_us / 1000, now.monotonic_ms)
 }
 
-/// Returns true if this member was paused, or its clock jumped, during a round that waits for `timeout_ms`. Its readings are then of
-/// an unknown age.
+/// Returns true if this member was paused, or its clock jumped, during a round that waits for `timeout_ms`.
+/// Its readings are then of an unknown age.
 pub fn is_interrupted(began: Now, ended: Now, timeout_ms: u64) -> bool {
     ended.monotonic_ms.abs_diff(began.monotonic_ms) > timeout_ms + TOLERANCE_MS
         || own_base(ended).abs_diff(own_base(began)) > TOLERANCE_MS
@@ -52,13 +54,13 @@ fn ascending(bases: &Bases) -> Vec<i64> {
     sorted
 }
 
-/// Returns true if a majority of so many voters agrees, so that the clocks of the others cannot change the result.
+/// Returns true if a majority of `voters` agrees, so that the remaining clocks cannot change the result.
 pub fn is_decided(bases: &Bases, voters: usize) -> bool {
     let agree = |some: &[i64]| some[0].abs_diff(some[some.len() - 1]) <= TOLERANCE_MS;
     ascending(bases).windows(majority(voters)).any(agree)
 }
 
-/// The greatest base that a majority of so many voters has reached.
+/// Returns the greatest base that a majority of `voters` has reached.
 pub fn reached(bases: &Bases, voters: usize) -> Option<i64> {
     ascending(bases).into_iter().nth_back(majority(voters) - 1)
 }
@@ -70,21 +72,22 @@ struct Round {
     has_majority: bool,
 }
 
-/// What a member knows of the clocks.
+/// A member's knowledge of the voters' clocks.
 #[derive(Debug, Default)]
 pub struct Clocks {
-    /// The last reading of each voter. That of one that is down still decides between two that differ.
+    /// The last reading of each voter. The reading of a voter that is down still breaks the tie between two
+    /// clocks that differ.
     bases: Bases,
     voters: usize,
     last: Option<Round>,
-    /// Those that were far off after the last round.
+    /// The voters whose clocks were far off after the last round.
     far_off: BTreeSet<u64>,
 }
 
-/// What a round has found that the one before had not.
+/// An observation that is new since the previous round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// This member's wall clock has moved by so much more than its monotonic clock.
+    /// This member's wall clock has moved this much further than its monotonic clock.
     Jumped {
         by_ms: i64,
     },
@@ -98,7 +101,7 @@ pub enum Finding {
 }
 
 impl Clocks {
-    /// Take the readings of a round that ends now.
+    /// Records the readings of a round that ends now.
     pub fn record(&mut self, voters: &[u64], read: &Bases, now: Now) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.jump_ms(now).map(|by_ms| Finding::Jumped { by_ms }));
         self.bases.extend(read);
@@ -123,13 +126,14 @@ impl Clocks {
         self.last.is_some_and(|last| last.has_majority) && self.far_off.is_empty()
     }
 
-    /// By how much this member's clock is ahead of the cluster's time. `None` until a majority has been read.
+    /// Returns how far this member's clock is ahead of the cluster's time, or `None` until a majority has
+    /// been read.
     pub fn offset_ms(&self, now: Now) -> Option<i64> {
         Some(own_base(now).saturating_sub(self.not_passed()?))
     }
 
-    /// The time for a write. `None` if a round is needed first: after a jump of this member's clock, the others may have jumped too,
-    /// or its machine may have been suspended.
+    /// Returns the timestamp for a write, or `None` if a round is needed first: after a jump of this member's
+    /// clock, the others may have jumped too, or its machine may have been suspended.
     pub fn stamp_ms(&self, now: Now) -> Option<u64> {
         let is_recent = |last: &Round| now.monotonic_ms.abs_diff(last.ended.monotonic_ms) <= MAX_AGE_MS;
         let last = self.last.filter(|last| is_recent(last) && self.jump_ms(now).is_none())?;
@@ -139,7 +143,7 @@ impl Clocks {
         Some(if is_own_used { wall_ms } else { wall_ms.saturating_sub_signed(ahead_ms) })
     }
 
-    /// The least base that a majority has not passed.
+    /// Returns the least base that a majority has not passed.
     fn not_passed(&self) -> Option<i64> {
         ascending(&self.bases).get(majority(self.voters) - 1).copied()
     }

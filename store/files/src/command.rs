@@ -11,18 +11,18 @@ use crate::error::Error;
 use crate::lifecycle::Rule;
 use crate::object::{Attributes, Checksum, Content, Part, VersionId, Versioning};
 
-/// What must be true of a key's latest version. A delete marker counts as no object.
+/// A condition on a key's latest version. A delete marker counts as no object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
     #[default]
     Always,
     /// `If-None-Match: *`.
     Absent,
-    /// `If-Match: *`. This and the following fail with [`Error::NoSuchKey`] if there is no object.
+    /// `If-Match: *`. This and the following variants fail with [`Error::NoSuchKey`] if there is no object.
     Exists,
-    /// `If-Match`: it has one of these ETags.
+    /// `If-Match`: the object has one of these ETags.
     Matches(Vec<String>),
-    /// It is the version with this [`sequence`](crate::Summary::sequence), even if that is a delete marker.
+    /// The latest version has this [`sequence`](crate::Summary::sequence), even if that is a delete marker.
     Sequence(u64),
 }
 
@@ -30,16 +30,18 @@ pub enum Condition {
 pub struct NewObject {
     pub etag: String,
     pub attributes: Attributes,
-    /// From a [`Writer`](crate::Writer), or from another object of the same bucket: a copy shares its blobs.
+    /// The content comes from a [`Writer`](crate::Writer), or from another object of the same bucket: a copy
+    /// shares its blobs.
     pub content: Content,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delete {
     pub key: String,
-    /// `None`: the object, for which a bucket with versioning adds a delete marker.
+    /// The version to delete. `None` deletes the object, for which a bucket with versioning adds a delete
+    /// marker.
     pub version: Option<VersionId>,
-    /// Of that version, if one is named.
+    /// The condition. It applies to `version` if one is named.
     pub condition: Condition,
 }
 
@@ -51,14 +53,15 @@ pub enum Operation {
         condition: Condition,
     },
     Delete(Delete),
-    /// A put and a delete that copy no data. `source` is of `from`, `condition` of `to`.
+    /// A put and a delete that copy no data. The condition `source` applies to `from`, and `condition` to
+    /// `to`.
     Rename {
         from: String,
         to: String,
         source: Condition,
         condition: Condition,
     },
-    /// The same for all objects whose keys begin with `from`. [`Error::NoSuchKey`] if there are none.
+    /// Renames all objects whose keys begin with `from`. Fails with [`Error::NoSuchKey`] if there are none.
     RenameFolder {
         from: String,
         to: String,
@@ -69,28 +72,30 @@ pub enum Operation {
         key: String,
         condition: Condition,
     },
-    /// The object is this version, and has these tags, which change without a new version. Level 6.
+    /// Checks that the object is this version and has these tags, which can change without a new version.
+    /// Needs level 6.
     CheckUnchanged {
         key: String,
         sequence: u64,
         tags: Vec<(String, String)>,
     },
-    /// [`Command::SetTags`], for a command that also has checks. Level 6.
+    /// [`Command::SetTags`], for a command that also has checks. Needs level 6.
     SetTags {
         key: String,
         version: Option<VersionId>,
         tags: Vec<(String, String)>,
     },
-    /// Versioning is enabled, so that a delete leaves a version behind. Level 6.
+    /// Checks that versioning is enabled, so that a delete leaves a version behind. Needs level 6.
     CheckVersioning,
 }
 
-/// Makes an object of a multipart upload. If that has happened already, and the object is still the latest, it succeeds again.
+/// Turns a multipart upload into an object. If that has happened already, and the object is still the latest,
+/// the command succeeds again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Completion {
     pub key: String,
     pub upload: u64,
-    /// Numbers and ETags, in the order of the object. Other parts are dropped.
+    /// The parts' numbers and ETags, in the order of the object. Other parts are dropped.
     pub parts: Vec<(u32, String)>,
     pub etag: String,
     pub checksum: Option<Checksum>,
@@ -101,17 +106,18 @@ pub struct Completion {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub key: String,
-    /// Its [`sequence`](crate::Summary::sequence).
+    /// The version's [`sequence`](crate::Summary::sequence).
     pub sequence: u64,
-    /// That of the newer version from whose time it counts as noncurrent; `None` if it is the latest.
+    /// The sequence of the newer version whose time made this one noncurrent; `None` if this one is the
+    /// latest.
     pub successor: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// All of them, in order and in one revision, or none.
+    /// Applies all operations in order and in one revision, or none of them.
     Change(Vec<Operation>),
-    /// Each succeeds or fails by itself.
+    /// Each delete succeeds or fails independently.
     DeleteEach(Vec<Delete>),
     BeginUpload {
         key: String,
@@ -133,40 +139,41 @@ pub enum Command {
         version: Option<VersionId>,
         tags: Vec<(String, String)>,
     },
-    /// Once it is not off, it cannot be turned off: that suspends it.
+    /// Sets the versioning state. Once versioning has been on, turning it off only suspends it.
     SetVersioning(Versioning),
     SetLifecycle(Vec<Rule>),
-    /// Settings that mean nothing here, such as a policy. `None` removes one.
+    /// Stores a setting that is opaque to this crate, such as a policy. `None` removes it.
     SetDocument {
         name: String,
         text: Option<Bytes>,
     },
     /// Records when the bucket was created.
     Open,
-    /// From now on the bucket does not exist. It must be empty.
+    /// Closes the bucket, which must be empty. From then on it does not exist.
     Close,
-    /// A slow upload goes on: its blob is not garbage for another two epochs.
+    /// Reserves the blob of a slow upload, so that it is not garbage for another two epochs.
     Reserve(BlobId),
     /// Begins the next epoch, and compacts history.
     Sweep,
-    /// Deletes those that are due at `now_ms` by the bucket's rules, as it is now. A majority of the members' clocks must have reached
-    /// that time. Level 6.
+    /// Deletes the candidates that are due at `now_ms` by the bucket's current rules and state. A majority of
+    /// the members' clocks must have reached that time. Needs level 6.
     ExpireVersions {
         candidates: Vec<Candidate>,
         now_ms: u64,
     },
-    /// The same for a multipart upload. Level 6.
+    /// Like `ExpireVersions`, for a multipart upload. Needs level 6.
     ExpireUpload {
         key: String,
         upload: u64,
         now_ms: u64,
     },
-    /// Builds the index of null versions, a section at a time: [`Outcome::Unfinished`] until it is complete. Level 6.
+    /// Builds the index of null versions, a section at a time. Yields [`Outcome::Unfinished`] until the index
+    /// is complete. Needs level 6.
     IndexNullVersions,
 }
 
 impl Command {
-    /// Returns true if a record may get the time of its proposal.
+    /// Returns true if the command may stamp a record with the time of its proposal.
     pub(crate) fn is_dated(&self) -> bool {
         matches!(
             self,
@@ -180,7 +187,7 @@ impl Command {
         )
     }
 
-    /// Returns true if it is refused when disks are full.
+    /// Returns true if the command is refused when disks are full.
     pub fn is_growth(&self) -> bool {
         match self {
             Command::Change(operations) => operations.iter().any(|operation| {
@@ -205,10 +212,10 @@ impl Command {
 /// An entry of a bucket's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// The member that proposes it, and that member's number for it.
+    /// The proposing member, and that member's number for the proposal.
     pub origin: u64,
     pub request: u64,
-    /// Since 1970.
+    /// The time of the proposal, since the Unix epoch.
     pub time_ms: u64,
     pub command: Command,
 }
@@ -221,18 +228,18 @@ pub struct Changed {
     pub is_delete_marker: bool,
     /// The time of the command.
     pub modified_ms: u64,
-    /// By a rename.
+    /// The number of objects that a rename has moved.
     pub moved: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Done,
-    /// One for each operation; one for a completion, and for tags.
+    /// One result for each operation. A completion and a change of tags have one result.
     Changed(Vec<Changed>),
-    /// One for each key, with the reason if it was left as it is.
+    /// One result for each key, with the error if the key was not deleted.
     Deleted(Vec<(Changed, Option<Error>)>),
-    /// Its id.
+    /// The id of the new upload.
     Upload(u64),
     /// The command has done a part of its work, and should be repeated.
     Unfinished,

@@ -6,20 +6,20 @@ use quorate_protocol::layout;
 
 use crate::limits::{MAX_COMMAND_BYTES, MAX_OPERATIONS, MAX_RENAMED};
 
-/// Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+/// The error of a request. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     NoSuchBucket,
     BucketExists,
     BucketNotEmpty,
     TooManyBuckets,
-    /// This and the next: a member that would hold the new bucket lacks them.
+    /// A member that would hold the new bucket lacks file descriptors (or, for `NoThreads`, threads).
     NoDescriptors,
     NoThreads,
     NoSuchKey,
     NoSuchVersion,
     NoSuchUpload,
-    /// It was not uploaded, or has another ETag.
+    /// A part was not uploaded, or has another ETag.
     InvalidPart,
     PreconditionFailed,
     /// Source and destination are the same, or one folder contains the other.
@@ -27,7 +27,8 @@ pub enum Error {
     /// A key would be empty, or longer than 1,024 bytes.
     InvalidKey,
     TooLarge,
-    /// The bucket was swept twice during the upload, or the source of a copy is gone. It can be repeated.
+    /// The bucket was swept twice during the upload, or the source of a copy is gone. The upload can be
+    /// retried.
     UploadExpired,
     Full,
     /// No replica of a block could deliver it.
@@ -38,7 +39,7 @@ pub enum Error {
     /// The answer was lost: the change may have been made, or may still be.
     OutcomeUnknown,
     NotAllUpgraded,
-    /// Between members: the one that was asked has no such replica or block.
+    /// Between members only: the member that was asked has no such replica or block.
     NotHere,
     /// A record cannot be decoded.
     Damaged,

@@ -1,7 +1,8 @@
 //! Decides whether a folder of blocks is a member's own.
 //!
-//! A member removes the blocks that its store does not list, so it must never take another store's folder for its own. The id of the
-//! cluster cannot tell: it follows from the flags, and a restored or newly founded cluster has it again, with the same group ids.
+//! A member removes the blocks that its store does not list, so it must never take another store's folder for
+//! its own. The cluster id cannot distinguish them: it follows from the flags, and a restored or newly
+//! founded cluster has it again, with the same group ids.
 //!
 //! So the folder has a [`Label`], and the data directory keeps a copy.
 //!
@@ -11,8 +12,9 @@
 //! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
 //! | `store`, `member` | for a member without a copy: whether the folder is that of a former member of this very store |
 //!
-//! The copy is written before the label, so the label's generation is never the greater one. Only a folder's first label comes before
-//! the copy; it has generation 0, and counts as none. Release 0.3 wrote no labels, and ignores them.
+//! The copy is written before the label, so the label's generation is never the greater one. Only a folder's
+//! first label comes before the copy; it has generation 0, and counts as none. Release 0.3 wrote no labels,
+//! and ignores them.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -21,24 +23,24 @@ use core::fmt;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Label {
-    /// Random.
+    /// The folder's random id.
     pub folder: u64,
     pub member: u64,
-    /// Rises while blocks are written.
+    /// A counter that rises while blocks are written.
     pub generation: u64,
     /// See [`Directory::store_id`](quorate_kv::Directory::store_id); `None` below level 6.
     pub store: Option<u64>,
 }
 
 impl Label {
-    /// Lines that an operator can read.
+    /// Formats the label as lines that an operator can read.
     pub fn to_text(&self) -> String {
         let Label { folder, member, generation, store } = self;
         let store = store.map(|id| format!("store {id:x}\n")).unwrap_or_default();
         format!("folder {folder:x}\nmember {member:x}\ngeneration {generation:x}\n{store}")
     }
 
-    /// `None` if it is damaged. Lines of later releases are passed over.
+    /// Parses a label. Returns `None` if it is damaged. Lines added by later releases are ignored.
     pub fn parse(text: &[u8]) -> Option<Label> {
         let text = str::from_utf8(text).ok()?;
         let field = |name: &str| {
@@ -57,22 +59,22 @@ impl Label {
 /// What the data directory held when the member started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// It is new, or restored from a snapshot, and has not run.
+    /// The data directory is new, or restored from a snapshot, and has not run.
     Founded,
-    /// Nothing: the member joins a cluster.
+    /// The data directory was empty: the member joins a cluster.
     Joined,
-    /// Nothing: the member takes the place of one whose disk is lost.
+    /// The data directory was empty: the member replaces one whose disk is lost.
     Replaced,
-    /// It has run. Without volumes, it has never stored a block.
+    /// The member has run before. Without volumes, it has never stored a block.
     Restarted { has_volumes: bool },
 }
 
 /// What the operator has allowed for this start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consent {
-    /// The member's folder is lost, and it is to begin with an empty one.
+    /// The member's folder is lost, and the member may start with an empty one.
     pub replace_lost: bool,
-    /// The blocks in the folder are to be the member's, whatever the label says.
+    /// The member adopts the blocks in the folder, whatever the label says.
     pub adopt: bool,
 }
 
@@ -81,14 +83,14 @@ pub struct Facts<'a> {
     pub member: u64,
     pub origin: Origin,
     pub consent: Consent,
-    /// The data directory's copy.
+    /// The data directory's copy of the label.
     pub remembered: Option<Label>,
-    /// The folder's. A folder that cannot be read is not judged.
+    /// The folder's label. A folder that cannot be read is not judged.
     pub label: Option<Label>,
     pub has_packs: bool,
     /// The id of the object store, as far as the member knows.
     pub store: Option<u64>,
-    /// Former members, as far as it knows.
+    /// The former members, as far as this member knows.
     pub removed: &'a BTreeSet<u64>,
     /// Whether `store` and `removed` were read linearizably.
     pub is_confirmed: bool,
@@ -100,22 +102,23 @@ pub struct Facts<'a> {
 pub enum Verdict {
     /// The folder is the member's, and is to have this label.
     Own(Label),
-    /// It has no blocks, and the member has had none. It gets this label once there is an object store.
+    /// The folder has no blocks, and the member has never had any. The folder gets this label once there is
+    /// an object store.
     Unused(Label),
-    /// Nothing in it may be used or changed until the facts are confirmed.
+    /// Nothing in the folder may be used or changed until the facts are confirmed.
     Wait,
     Refuse(Refusal),
 }
 
-/// Its text follows the path of the folder.
+/// Why a folder is refused. The message follows the path of the folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     Missing,
-    /// It has blocks, and nothing shows that they are this member's.
+    /// The folder has blocks, and nothing shows that they are this member's.
     Unproven,
     OtherStore,
     OtherMember(u64),
-    /// It has been written since the data directory was.
+    /// The folder has been written more recently than the data directory.
     Newer,
     /// A [`Consent`] that stayed in the configuration would let the next mistake pass.
     NeedlessConsent,
@@ -147,7 +150,7 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
         (Some(copy), Some(label)) => Verdict::Refuse(stranger(&label, member, store.or(copy.store))),
         (Some(_), None) => Verdict::Refuse(Refusal::Unproven),
         (None, Some(label)) => judge_inherited(facts, &label, kept),
-        // Release 0.3 wrote it.
+        // Release 0.3 wrote this folder.
         (None, None) => match facts.origin {
             Origin::Replaced | Origin::Restarted { has_volumes: true } => Verdict::Own(new),
             _ => Verdict::Refuse(Refusal::Unproven),
@@ -164,7 +167,7 @@ pub fn is_of_other_store(label: &Label, store: Option<u64>) -> bool {
     label.store.zip(store).is_some_and(|(theirs, ours)| theirs != ours)
 }
 
-/// A folder with blocks and a label, beside a data directory that has had no folder.
+/// Judges a folder with blocks and a label when the data directory has never had a folder.
 fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
     let is_former = facts.removed.contains(&label.member);
     match label.store {
@@ -172,8 +175,8 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
             Verdict::Refuse(Refusal::OtherStore)
         }
         _ if label.member == facts.member => Verdict::Refuse(Refusal::Newer),
-        // Without an id, the operator's word that this is the same member has to do.
-        // A data directory that has run without a copy of the label was replaced under release 0.3.
+        // Without an id, the operator's claim that this is the same member must suffice. A data directory
+        // that has run without a copy of the label was replaced under release 0.3.
         None if is_former
             && matches!(facts.origin, Origin::Replaced | Origin::Restarted { has_volumes: true }) =>
         {
@@ -186,7 +189,7 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
     }
 }
 
-/// Whose a folder is that is not the member's.
+/// Returns the refusal that says who owns a folder that is not this member's.
 fn stranger(label: &Label, member: u64, store: Option<u64>) -> Refusal {
     match label.store {
         Some(_) if label.store != store => Refusal::OtherStore,

@@ -1,4 +1,4 @@
-//! Everything that [`Files`](crate::Files) needs of the world.
+//! The interface through which [`Files`](crate::Files) reaches its environment.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -21,28 +21,31 @@ use crate::shared::Shared;
 
 pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A request that is on its way: see [`Host::call`].
+/// A request in flight: see [`Host::call`].
 pub type Call = Task<'static, Result<Response, Error>>;
 
-/// Whether a member's disks have room. They may be the same disk.
+/// Whether a member's disks for records and for blocks have free space. They may be the same disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
     pub for_records: bool,
     pub for_blocks: bool,
 }
 
-/// What a member knows of the disk with its blocks.
+/// The state of the disk that holds a member's blocks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskState {
-    /// Why it takes no blocks at present, if that is not for lack of room: it is read-only, or its folder is gone.
+    /// Why the disk accepts no blocks at present, other than lack of space: it is read-only, or its folder is
+    /// gone.
     pub failure: Option<String>,
-    /// What the blocks' files take on it. That is more than the blocks' size where the file system cannot punch holes.
+    /// The disk space that the block files use. It exceeds the blocks' size where the file system cannot
+    /// punch holes.
     pub used_bytes: u64,
-    /// It may have blocks that [`Host::blocks`] leaves out, since they could not be read when the member started.
+    /// The disk may have blocks that [`Host::blocks`] omits, because they could not be read when the member
+    /// started.
     pub has_unlisted: bool,
 }
 
-/// How far a member's slow scrub has come.
+/// The progress of a member's slow scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPosition {
     pub turn: u64,
@@ -60,89 +63,97 @@ pub enum Severity {
 
 /// A member's clock, disk, connections and replicas. Every task ends in bounded time.
 pub trait Host: Send + Sync {
-    /// This member's id.
+    /// Returns this member's id.
     fn member(&self) -> u64;
 
-    /// As this member has applied them; like the directory, they can be old.
+    /// Returns the members as this member has applied them. Like the directory, they can be stale.
     fn members(&self) -> Arc<Members>;
 
-    /// Call [`Files::on_directory`](crate::Files::on_directory) when it has changed.
+    /// Returns this member's copy of the directory. The host must call
+    /// [`Files::on_directory`](crate::Files::on_directory) when it has changed.
     fn directory(&self) -> Arc<Directory>;
 
-    /// Afterwards, the directory has every change that was complete before.
+    /// Waits until the local directory has every change that was complete before the call.
     fn confirm_directory(&self) -> Task<'_, Result<(), Error>>;
 
-    /// Ends when the change is applied here. The errors of the directory become [`Error::BucketExists`] and
-    /// [`Error::TooManyBuckets`].
+    /// Changes the directory, and waits until the change is applied locally. The errors of the directory
+    /// become [`Error::BucketExists`] and [`Error::TooManyBuckets`].
     fn change_directory(&self, change: KeyspaceChange) -> Task<'_, Result<(), Error>>;
 
-    /// The cluster's [level](quorate_protocol::level), as far as this member knows. Nothing of a higher one may be sent or proposed.
+    /// Returns the cluster's [level](quorate_protocol::level), as far as this member knows. Nothing of a
+    /// higher level may be sent or proposed.
     fn level(&self) -> u32 {
         5
     }
 
-    /// That of the cluster, for new groups.
+    /// Returns the cluster's write quorum, which new groups get.
     fn write_quorum(&self) -> u32;
 
     /// Returns true if this member believes that it leads a group.
     fn leads(&self, group: u32) -> bool;
 
-    /// A linearizable [`query`](crate::bucket::query) of this member's replica; [`Error::NotHere`] without one.
+    /// Runs a linearizable [`query`](crate::bucket::query) on this member's replica. Fails with
+    /// [`Error::NotHere`] if there is none.
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
 
-    /// What this member's replica says of its bucket, which can be old. The group is not asked, and not woken. `None` without a
-    /// replica, or if the bucket is closed.
+    /// Returns a bucket's information from this member's replica, which can be stale. The group is neither
+    /// asked nor woken. Returns `None` without a replica, or if the bucket is closed.
     fn local_info(&self, _bucket: u32) -> Option<Info> {
         None
     }
 
-    /// The same for its [count of changes](Query::Changes).
+    /// Like `local_info`, for the bucket's [count of changes](Query::Changes).
     fn local_changes(&self, _bucket: u32) -> Option<u64> {
         None
     }
 
-    /// Propose a command to this member's replica, once, and wait until it is applied; [`Error::NotHere`] without one.
+    /// Proposes a command to this member's replica, once, and waits until it is applied. Fails with
+    /// [`Error::NotHere`] if there is no replica.
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;
 
-    /// The same, with the [time of the proposal](crate::Proposal::time_ms). A host that ignores it dates records by a clock that
-    /// nobody has checked.
+    /// Like `execute`, with the [time of the proposal](crate::Proposal::time_ms). A host that ignores it
+    /// dates records by a clock that nobody has checked.
     fn execute_at(&self, bucket: u32, command: Command, _time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
         self.execute(bucket, command)
     }
 
     fn is_connected(&self, member: u64) -> bool;
 
-    /// Have a member, which may be this one, [`serve`](crate::Files::serve) a request. That begins at once, and goes on whether or
-    /// not the task is polled. [`Error::Unavailable`] if it was not sent, [`Error::OutcomeUnknown`] if no answer came.
+    /// Asks a member, which may be this one, to [`serve`](crate::Files::serve) a request. The call starts at
+    /// once, and continues whether or not the task is polled. Fails with [`Error::Unavailable`] if the
+    /// request was not sent, and with [`Error::OutcomeUnknown`] if no answer came.
     fn call(&self, member: u64, request: Request) -> Call;
 
-    /// Ends when the block is durable. [`Error::Full`], or [`Error::Unavailable`] if the disk fails.
+    /// Writes a block, and waits until it is durable. Fails with [`Error::Full`], or with
+    /// [`Error::Unavailable`] if the disk fails.
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;
 
-    /// [`Error::NotHere`]; [`Error::Damaged`] if it fails its checksum; [`Error::Unavailable`] if the disk fails. After either of the
-    /// last two the block is *in doubt*: its bytes are kept and can be asked for again, but [`has_block`](Self::has_block) denies it
-    /// until it has been read whole or written again.
+    /// Reads a range of a block. Fails with [`Error::NotHere`] if the block is missing, [`Error::Damaged`] if
+    /// it fails its checksum, and [`Error::Unavailable`] if the disk fails. After either of the last two the
+    /// block is *in doubt*: its bytes are kept and can be asked for again, but [`has_block`](Self::has_block)
+    /// returns false until it has been read whole or written again.
     fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>>;
 
     fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>>;
 
-    /// Returns true if it is durable here, and not in doubt.
+    /// Returns true if the block is durable here, and not in doubt.
     fn has_block(&self, block: BlockId) -> bool;
 
-    /// The durable blocks from this one on, ascending, with those that are in doubt.
+    /// Returns the durable blocks from `from` on, in ascending order, including those in doubt.
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
 
-    /// The number of blocks, and their bytes.
+    /// Returns the number of blocks and their total bytes.
     fn usage(&self) -> (u64, u64);
 
     fn room(&self) -> Room;
 
-    /// Never waits for the disk.
+    /// Returns the state of the disk, without waiting for it.
     fn disk(&self) -> DiskState {
         DiskState { failure: None, used_bytes: self.usage().1, has_unlisted: false }
     }
 
-    /// The one that was saved last, in any life of the member. Losing it only makes a scrub begin anew.
+    /// Returns the scrub position that any incarnation of the member saved last. Losing it only restarts the
+    /// scrub.
     fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {
         Box::pin(async { None })
     }
@@ -151,17 +162,17 @@ pub trait Host: Send + Sync {
         Box::pin(async {})
     }
 
-    /// Write a line to the member's log.
+    /// Writes a line to the member's log.
     fn log(&self, _severity: Severity, _message: fmt::Arguments<'_>) {}
 
-    /// Counted from this call.
+    /// Returns a task that ends `ms` after this call.
     fn sleep(&self, ms: u64) -> Task<'static, ()>;
 
     fn now(&self) -> quorate_group::Now;
 
-    /// A number that no member has had before, in any of its lives, but for a negligible chance.
+    /// Returns a number that no incarnation of any member has had before, except with negligible probability.
     fn nonce(&self) -> u64;
 
-    /// Call `change` under a lock. It calls nothing of the host.
+    /// Calls `change` under a lock. `change` does not call the host.
     fn with_shared(&self, change: &mut dyn FnMut(&mut Shared));
 }

@@ -9,15 +9,19 @@
 //! | volume | an entry of the directory that says which members keep a blob's blocks. It is placed and moved like a keyspace |
 //! | epoch | a counter in a bucket that every sweep raises. It fences uploads, so no clock decides what is garbage |
 //!
-//! [`bucket`] is the replicated state machine. [`Files`] is everything that a member does around it. That is written as futures which
-//! reach clock, disk and network only through a [`Host`]: the server polls them with threads, the simulator in an order that its
-//! seed decides.
+//! [`bucket`] is the replicated state machine. [`Files`] is everything that a member does around it. That is
+//! written as futures which reach clock, disk and network only through a [`Host`]: the server polls them with
+//! threads, the simulator in an order that its seed decides.
 //!
 //! Invariants:
-//! 1. A blob is committed only after each of its blocks is on the disks of a majority of its volume's replicas.
-//! 2. A bucket that does not list a blob two epochs after its upload began never will. Only then are its blocks garbage.
-//! 3. A member removes any other block only after all replicas of its volume have confirmed that they have it.
-//! 4. A member that answers leaves the cluster only after a majority of the replicas that stay has confirmed each of its blocks.
+//! 1. A blob is committed only after each of its blocks is on the disks of a majority of its volume's
+//!    replicas.
+//! 2. A bucket that does not list a blob two epochs after its upload began never will. Only then are its
+//!    blocks garbage.
+//! 3. A member removes any other block only after all replicas of its volume have confirmed that they have
+//!    it.
+//! 4. A member that answers leaves the cluster only after a majority of the replicas that stay has confirmed
+//!    each of its blocks.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -11,32 +11,32 @@ use crate::object::Summary;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// After which a multipart upload is aborted, unless a rule is for it.
+/// The days after which a multipart upload is aborted, unless a rule applies to it.
 const DEFAULT_UPLOAD_DAYS: u32 = 7;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
     pub id: String,
     pub is_enabled: bool,
-    /// This and the next three: what it is for. All must hold.
+    /// This field and the next three select the objects that the rule applies to. All must match.
     pub prefix: String,
     pub tags: Vec<(String, String)>,
     pub larger_than: Option<u64>,
     pub smaller_than: Option<u64>,
     /// The latest version is deleted at this age.
     pub days: Option<u32>,
-    /// Or at this time, since 1970.
+    /// The latest version is deleted at this time, since the Unix epoch.
     pub date_ms: Option<u64>,
     /// A delete marker is removed once it is the only version.
     pub removes_delete_markers: bool,
-    /// Other versions are removed this long after the next one was written.
+    /// Noncurrent versions are removed this long after the next one was written.
     pub noncurrent_days: Option<u32>,
-    /// But this many of the newest of them are kept.
+    /// This many of the newest noncurrent versions are kept regardless of their age.
     pub keeps_noncurrent: u32,
     pub upload_days: Option<u32>,
 }
 
-/// Where a version stands among those of its key.
+/// The position of a version among the versions of its key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Rank {
     Latest { is_only: bool },
@@ -95,7 +95,7 @@ mod tests {
 
     const LATEST: Rank = Rank::Latest { is_only: false };
 
-    /// The first day on which a version of 10 bytes, written on day 0, is due.
+    /// Returns the first day on which a version of 10 bytes, written on day 0, is due.
     fn day(rule: Rule, rank: Rank, is_delete_marker: bool) -> Option<u64> {
         let version = Summary {
             sequence: 1,

@@ -1,15 +1,16 @@
-//! Bounds of a request. A bucket serves nobody else while it applies a command or answers a query.
+//! Limits of a request. A bucket serves no other request while it applies a command or answers a query.
 
 pub const MAX_KEY_BYTES: usize = 1024;
 
-/// Of one [`Command::Change`](crate::Command::Change) or [`Command::DeleteEach`](crate::Command::DeleteEach).
+/// The maximum number of operations in one [`Command::Change`](crate::Command::Change) or
+/// [`Command::DeleteEach`](crate::Command::DeleteEach).
 pub const MAX_OPERATIONS: usize = 1000;
 
-/// Objects that one command moves.
+/// The maximum number of objects that one command moves.
 pub const MAX_RENAMED: usize = 10_000;
 
-/// Of an encoded command.
+/// The maximum size of an encoded command.
 pub const MAX_COMMAND_BYTES: usize = 2 << 20;
 
-/// Entries and folders of a page.
+/// The maximum number of entries and folders in a page.
 pub const MAX_PAGE: u32 = 1000;

@@ -1,4 +1,5 @@
-//! What members ask of each other. Repeating a request is harmless, except [`Request::Execute`].
+//! Requests between members, and their responses. Repeating a request is harmless, except
+//! [`Request::Execute`].
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,7 +13,7 @@ use crate::query::{Answer, Query};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// From a member without a replica of the bucket.
+    /// A query from a member that has no replica of the bucket.
     Query {
         bucket: u32,
         query: Query,
@@ -21,20 +22,21 @@ pub enum Request {
         bucket: u32,
         command: Command,
     },
-    /// Answered once it is durable.
+    /// Stores a block. The answer is sent once the block is durable.
     Store {
         block: BlockId,
         data: Bytes,
     },
-    /// Less comes if the block ends before.
+    /// Reads a range of a block. The answer is shorter if the block ends earlier.
     Read {
         block: BlockId,
         offset: u32,
         length: u32,
     },
-    /// Which of these blocks, all of one volume, does the member lack? For the others the sender may rely on it.
+    /// Asks which of these blocks, all of one volume, the member lacks. The sender may rely on the member for
+    /// the others.
     Lacks(Vec<BlockId>),
-    /// For which of these volumes has the member done its part of a move?
+    /// Asks for which of these volumes the member has done its part of a move.
     Moved {
         joining: Vec<u32>,
         leaving: Vec<u32>,
@@ -46,28 +48,30 @@ pub enum Request {
         for_blocks: bool,
     },
     Report,
-    /// Begin a round of repair soon. This and the next are answered with the report.
+    /// Starts a round of repair soon. This request and the next are answered with the report.
     Repair,
-    /// Read and verify all blocks.
+    /// Reads and verifies all blocks.
     Scrub,
-    /// What does the member's own clock show? Level 6.
+    /// Asks for the time on the member's own clock. Needs level 6.
     Clock,
-    /// When were these buckets created, as far as the member's replicas know? Level 6.
+    /// Asks when these buckets were created, as far as the member's replicas know. Needs level 6.
     Dates(Vec<u32>),
-    /// Answered with the health. `missed`: buckets of which uploads have left the receiver out. This and the following need level 6.
+    /// A heartbeat, which is answered with the member's health. `missed` names the buckets whose uploads have
+    /// skipped the receiver. This and the following requests need level 6.
     Heartbeat {
         missed: Vec<u32>,
     },
-    /// Take and confirm no blocks for a while, and have all that are there confirmed by the replicas that stay.
+    /// Asks the member to accept and confirm no blocks for a while, and to get all its blocks confirmed by
+    /// the remaining replicas.
     PrepareRemoval {
         attempt: u64,
     },
     CancelRemoval {
         attempt: u64,
     },
-    /// A page of the member's blocks from this one on, as far as they are of its volume and bucket.
+    /// Asks for a page of the member's blocks, starting at this block and limited to its volume and bucket.
     Blocks(BlockId),
-    /// A download still needs these blobs: if they are garbage, their grace begins anew.
+    /// A download still needs these blobs: if they are garbage, their grace period restarts.
     Retain {
         bucket: u32,
         blobs: Vec<BlobId>,
@@ -75,7 +79,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// Returns true if it or its answer carries a block, behind which other requests should not wait.
+    /// Returns true if the request or its answer carries a block, behind which other requests should not
+    /// wait.
     pub fn is_bulk(&self) -> bool {
         matches!(self, Request::Store { .. } | Request::Read { .. })
     }
@@ -90,28 +95,28 @@ pub enum Response {
     Blocks(Vec<BlockId>),
     Volumes(Vec<u32>),
     Report(Report),
-    /// Since 1970.
+    /// The member's time, since the Unix epoch.
     Clock {
         wall_ms: u64,
     },
-    /// Buckets, each with its time since 1970.
+    /// Bucket ids, each with its creation time since the Unix epoch.
     Dates(Vec<(u32, u64)>),
     Health(Health),
 }
 
-/// How a member is. Counts of events begin when it starts.
+/// The state of a member. Event counters start at 0 when the member starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// On its disk.
+    /// The number of blocks on the member's disk.
     pub blocks: u64,
     pub bytes: u64,
     pub is_full: bool,
-    /// Blocks that it ought to have and has not, as far as its rounds of repair have found.
+    /// Blocks that the member should have but lacks, as far as its rounds of repair have found.
     pub missing: u64,
     pub fetched: u64,
-    /// Removed after other members had them.
+    /// Blocks removed after other members had confirmed them.
     pub handed_over: u64,
-    /// Removed as garbage.
+    /// Blocks removed as garbage.
     pub swept: u64,
     /// Blocks that failed their checksum.
     pub damaged: u64,
@@ -123,24 +128,26 @@ pub struct Report {
     pub is_scrubbing: bool,
 }
 
-/// A member's [`Report`], and what else it knows of itself. Level 6.
+/// A member's [`Report`], with further details of its state. Needs level 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     pub report: Report,
-    /// Reads of blocks that its disk has failed since it started.
+    /// Block reads that have failed on the member's disk since the member started.
     pub unreadable: u64,
-    /// This and the next: see [`DiskState`](crate::DiskState).
+    /// For this field and the next, see [`DiskState`](crate::DiskState).
     pub used_bytes: u64,
     pub disk_failure: Option<String>,
-    /// Some of the buckets that did not answer its last round of repair.
+    /// Some of the buckets that did not answer the member's last round of repair.
     pub silent_buckets: Vec<String>,
-    /// Members that its uploads have left out, and that have not been told yet. Their counts are too low.
+    /// Members that this member's uploads have skipped, and that have not been told yet. Their counts are too
+    /// low.
     pub left_out: Vec<u64>,
-    /// By how much its clock is ahead of the cluster's time; 0 if that is not known.
+    /// How far the member's clock is ahead of the cluster's time; 0 if that is not known.
     pub clock_offset_ms: i64,
-    /// All buckets were compared since it last had a reason to doubt the number of missing blocks. Otherwise that is a lower bound.
+    /// Whether all buckets were compared since the member last had a reason to doubt its count of missing
+    /// blocks. Otherwise that count is a lower bound.
     pub is_counted: bool,
-    /// Its disk has not finished a write for a second.
+    /// The member's disk has not finished a write for a second.
     pub is_stalled: bool,
 }
 

@@ -10,7 +10,7 @@ use crate::blob::Blob;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionId {
-    /// Written while versioning was not enabled. A key has at most one.
+    /// The version written while versioning was not enabled. A key has at most one.
     Null,
     /// The version's [`sequence`](Summary::sequence).
     Number(u64),
@@ -19,12 +19,12 @@ pub enum VersionId {
 /// What a listing shows of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// Greater than that of every earlier version of the key.
+    /// A number that is greater for this version than for every earlier version of the key.
     pub sequence: u64,
     pub size: u64,
-    /// Since 1970, by the cluster's time when it was proposed.
+    /// The cluster's time when the version was proposed, since the Unix epoch.
     pub modified_ms: u64,
-    /// Without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
     pub is_null: bool,
     pub is_delete_marker: bool,
@@ -36,14 +36,14 @@ impl Summary {
     }
 }
 
-/// Opaque here.
+/// An object's checksum, which is opaque to this crate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checksum {
     pub algorithm: String,
     pub value: String,
 }
 
-/// What a client says of an object. Only the tags mean anything here.
+/// The attributes that a client gives an object. This crate interprets only the tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
     pub headers: Vec<(String, String)>,
@@ -55,7 +55,7 @@ pub struct Attributes {
 pub enum Content {
     Inline(Bytes),
     Blob(Blob),
-    /// Of a multipart upload: a blob for each part.
+    /// The content of a multipart upload: a blob for each part.
     Parts {
         upload: u64,
         blobs: Vec<Blob>,
@@ -82,7 +82,7 @@ impl Content {
 /// The record of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// First in the layout, so that a listing decodes nothing else.
+    /// The summary comes first in the layout, so that a listing decodes nothing else.
     pub summary: Summary,
     pub attributes: Attributes,
     pub content: Content,
@@ -93,7 +93,7 @@ pub struct Object {
 pub struct Upload {
     pub id: u64,
     pub began_ms: u64,
-    /// Those of the object, when it is complete.
+    /// The attributes that the completed object gets.
     pub attributes: Attributes,
 }
 
@@ -108,7 +108,7 @@ pub struct Part {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Versioning {
-    /// It was never enabled.
+    /// Versioning was never enabled.
     #[default]
     Off,
     Enabled,
@@ -118,11 +118,11 @@ pub enum Versioning {
 /// The state of a bucket as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Info {
-    /// 0 if the member that created it ended before it could say.
+    /// The creation time; 0 if the member that created the bucket stopped before it could record the time.
     pub created_ms: u64,
     pub versioning: Versioning,
     pub epoch: u32,
-    /// Keys whose latest version is not a delete marker.
+    /// The number of keys whose latest version is not a delete marker.
     pub objects: u64,
 }
 

@@ -15,31 +15,32 @@ use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct List {
     pub prefix: String,
-    /// Keys that have it after the prefix are rolled up into folders. Empty for none.
+    /// Keys that have the delimiter after the prefix are rolled up into folders. Empty for none.
     pub delimiter: String,
     /// The page begins after this key or folder.
     pub after: String,
-    /// With a version, or the id of an upload as a number: it begins within the key `after`, after that.
+    /// If set, the page begins within the key `after`, following this version (or this upload id, given as a
+    /// number).
     pub after_version: Option<VersionId>,
-    /// Entries and folders together; [`MAX_PAGE`](crate::MAX_PAGE) if it is more.
+    /// The maximum number of entries and folders together, capped at [`MAX_PAGE`](crate::MAX_PAGE).
     pub limit: u32,
-    /// That of the first page, so that all show one moment; 0 for the present. One that has been compacted means the present, too:
-    /// S3's clients cannot handle a token that expires.
+    /// The revision of the first page, so that all pages show one moment; 0 for the current revision. A
+    /// compacted revision also means the current one: S3's clients cannot handle a token that expires.
     pub revision: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// Each with its key.
+    /// The entries, each with its key.
     pub entries: Vec<(String, T)>,
-    /// With their delimiter.
+    /// The folders, each including its delimiter.
     pub folders: Vec<String>,
     /// If there is more: [`List::after`] and [`List::after_version`] of the next page.
     pub next: Option<(String, Option<VersionId>)>,
     pub revision: i64,
 }
 
-/// A version in a listing of versions. Those of a key come newest first.
+/// A version in a listing of versions. The versions of a key come newest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub summary: Summary,
@@ -49,7 +50,7 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
     Info,
-    /// Without a version: the latest. It may be a delete marker.
+    /// Reads a version of an object, or the latest if none is named. The result may be a delete marker.
     Object {
         key: String,
         version: Option<VersionId>,
@@ -57,7 +58,7 @@ pub enum Query {
     Objects(List),
     Versions(List),
     Uploads(List),
-    /// Those with a number above `after`.
+    /// Lists an upload's parts with a number above `after`.
     Parts {
         key: String,
         upload: u64,
@@ -66,18 +67,18 @@ pub enum Query {
     },
     Lifecycle,
     Document(String),
-    /// A page of the blobs that records name in these volumes, which ascend.
+    /// A page of the blobs that records name in these volumes, which are in ascending order.
     Blobs {
         volumes: Vec<u32>,
         after: Option<BlobId>,
     },
-    /// Those of these blobs that are neither named nor reserved.
+    /// Asks which of these blobs are neither named by a record nor reserved.
     Unlisted(Vec<BlobId>),
-    /// A number that rises with every change but a sweep. Level 6.
+    /// Asks for a counter that rises with every change except a sweep. Needs level 6.
     Changes,
 }
 
-/// To the query of the same name.
+/// Each variant answers the query of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Info(Info),
@@ -92,7 +93,7 @@ pub enum Answer {
     },
     Lifecycle(Vec<Rule>),
     Document(Option<Bytes>),
-    /// Each with the number of its blocks. Empty after the last page.
+    /// The blobs, each with its number of blocks. Empty after the last page.
     Blobs(Vec<(BlobId, u32)>),
     Unlisted {
         blobs: Vec<BlobId>,

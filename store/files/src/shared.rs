@@ -1,4 +1,4 @@
-//! What the tasks of a member share. It is lost with the process.
+//! The state that the tasks of a member share. It is lost with the process.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -14,25 +14,28 @@ use crate::message::Report;
 #[derive(Debug, Default)]
 pub struct Shared {
     pub(crate) report: Report,
-    /// Reads of blocks that the disk has failed.
+    /// The number of block reads that have failed on the disk.
     pub(crate) unreadable: u64,
     pub(crate) writes: Writes,
-    /// What the next round of repair must compare, since blocks of it may be missing here.
+    /// The buckets that the next round of repair must compare, because blocks of them may be missing here.
     pub(crate) stale: Stale,
-    /// The volumes, with their generations, for which the report counts the missing blocks. `None` while they are being counted.
+    /// The volumes, with their generations, for which the report counts the missing blocks. `None` while they
+    /// are being counted.
     pub(crate) counted: Option<BTreeMap<u32, u64>>,
     /// Some of the buckets that did not answer in the last round.
     pub(crate) silent_buckets: Vec<String>,
-    /// Volumes of which the last round of repair left nothing missing here, each with its generation when that round began. After a
-    /// later move that says nothing: the volume may have been elsewhere meanwhile.
+    /// Volumes of which the last round of repair left nothing missing here, each with its generation when
+    /// that round began. After a later move the entry is meaningless: the volume may have been elsewhere
+    /// meanwhile.
     pub(crate) complete: BTreeMap<u32, u64>,
-    /// Buckets of which blocks were written since the last round began. They may be garbage.
+    /// Buckets of which blocks were written since the last round began. These blocks may be garbage.
     pub(crate) written: BTreeSet<u32>,
     /// Blobs, with their buckets, that long downloads have asked to keep since the last round began.
     pub(crate) retained: BTreeSet<(u32, BlobId)>,
     /// The volume whose blocks this member is about to remove. Nobody may rely on them meanwhile.
     pub(crate) handing_over: Option<u32>,
-    /// Attempts to remove this member from the cluster, each with its end. Nobody may rely on any of its blocks meanwhile.
+    /// Attempts to remove this member from the cluster, each with its deadline. Nobody may rely on any of its
+    /// blocks meanwhile.
     pub(crate) removals: BTreeMap<u64, u64>,
     /// Members with a full disk, and when they said so.
     pub(crate) full: BTreeMap<u64, (Room, u64)>,
@@ -55,7 +58,7 @@ pub(crate) struct Signal {
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
     pub count: u32,
-    /// When one last ended, or the first began.
+    /// When a write last ended, or when the first pending write began.
     pub progress_ms: u64,
 }
 
@@ -74,10 +77,11 @@ impl Stale {
 /// What heartbeats and uploads have shown of a member, which may be this one.
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// When the heartbeat was sent that made it suspected.
+    /// When the heartbeat that made the member suspected was sent.
     pub silent_since_ms: Option<u64>,
     pub is_slow: bool,
-    /// Buckets of which it has missed blocks. It has yet to be told of the first, and to answer for the second.
+    /// Buckets of which the member has missed blocks. `hints` have yet to be sent, and `hints_sent` to be
+    /// acknowledged.
     pub hints: BTreeSet<u32>,
     pub hints_sent: BTreeSet<u32>,
 }

@@ -13,7 +13,7 @@ use crate::blob::{Blob, BlobId};
 use crate::error::Error;
 use crate::limits::MAX_OPERATIONS;
 
-/// The store, whatever its storage.
+/// Read access to a bucket's store, independent of its storage type.
 pub trait Store {
     fn value(&self, key: &[u8], revision: i64) -> Option<Bytes>;
 
@@ -48,18 +48,18 @@ fn decode<T: Decode>(value: Option<Bytes>) -> Result<Option<T>, Error> {
 }
 
 impl<'a> View<'a> {
-    /// At the present, if the revision cannot be read.
+    /// Returns a view at `revision`, or at the current revision if that one cannot be read.
     pub fn new<S: Storage>(state: &'a State<S>, revision: i64) -> Self {
         let is_readable = (state.compact_revision().max(1)..=state.revision()).contains(&revision);
         View { store: state, revision: if is_readable { revision } else { state.revision() } }
     }
 
-    /// A value, or what its layout begins with.
+    /// Returns the value of a key. `T` may be just a prefix of the value's layout.
     pub fn get<T: Decode>(&self, key: &[u8]) -> Result<Option<T>, Error> {
         decode(self.store.value(key, self.revision))
     }
 
-    /// Visit the keys with a prefix, from a key on, until `visit` returns false.
+    /// Visits the keys with a prefix, from a key on, until `visit` returns false.
     pub fn scan(&self, from: &[u8], prefix: &[u8], mut visit: impl FnMut(&[u8]) -> bool) {
         self.store.scan(from, prefix, self.revision, &mut visit);
     }
@@ -77,13 +77,15 @@ impl<'a> View<'a> {
         self.keys(from, prefix, 1).pop()
     }
 
-    /// The number of keys from one up to another, without visiting them. Always at the newest revision.
+    /// Counts the keys from `from` up to `end` without visiting them, always at the newest revision.
     pub fn count_present(&self, from: &[u8], end: &[u8]) -> u64 {
         self.store.count_present(&KeyRange { key: from.to_vec().into(), end: end.to_vec().into() })
     }
 
+    /// Returns the bucket's settings.
+    ///
     /// # Errors
-    /// [`Error::NoSuchBucket`] if it is closed.
+    /// [`Error::NoSuchBucket`] if the bucket is closed.
     pub fn settings(&self) -> Result<Settings, Error> {
         let settings: Settings = self.get(keys::SETTINGS)?.unwrap_or_default();
         if settings.is_closed { Err(Error::NoSuchBucket) } else { Ok(settings) }
@@ -95,14 +97,14 @@ impl<'a> View<'a> {
     }
 }
 
-/// A command in progress. It reads its own writes, and nobody else does before it has succeeded.
+/// A command in progress. It reads its own writes, which are invisible to others until it has succeeded.
 pub struct Change<'a> {
     pub before: View<'a>,
-    /// `None` removes a key.
+    /// The pending writes; `None` removes a key.
     writes: BTreeMap<Vec<u8>, Option<Bytes>>,
-    /// By how many the records that name a blob change.
+    /// For each blob, the change in the number of records that refer to it.
     references: BTreeMap<Blob, i64>,
-    /// By name, what the command has found or written of noncurrent null versions.
+    /// The noncurrent null versions that the command has found or written, by object name.
     pub nulls: BTreeMap<Vec<u8>, Option<u64>>,
     stored_settings: Settings,
     pub settings: Settings,
@@ -132,12 +134,12 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// The revision before the command.
+    /// Returns the revision before the command.
     pub fn revision(&self) -> i64 {
         self.before.revision
     }
 
-    /// Greater for every operation than for those before it.
+    /// Returns the operation's sequence number, which is greater than that of every earlier operation.
     pub fn sequence(&self) -> u64 {
         self.revision().unsigned_abs() * MAX_OPERATIONS as u64 + self.position
     }
@@ -149,7 +151,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The first keys with a prefix.
+    /// Returns the first `limit` keys with a prefix.
     pub fn keys(&self, prefix: &[u8], limit: usize) -> Vec<Vec<u8>> {
         let written = self.writes.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
         let mut found: Vec<_> =
@@ -181,15 +183,17 @@ impl<'a> Change<'a> {
         self.writes.insert(key, None);
     }
 
-    /// Count records that begin (1) or cease (-1) to name these blobs.
+    /// Counts a record that starts (1) or stops (-1) referring to these blobs.
     pub fn refer(&mut self, blobs: &[Blob], by: i64) {
         for blob in blobs.iter().filter(|blob| blob.size > 0) {
             *self.references.entry(*blob).or_default() += by;
         }
     }
 
+    /// Checks that a blob may still be committed.
+    ///
     /// # Errors
-    /// Members may have removed the blob's blocks.
+    /// The blob is fenced, so members may have removed its blocks.
     pub fn check_fence(&self, id: BlobId) -> Result<(), Error> {
         match id.is_fenced(self.settings.epoch) && !self.before.is_listed(id) {
             true => Err(Error::UploadExpired),
@@ -197,7 +201,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The commands for the store.
+    /// Returns the commands that apply this change to the store.
     pub fn finish(mut self) -> Result<Vec<kv::Command>, Error> {
         for (blob, by) in core::mem::take(&mut self.references).into_iter().filter(|(_, by)| *by != 0) {
             let key = keys::blob(&blob);

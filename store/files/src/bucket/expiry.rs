@@ -1,8 +1,8 @@
 //! Deletes what the lifecycle rules have expired.
 //!
-//! A command only names candidates, and a time that a majority of the members' clocks has reached. Before one is deleted, it must be
-//! due at that time by the rules, the tags and the versions that the bucket has *when the command is applied*. Others are left alone,
-//! and that is no error.
+//! A command only names candidates, and a time that a majority of the members' clocks has reached. Before a
+//! candidate is deleted, it must be due at that time by the rules, the tags and the versions that the bucket
+//! has *when the command is applied*. Other candidates are skipped without an error.
 
 use alloc::vec::Vec;
 
@@ -23,18 +23,20 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// All are decided on the state before the command.
+    /// Deletes the candidates that are due. Each is judged by the state before the command.
     pub fn expire_versions(&mut self, candidates: Vec<Candidate>, now_ms: u64) -> Result<(), Error> {
         let rules = self.before.rules()?;
         let expire = |change: &mut Self, candidate: Candidate| {
             let name = candidate.key.as_bytes();
             match change.before.due(&rules, &candidate, now_ms)? {
-                // It is named twice, or was the null version that a new delete marker has replaced.
+                // The candidate is named twice, or was the null version that a new delete marker has
+                // replaced.
                 Some((key, _)) if change.is_written(&key) => {}
                 Some((key, _)) if key == keys::latest(name) => {
                     _ = change.write(name, None, &Condition::Always)?
                 }
-                // It is neither the latest object nor a marker above one, so no other version becomes the latest.
+                // This version is neither the latest object nor a marker above one, so no other version
+                // becomes the latest.
                 Some(stored) => change.erase(name, stored)?,
                 None => {}
             }
@@ -49,7 +51,7 @@ impl View<'_> {
         Ok(self.get(keys::LIFECYCLE)?.unwrap_or_default())
     }
 
-    /// The candidate with its key in the store, if it is due.
+    /// Returns the candidate with its key in the store, if it is due.
     fn due(
         &self,
         rules: &[Rule],
@@ -77,7 +79,8 @@ impl View<'_> {
         Ok(None)
     }
 
-    /// The rank of the candidate, which is stored at `key`. `None` if it has gained or lost its successor.
+    /// Returns the rank of the candidate, which is stored at `key`, or `None` if it has gained or lost its
+    /// successor.
     fn rank(&self, candidate: &Candidate, key: &[u8]) -> Result<Option<Rank>, Error> {
         let name = candidate.key.as_bytes();
         let (latest, prefix) = (keys::latest(name), keys::of_name(keys::NONCURRENT, name));

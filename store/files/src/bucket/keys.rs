@@ -1,4 +1,4 @@
-//! Where a bucket has what in its store. Numbers are big-endian, so that keys have their order.
+//! The key layout of a bucket's store. Numbers are big-endian, so that keys sort in numeric order.
 //!
 //! | key | value |
 //! |---|---|
@@ -14,7 +14,8 @@
 //! | `l` | the lifecycle rules |
 //! | `d`, name | a document |
 //!
-//! Names may contain any character. So a *name with end* has each byte raised by one, which UTF-8 leaves room for, and then a zero.
+//! Names may contain any character. So in a *name with end* each byte is incremented by one, which UTF-8
+//! leaves room for, and a zero terminates the name.
 
 use alloc::vec::Vec;
 
@@ -35,7 +36,7 @@ const NULL: u8 = b'n';
 const PART: u8 = b'p';
 const DOCUMENT: u8 = b'd';
 
-/// Greater than every byte of UTF-8.
+/// A byte that is greater than every byte of UTF-8.
 pub const BEYOND: u8 = 0xf8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,19 +55,19 @@ pub fn latest(name: &[u8]) -> Vec<u8> {
     [&[LATEST], name].concat()
 }
 
-/// The least key of a table for this name or any later one.
+/// Returns the least key of a table for this name or any later one.
 pub fn from_name(table: u8, name: &[u8]) -> Vec<u8> {
     [table].into_iter().chain(name.iter().map(|byte| byte + 1)).collect()
 }
 
-/// The prefix of a table's keys for this name.
+/// Returns the prefix of a table's keys for this name.
 pub fn of_name(table: u8, name: &[u8]) -> Vec<u8> {
     let mut key = from_name(table, name);
     key.push(0);
     key
 }
 
-/// The name in a key that [`of_name`] began.
+/// Returns the name in a key whose prefix was made by [`of_name`].
 pub fn name_in(key: &[u8]) -> Vec<u8> {
     key.iter().skip(1).map_while(|byte| byte.checked_sub(1)).collect()
 }
@@ -103,7 +104,7 @@ pub fn reservation(id: BlobId) -> Vec<u8> {
     with_id(RESERVATION, id)
 }
 
-/// The prefix of the blobs of a volume.
+/// Returns the key prefix of the blobs of a volume.
 pub fn blobs_in(volume: u32) -> Vec<u8> {
     [&[BLOB][..], &volume.to_be_bytes()].concat()
 }
@@ -112,12 +113,12 @@ pub fn blob_prefix(id: BlobId) -> Vec<u8> {
     with_id(BLOB, id)
 }
 
-/// The key has all that repair needs, so repair reads the index only, which is in memory.
+/// Returns the key of a blob. It contains all that repair needs, so repair reads only the in-memory index.
 pub fn blob(blob: &Blob) -> Vec<u8> {
     [&blob_prefix(blob.id)[..], &blob.block_count().to_be_bytes()].concat()
 }
 
-/// The id in the key of a blob, and the number of its blocks.
+/// Returns the id and the number of blocks from the key of a blob.
 pub fn blob_in(key: &[u8]) -> Option<(BlobId, u32)> {
     let (volume, rest) = key.get(1..)?.split_first_chunk()?;
     let (epoch, rest) = rest.split_first_chunk()?;
@@ -129,7 +130,7 @@ pub fn blob_in(key: &[u8]) -> Option<(BlobId, u32)> {
     ))
 }
 
-/// The least key after this one.
+/// Returns the least key after this one.
 pub fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }

@@ -10,7 +10,7 @@ use crate::limits::MAX_PAGE;
 use crate::object::{Summary, Upload, VersionId};
 use crate::query::{Entry, List, Page};
 
-/// What a name has, each with what marks its place among them.
+/// The entries of one name, each with the marker of its position among them.
 type Entries<T> = Result<Vec<(Option<VersionId>, T)>, Error>;
 
 impl View<'_> {
@@ -26,8 +26,8 @@ impl View<'_> {
     }
 
     pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
-        // The next name of each table is kept until the page reaches it. At an earlier revision a seek passes every deleted version on
-        // its way, which must not be repeated for each name of the other table.
+        // The next name of each table is kept until the page reaches it. At an earlier revision a seek passes
+        // every deleted version on its way, which must not be repeated for each name of the other table.
         let (mut latest, mut other) = (Some(Vec::new()), Some(Vec::new()));
         let next = |from: &[u8]| {
             let is_reached = |name: &Option<Vec<u8>>| name.as_deref().is_some_and(|name| name <= from);
@@ -72,7 +72,7 @@ impl View<'_> {
         Some(keys::name_in(&key))
     }
 
-    /// The key of a version in the store.
+    /// Returns the key of a version in the store.
     pub fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Vec<u8>>, Error> {
         let has_it = |key: &[u8]| Ok(self.get::<Summary>(key)?.is_some_and(|it| it.version() == version));
         if has_it(&keys::latest(name))? {
@@ -89,7 +89,8 @@ impl View<'_> {
     fn versions_of(&self, name: &[u8], after: Option<VersionId>, limit: usize) -> Entries<Entry> {
         let below = match after {
             Some(VersionId::Number(sequence)) => Some(sequence),
-            // If it has been removed since, the key is listed from its beginning: twice is better than never.
+            // If the version has been removed since, the key is listed from its beginning: duplicates are
+            // better than omissions.
             Some(VersionId::Null) => match self.find(name, VersionId::Null)? {
                 Some(key) => self.get::<Summary>(&key)?.map(|summary| summary.sequence),
                 None => None,
@@ -112,7 +113,8 @@ impl View<'_> {
         Ok(entries)
     }
 
-    /// `next`: the first name with the prefix, from the given one on. `entries`: at least so many of a name, after a marker.
+    /// Builds a page of a listing. `next` returns the first name with the prefix, from the given name on.
+    /// `entries` returns at least the given number of a name's entries after a marker.
     fn page<T>(
         &self,
         list: &List,
@@ -149,7 +151,7 @@ impl View<'_> {
 }
 
 impl<T> Page<T> {
-    /// A page without room for anything is the last, as at S3.
+    /// Sets where the next page begins. A page that has no room for any entry is the last, as in S3.
     fn continued(mut self, marker: Option<VersionId>) -> Self {
         let last = self.entries.last().map(|(name, _)| name).max(self.folders.last());
         self.next = last.map(|name| (name.clone(), marker));

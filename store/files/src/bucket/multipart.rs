@@ -1,7 +1,7 @@
 //! Multipart uploads. A part is a blob with a record of its own; completing moves the blobs to one record.
 //!
-//! Parts are dropped only when a command replaces one, or ends their upload. A completion ends it only if every part that it names still
-//! has its ETag.
+//! Parts are dropped only when a command replaces one, or ends their upload. A completion ends it only if
+//! every part that it names still has its ETag.
 
 use alloc::vec::Vec;
 
@@ -31,7 +31,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Remove an upload and its parts, and return them.
+    /// Removes an upload and its parts, and returns them.
     pub fn end_upload(&mut self, name: &str, id: u64) -> Result<(Upload, Vec<Part>), Error> {
         let key = keys::upload(name.as_bytes(), id);
         let upload = self.get(&key)?.ok_or(Error::NoSuchUpload)?;

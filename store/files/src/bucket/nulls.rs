@@ -1,8 +1,10 @@
-//! Finds a key's null version among its noncurrent ones. Its id does not tell its place, so it has an index.
+//! Finds a key's null version among its noncurrent ones. Its id does not give its position, so it needs an
+//! index.
 //!
-//! Release 0.3 keeps no such index, and all replicas must have the same state. So the log says when a bucket begins one: with its first
-//! [`Command::IndexNullVersions`](crate::Command::IndexNullVersions). From then on every command keeps it, and each of these commands
-//! adds a section of the older versions. Only those that no section has reached yet are searched.
+//! Release 0.3 keeps no such index, and all replicas must have the same state. So the log says when a bucket
+//! begins one: with its first [`Command::IndexNullVersions`](crate::Command::IndexNullVersions). From then on
+//! every command maintains the index, and each of these commands adds a section of the older versions. Only
+//! the versions that no section has reached yet are searched.
 
 use bytes::Bytes;
 use quorate_protocol::layout;
@@ -13,12 +15,12 @@ use crate::command::Outcome;
 use crate::error::Error;
 use crate::object::{Object, Summary};
 
-/// Versions that one command reads for the index.
+/// The number of versions that one command reads to build the index.
 const SECTION: usize = 1000;
 
 /// The noncurrent versions that the index is complete for.
 enum Indexed {
-    /// Those before this key of the store.
+    /// The versions before this key of the store.
     Before(Bytes),
     All,
 }
@@ -26,7 +28,7 @@ enum Indexed {
 layout!(enum Indexed "index of null versions: unknown state" { 1 => Before(key), 2 => All });
 
 impl View<'_> {
-    /// The sequence of the null version, if that is not the latest object.
+    /// Returns the sequence of the null version, unless that version is the latest object.
     pub fn noncurrent_null(&self, name: &[u8]) -> Result<Option<u64>, Error> {
         if let Some(sequence) = self.get(&keys::null(name))? {
             return Ok(Some(sequence));
@@ -40,7 +42,7 @@ impl View<'_> {
         found
     }
 
-    /// `None` if the index is complete.
+    /// Returns the first key that the index does not cover yet, or `None` if the index is complete.
     fn first_unindexed(&self) -> Result<Option<Bytes>, Error> {
         Ok(match self.get(keys::INDEXED)? {
             None => Some(Bytes::new()),
@@ -55,7 +57,7 @@ impl View<'_> {
 }
 
 impl Change<'_> {
-    /// [`View::noncurrent_null`], with what the command has written. A key is searched at most once.
+    /// Like [`View::noncurrent_null`], but sees the command's own writes. A key is searched at most once.
     pub fn noncurrent_null(&mut self, name: &[u8]) -> Result<Option<u64>, Error> {
         if let Some(known) = self.nulls.get(name) {
             return Ok(*known);
@@ -65,7 +67,7 @@ impl Change<'_> {
         Ok(found)
     }
 
-    /// Store any version but the latest object.
+    /// Stores any version other than the latest object.
     pub fn put_noncurrent(&mut self, name: &[u8], version: &Object) -> Result<(), Error> {
         let Summary { sequence, is_null, .. } = version.summary;
         self.put(keys::noncurrent(name, sequence), version);

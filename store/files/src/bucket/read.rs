@@ -15,8 +15,10 @@ use crate::query::{Answer, Query};
 /// A page of blobs ends once they have this many blocks.
 const PAGE_BLOCKS: u32 = 4096;
 
+/// Answers a query from a bucket's state.
+///
 /// # Errors
-/// What is asked for does not exist.
+/// The requested item does not exist.
 pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Error> {
     let view = View::new(state, 0);
     let settings = view.settings()?;

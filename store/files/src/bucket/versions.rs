@@ -6,7 +6,8 @@
 //! | enabled | has a number; a delete writes a marker | stays |
 //! | suspended | is the null version; a delete writes a marker | stays, but an earlier null version is removed |
 //!
-//! Nothing else is removed but a version that a delete names, and only if the condition holds for it when the command is applied.
+//! Nothing else is removed but a version that a delete names, and only if the condition holds for it when the
+//! command is applied.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -24,10 +25,10 @@ use crate::object::{Attributes, Content, Object, Summary, VersionId, Versioning}
 type Stored = (Vec<u8>, Object);
 
 impl Condition {
-    /// Decide it for an object, or for none.
+    /// Evaluates the condition for an object, or for a missing object.
     ///
     /// # Errors
-    /// It does not hold.
+    /// The condition does not hold.
     pub fn check(&self, object: Option<&Summary>) -> Result<(), Error> {
         let is_named = |version: &Summary| *self == Condition::Sequence(version.sequence);
         let holds = match (self, object.filter(|version| !version.is_delete_marker || is_named(version))) {
@@ -75,7 +76,8 @@ impl Change<'_> {
         })
     }
 
-    /// A delete fails before it writes anything, so the others can go on.
+    /// Executes each delete independently. A delete fails before it writes anything, so the others can
+    /// continue.
     pub fn delete_each(&mut self, deletes: Vec<Delete>) -> Result<Vec<(Changed, Option<Error>)>, Error> {
         self.each(deletes, |change, delete| match change.delete(&delete) {
             Ok(changed) => Ok((changed, None)),
@@ -108,7 +110,7 @@ impl Change<'_> {
         }
     }
 
-    /// Add the latest version of a key; `None` deletes the object.
+    /// Adds the latest version of a key; `None` deletes the object.
     pub fn write(
         &mut self,
         name: &[u8],
@@ -191,7 +193,7 @@ impl Change<'_> {
         let Some(found) = found else { return Ok(Changed { version: Some(version), ..Changed::default() }) };
         let changed = self.changed(&found.1.summary);
         self.erase(name, found)?;
-        // The version before may be the latest now.
+        // The previous version may be the latest now.
         if self.get::<Summary>(&keys::latest(name))?.is_none()
             && let Some(key) = self.keys(&keys::of_name(keys::NONCURRENT, name), 1).pop()
             && let Some(object) = self.get::<Object>(&key)?.filter(|object| !object.summary.is_delete_marker)

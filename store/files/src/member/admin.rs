@@ -1,4 +1,5 @@
-//! What an operator asks of all members. These wait for as long as the work takes; [`Files::reports`] shows its progress.
+//! Operator commands for all members. They wait for as long as the work takes; [`Files::reports`] shows the
+//! progress.
 
 use alloc::vec::Vec;
 
@@ -9,23 +10,24 @@ use crate::error::Error;
 use crate::host::Severity;
 use crate::message::{Health, Report, Request, Response};
 
-/// Between two questions whether a member is done.
+/// The interval at which a member is asked whether it is done.
 const POLL_MS: u64 = 100;
 
 impl Files {
-    /// Of every voter, by id; `None` if it does not answer.
+    /// Returns the report of every voter, by id; `None` for a voter that does not answer.
     pub async fn reports(&self) -> Vec<(u64, Option<Report>)> {
         self.ask_all(&Request::Report).await
     }
 
-    /// The same, but a member that hangs is not waited for longer than this.
+    /// Like `reports`, but waits at most `ms` for a member that hangs.
     pub async fn reports_within(&self, ms: u64) -> Vec<(u64, Option<Report>)> {
         let answers = self.answers(&Request::Report, Some(ms)).await;
         answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
     }
 
-    /// What every voter says of itself, by id: below level 6 the others can only report. A member is not waited for longer than the
-    /// limit, if there is one. One that uploads have left out does not count as [counted](Health::is_counted) until it knows.
+    /// Returns the report and the health of every voter, by id. Below level 6 other members can only send a
+    /// report. Waits at most `limit_ms`, if given, for a member. A member that uploads have skipped is not
+    /// [counted](Health::is_counted) until it has been told so.
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         let request =
             if self.host.level() < 6 { Request::Report } else { Request::Heartbeat { missed: Vec::new() } };
@@ -45,19 +47,19 @@ impl Files {
         members
     }
 
-    /// A round of repair at every member that answers.
+    /// Runs a round of repair on every member that answers.
     pub async fn repair_all(&self) {
         self.run_everywhere(&Request::Repair, |asked, now| now.repairs_ended > asked.repairs_begun).await;
     }
 
-    /// Every member that answers verifies all its blocks, and repairs those that are damaged.
+    /// Makes every member that answers verify all its blocks and repair the damaged ones.
     pub async fn scrub_all(&self) {
         self.run_everywhere(&Request::Scrub, |_, now| !now.is_scrubbing).await;
         self.repair_all().await;
     }
 
-    /// Apply the lifecycle rules, and sweep every bucket now. After the second call, what was garbage before the first is gone, and
-    /// uploads and downloads that began before the first may fail.
+    /// Applies the lifecycle rules, and sweeps every bucket now. After a second call, all that was garbage
+    /// before the first is gone, and uploads and downloads that began before the first may fail.
     ///
     /// # Errors
     /// A bucket does not answer.
@@ -90,7 +92,7 @@ impl Files {
         answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
     }
 
-    /// Of every voter, by id. All are asked at once.
+    /// Sends a request to all voters at once, and returns their answers by id.
     async fn answers(&self, request: &Request, limit_ms: Option<u64>) -> Vec<(u64, Result<Response, Error>)> {
         let call = |member| (self.host.call(member, request.clone()), limit_ms.map(|ms| self.host.sleep(ms)));
         let ask = |member| (member, self.is_alive(member).then(|| call(member)));
@@ -107,7 +109,8 @@ impl Files {
         answers
     }
 
-    /// `is_done` gets a member's report from when it was asked, and its latest.
+    /// Sends a request to all members, and waits until each is done. `is_done` gets a member's report from
+    /// the time of the request, and its latest report.
     async fn run_everywhere(&self, request: &Request, is_done: fn(&Report, &Report) -> bool) {
         for (member, asked) in self.ask_all(request).await {
             let Some(asked) = asked else { continue };

@@ -1,8 +1,8 @@
-//! Buckets by name, and the way to their replicas.
+//! Finds buckets by name, and routes requests to their replicas.
 //!
-//! A bucket exists from when the directory lists it until it is closed. The directory is told afterwards, by whoever finds it closed.
-//! So a request needs no read of the directory: if this member's copy is old, the name is missing or leads to a closed bucket, and
-//! only then is it read.
+//! A bucket exists from when the directory lists it until it is closed. The directory is told afterwards, by
+//! any member that finds the bucket closed. So a request needs no read of the directory: if this member's
+//! copy is stale, the name is missing or leads to a closed bucket, and only then is the directory read.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,15 +19,16 @@ use crate::message::{Request, Response};
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 use crate::query::{Answer, Entry, List, Page, Query};
 
-/// For how long a request looks for a replica, and how long it pauses after it has tried all.
+/// How long a request looks for a replica, and how long it pauses after it has tried all of them.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 20;
 
-/// A bucket for the time of a request. Once it has answered, the handle stays with it, even if its name is used again.
+/// A handle to a bucket for the duration of a request. Once the bucket has answered, the handle stays bound
+/// to it, even if its name is reused.
 #[derive(Clone)]
 pub struct Bucket {
     pub(super) files: Files,
-    /// In the directory.
+    /// The bucket's name in the directory.
     pub(super) name: String,
     pub(super) id: u32,
     has_answered: bool,
@@ -38,7 +39,8 @@ pub struct Bucket {
 }
 
 impl Files {
-    /// Names that begin with a dot are none of S3's, and are not [listed](Self::buckets): they are for the store's own use.
+    /// Returns a handle to a bucket. Names that begin with a dot are not valid in S3, and are not
+    /// [listed](Self::buckets): they are for the store's own use.
     ///
     /// # Errors
     /// [`Error::NoSuchBucket`], here or at the first request.
@@ -51,7 +53,7 @@ impl Files {
         Ok(Bucket { files: self.clone(), name, id, has_answered: false, left_out: Vec::new(), placed: None })
     }
 
-    /// All buckets in this member's directory, with their names.
+    /// Returns all buckets in this member's directory, with their names.
     pub(super) fn known_buckets(&self) -> Vec<(String, Bucket)> {
         let handle = |(name, group): (&str, &Keyspace)| {
             let bucket = Bucket {
@@ -67,7 +69,7 @@ impl Files {
         self.host.directory().of_kind(GroupKind::Bucket).map(handle).collect()
     }
 
-    /// The first bucket brings the volumes.
+    /// Creates a bucket. The volumes are created with the first bucket.
     ///
     /// # Errors
     /// [`Error::BucketExists`], for example.
@@ -85,13 +87,14 @@ impl Files {
             }
         }
         self.create(GroupKind::Bucket, [name.into()].into()).await?;
-        // It exists already. This waits for its first leader, so that the client's next request need not.
+        // The bucket exists at this point. This waits for its first leader, so that the client's next request
+        // need not.
         _ = async { self.bucket(name).await?.execute(Command::Open).await }.await;
         Ok(())
     }
 
-    /// Returns true unless a group's majority would need a replica whose disk is nearly full. As long as it does not, that replica uses
-    /// up its reserve, and at worst its member stops.
+    /// Returns true unless a group's majority would need a replica whose disk is nearly full. If the majority
+    /// does not need it, that replica uses up its reserve, and at worst its member stops.
     fn has_room_in(&self, group: &Keyspace) -> bool {
         let has_room = |member: &&u64| self.room_of(**member).for_records;
         let usable = || group.replicas.iter().filter(has_room).filter(|member| self.is_up(**member)).count();
@@ -104,26 +107,28 @@ impl Files {
         self.host.change_directory(KeyspaceChange::CreateAll { kind, write_quorum, groups }).await
     }
 
-    /// Uploads in progress end with it.
+    /// Deletes a bucket, and ends its uploads in progress.
     ///
     /// # Errors
     /// [`Error::BucketNotEmpty`], for example.
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
         if let Err(error) = bucket.execute(Command::Close).await {
-            // Any member that finds the bucket closed removes it, so the local replica may stop before it answers.
+            // Any member that finds the bucket closed removes it, so the local replica may stop before it
+            // answers.
             let is_gone = error == Error::OutcomeUnknown
                 && self.host.confirm_directory().await.is_ok()
                 && bucket.entry().is_none();
             return if is_gone { Ok(()) } else { Err(error) };
         }
-        // Listings go by the directory, so the deletion is not complete before. If this fails, the next request for the bucket repeats it.
+        // Listings follow the directory, so the deletion is complete only after this change. If this fails,
+        // the next request for the bucket repeats it.
         let removed = self.host.change_directory(KeyspaceChange::Remove { id: bucket.id }).await;
         removed.map_err(|_| Error::OutcomeUnknown)
     }
 }
 
-/// Ask a query, and take the answer of its kind.
+/// Runs a query, and extracts the matching variant of the answer.
 macro_rules! ask {
     ($bucket:ident, $query:expr, $answer:pat => $value:expr) => {
         match $bucket.query($query).await? {
@@ -133,7 +138,7 @@ macro_rules! ask {
     };
 }
 
-/// Each of these is linearizable, and is described at its [`Query`] or [`Command`].
+/// Each of these methods is linearizable, and is described at its [`Query`] or [`Command`].
 impl Bucket {
     pub async fn info(&mut self) -> Result<Info, Error> {
         ask!(self, Query::Info, Answer::Info(info) => info)
@@ -155,7 +160,7 @@ impl Bucket {
         ask!(self, Query::Uploads(list), Answer::Uploads(page) => page)
     }
 
-    /// With true if there are more.
+    /// Returns an upload, a page of its parts, and true if there are more.
     pub async fn parts(
         &mut self,
         key: &str,
@@ -175,7 +180,7 @@ impl Bucket {
         ask!(self, Query::Document(name.into()), Answer::Document(text) => text)
     }
 
-    /// A [`Command::Change`] of one operation.
+    /// Executes a [`Command::Change`] of one operation.
     pub async fn change(&mut self, operation: Operation) -> Result<Changed, Error> {
         match self.execute(Command::Change([operation].into())).await? {
             Outcome::Changed(changes) => changes.first().copied().ok_or(Error::Damaged),
@@ -183,7 +188,8 @@ impl Bucket {
         }
     }
 
-    /// The operation that makes a command fail unless an object is still as it was read. Below level 6 its tags may differ.
+    /// Returns the operation that makes a command fail unless an object is still as it was read. Below level
+    /// 6 its tags may differ.
     pub fn check_unchanged(&self, key: &str, object: &Object) -> Operation {
         let (key, sequence) = (key.into(), object.summary.sequence);
         match self.files.host.level() {
@@ -192,12 +198,14 @@ impl Bucket {
         }
     }
 
-    /// The operation that makes a command fail unless versioning is enabled. Below level 6 there is none.
+    /// Returns the operation that makes a command fail unless versioning is enabled. Below level 6 there is
+    /// none.
     pub fn check_versioning(&self) -> Option<Operation> {
         (self.files.host.level() >= 6).then_some(Operation::CheckVersioning)
     }
 
-    /// Replace the tags of a version if its key meets a condition. Below level 6 the condition is not checked.
+    /// Replaces the tags of a version if its key meets a condition. Below level 6 the condition is not
+    /// checked.
     pub async fn set_tags(
         &mut self,
         (key, version): (String, Option<VersionId>),
@@ -223,8 +231,8 @@ impl Bucket {
         }
         let response =
             self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await;
-        // Only now: a member that compares before the commit finds nothing missing.
-        // Those that have joined the volume meanwhile lack blocks, too.
+        // Hints are sent only after the commit: a member that compares earlier finds nothing missing. Members
+        // that have joined the volume meanwhile lack blocks, too.
         let moved =
             self.placed.and_then(|(id, began)| self.files.volume(id).filter(|it| it.generation != began));
         for member in self.left_out.iter().chain(moved.iter().flat_map(|volume| &volume.replicas)) {
@@ -247,7 +255,8 @@ impl Bucket {
         self.files.host.directory().get(&self.name).filter(|group| group.id == self.id).cloned()
     }
 
-    /// `is_read`: it may be repeated even if it has arrived.
+    /// Sends a request to one of the bucket's replicas. With `is_read`, it may be repeated even if it has
+    /// arrived.
     async fn request(
         &mut self,
         request: &(dyn Fn(u32) -> Request + Sync),

@@ -1,8 +1,9 @@
 //! Lists buckets.
 //!
-//! The directory says which there are: from level 6 on, no deletion is reported before the directory has it. A bucket's date never
-//! changes, so any replica can tell it, without a majority and without waking its group. Only a bucket whose date nobody tells is asked
-//! itself. Below level 6 all are, since one may be closed and still in the directory.
+//! The directory says which buckets exist: from level 6 on, no deletion is reported before the directory has
+//! it. A bucket's date never changes, so any replica can report it, without a majority and without waking its
+//! group. Only a bucket whose date no replica reports is queried directly. Below level 6 all buckets are
+//! queried, because one may be closed and still in the directory.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -17,18 +18,18 @@ use crate::error::Error;
 use crate::message::{Request, Response};
 use crate::object::Info;
 
-/// The level of [`Request::Dates`].
+/// The cluster level that [`Request::Dates`] needs.
 const LEVEL: u32 = 6;
 
-/// For the dates from all members, and again for the answers of all buckets.
+/// The timeout for the dates from all members, and again for the answers of all buckets.
 const TIMEOUT_MS: u64 = 2_000;
 
-/// Buckets that are asked at a time.
+/// The number of buckets that are queried concurrently.
 const WINDOW: usize = 256;
 
 impl Files {
-    /// The first `limit` of the buckets whose names are wanted, by name, and true if there are more. Each has the time of its
-    /// creation, or 0 if no replica answers.
+    /// Returns the first `limit` buckets whose names are wanted, sorted by name, and true if there are more.
+    /// Each has the time of its creation, or 0 if no replica answers.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -58,7 +59,8 @@ impl Files {
         Ok((listed, wanted.len() > 0))
     }
 
-    /// By name. One that does not answer soon has no [`Info`]. Unlike [`list_buckets`](Self::list_buckets), this wakes every group.
+    /// Returns all buckets, sorted by name. A bucket that does not answer soon has no [`Info`]. Unlike
+    /// [`list_buckets`](Self::list_buckets), this wakes every group.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -68,7 +70,7 @@ impl Files {
         Ok(existing.map(|(name, info)| (name, info.ok())).collect())
     }
 
-    /// Without those for the store's own use.
+    /// Returns all buckets except those for the store's own use.
     async fn named_buckets(&self) -> Result<Vec<(String, Bucket)>, Error> {
         self.host.confirm_directory().await?;
         Ok(self.known_buckets().into_iter().filter(|(name, _)| !name.starts_with('.')).collect())
@@ -82,7 +84,8 @@ impl Files {
         answers.into_iter().collect()
     }
 
-    /// By the buckets' ids: from this member's replicas, and for the rest from whichever member answers first.
+    /// Returns the creation times by bucket id: from this member's replicas, and for the other buckets from
+    /// whichever member answers first.
     async fn dates(&self, buckets: &[(String, Bucket)]) -> BTreeMap<u32, u64> {
         let ids: Vec<u32> = buckets.iter().map(|(_, bucket)| bucket.id).collect();
         let mut dates = BTreeMap::from_iter(self.own_dates(ids));
@@ -111,7 +114,7 @@ impl Files {
         dates
     }
 
-    /// The answer to [`Request::Dates`].
+    /// Returns the answer to [`Request::Dates`].
     pub(super) fn own_dates(&self, buckets: Vec<u32>) -> Vec<(u32, u64)> {
         let date = |id| Some((id, self.host.local_info(id)?.created_ms));
         buckets.into_iter().filter_map(date).filter(|(_, created_ms)| *created_ms > 0).collect()

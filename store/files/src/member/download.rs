@@ -1,7 +1,9 @@
-//! Reads a range of an object: from this member's disk if it has the blocks, otherwise from a replica of their volume.
+//! Reads a range of an object: from this member's disk if it has the blocks, otherwise from a replica of
+//! their volume.
 //!
-//! A source that fails is replaced at the same offset. Blobs never change, so the bytes are those of one version wherever they come
-//! from. A download that takes long asks the members to keep its blobs, in case its object is deleted or replaced meanwhile.
+//! A source that fails is replaced at the same offset. Blobs never change, so the bytes are those of one
+//! version wherever they come from. A download that takes long asks the members to keep its blobs, in case
+//! its object is deleted or replaced meanwhile.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -30,7 +32,7 @@ pub struct Download {
     files: Files,
     bucket: u32,
     inline: Option<Bytes>,
-    /// Those that are not asked for completely. `range` counts from the beginning of the first.
+    /// The blobs that have not been requested completely yet. `range` counts from the beginning of the first.
     blobs: VecDeque<Blob>,
     range: Range<u64>,
     asked: VecDeque<(Section, u64, Call)>,
@@ -38,12 +40,13 @@ pub struct Download {
     max_section_bytes: u32,
     /// Members that have not answered are asked last.
     silent: BTreeSet<u64>,
-    /// When it began, or last asked for its blobs to be kept.
+    /// When the download began, or last asked for its blobs to be kept.
     retained_ms: u64,
 }
 
 impl Bucket {
-    /// `content`: of an object that was read through this handle. The range ends with the object at the latest.
+    /// Starts a download. `content` must belong to an object that was read through this handle. The range is
+    /// clamped to the object.
     pub fn download(&self, content: &Content, range: Range<u64>) -> Download {
         let end = range.end.min(content.size());
         let range = range.start.min(end)..end;
@@ -67,15 +70,15 @@ impl Bucket {
 }
 
 impl Download {
-    /// Read nothing ahead, and no more than `bytes` at a time.
+    /// Disables read-ahead, and reads at most `bytes` at a time.
     pub fn in_pieces(self, bytes: u32) -> Download {
         Download { max_asked: 1, max_section_bytes: bytes.max(1), ..self }
     }
 
-    /// The next bytes, never none of them; `None` at the end.
+    /// Returns the next bytes, which are never empty, or `None` at the end.
     ///
     /// # Errors
-    /// [`Error::Unreadable`]. It must not be called again.
+    /// [`Error::Unreadable`]. The method must not be called again after that.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         self.retain_blobs();
         while self.asked.len() < self.max_asked
@@ -130,7 +133,8 @@ impl Section {
 }
 
 impl Files {
-    /// The members that may have a block, the likeliest first. That is all of them: one may not have handed it over yet.
+    /// Returns the members that may have a block, the likeliest first. All members are included: one may not
+    /// have handed the block over yet.
     fn sources(&self, block: BlockId, silent: &BTreeSet<u64>) -> Vec<u64> {
         let (own, volume) = (self.host.member(), self.volume(block.volume).unwrap_or_default());
         let (members, has_own) = (self.host.members(), self.host.has_block(block));
@@ -152,8 +156,8 @@ impl Files {
     }
 
     async fn read_anywhere(&self, section: Section, silent: &mut BTreeSet<u64>) -> Result<Bytes, Error> {
-        // Twice: the block may have moved from a member that is asked late to one that was asked early. The second time
-        // every member is waited for.
+        // Two passes: the block may have moved from a member that is asked late to one that was asked early.
+        // The second time every member is waited for.
         for is_last_pass in [false, true] {
             for member in self.sources(section.block, silent) {
                 let call = self.host.call(member, section.request());
@@ -167,7 +171,7 @@ impl Files {
         Err(Error::Unreadable)
     }
 
-    /// A whole block, from any member.
+    /// Fetches a whole block from any member.
     pub(super) async fn fetch(&self, block: BlockId) -> Result<Bytes, Error> {
         self.read_anywhere(Section { block, offset: 0, length: u32::MAX }, &mut BTreeSet::new()).await
     }

@@ -1,8 +1,8 @@
 //! Looks for what a bucket's lifecycle rules have expired, and proposes it for deletion.
 //!
-//! Before anything is deleted it must be known that a majority of the members' clocks has reached the time, which is asked here, and that
-//! the version or upload is still due, which the bucket decides when it applies the command. Neither can be known below level 6, so
-//! nothing expires there.
+//! Before anything is deleted two things must be known. This module checks that a majority of the members'
+//! clocks has reached the time. The bucket checks, when it applies the command, that the version or upload is
+//! still due. Neither can be known below level 6, so nothing expires there.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,20 +16,21 @@ use crate::limits::MAX_PAGE;
 use crate::object::{Summary, VersionId};
 use crate::query::{Entry, List};
 
-/// The level of the commands that expire.
+/// The cluster level that the expiry commands need.
 const LEVEL: u32 = 6;
 
-/// The page that begins at this place. It shows the present, since the commands check what has changed between pages.
+/// Returns the query for the page that begins at this position. It reads the current revision, because the
+/// commands check what has changed between pages.
 fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The last version in the listing that stays.
+/// The last version in the listing that does not expire.
 struct Successor {
     key: String,
     sequence: u64,
     modified_ms: u64,
-    /// The noncurrent versions of its key that stay, up to and with it.
+    /// The number of its key's noncurrent versions that do not expire, up to and including this one.
     noncurrent: u32,
 }
 
@@ -77,7 +78,7 @@ impl Bucket {
         let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
         while let Some(place) = next {
             let page = self.versions(page_after(place)).await?;
-            // By its sequence, which marks the place also when a null version has been deleted.
+            // Continue by sequence, which marks the position even after a null version has been deleted.
             let last = page.entries.last().filter(|_| page.next.is_some());
             next = last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
             let mut candidates = Vec::new();
@@ -87,7 +88,7 @@ impl Bucket {
                     Some(newer) => {
                         Rank::Noncurrent { since_ms: newer.modified_ms, newer_noncurrent: newer.noncurrent }
                     }
-                    // At the end of a page it may be the only one. The bucket will know.
+                    // At the end of a page this may be the only version of its key. The bucket checks that.
                     None => Rank::Latest { is_only: page.entries.get(at + 1).is_none_or(|it| it.0 != *key) },
                 };
                 let is_due = self.is_due(rules, key, summary, rank, now_ms).await?;
@@ -108,7 +109,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// The version's tags are read only if they decide.
+    /// Returns true if a version is due for expiry. Its tags are read only if the result depends on them.
     async fn is_due(
         &mut self,
         rules: &[Rule],

@@ -1,11 +1,12 @@
 //! The step of a [round of repair](super::repair) that fetches the blocks which this member lacks.
 //!
-//! The buckets say which blocks a volume has, so one rule serves a member that was down, a damaged block, an empty disk and a new
-//! replica: fetch what is listed and not here. Comparing replicas with each other instead would bring deleted blocks back, and would
-//! not notice what all of them have lost.
+//! The buckets say which blocks a volume has, so one rule covers a member that was down, a damaged block, an
+//! empty disk and a new replica: fetch what is listed and not here. Comparing replicas with each other
+//! instead would bring deleted blocks back, and would not notice what all of them have lost.
 //!
-//! There is one exception. A bucket without a majority lists nothing, and would hold up the move of every volume. So after a while a
-//! new replica copies all that the volume's other members have of that bucket. What of it is garbage goes when the bucket is back.
+//! There is one exception. A bucket without a majority lists nothing, and would hold up the move of every
+//! volume. So after a while a new replica copies all that the volume's other members have of that bucket. Any
+//! garbage among these blocks is removed when the bucket is available again.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -22,20 +23,20 @@ use crate::host::Severity;
 use crate::message::{Request, Response};
 use crate::query::{Answer, Query};
 
-/// Blocks that are fetched at a time.
+/// The number of blocks that are fetched concurrently.
 const WINDOW: usize = 4;
 
-/// For how long a new replica waits for a bucket's list.
+/// How long a new replica waits for a bucket's list of blobs.
 const LIST_TIMEOUT_MS: u64 = 20_000;
 
 impl Files {
-    /// `answering`: the buckets that have answered in this round.
+    /// Fetches the missing blocks of `answering`, the buckets that have answered in this round.
     ///
     /// # Errors
     /// Says what is left undone, and why.
     pub(super) async fn fill(&self, rounds: &mut Rounds, answering: Vec<Bucket>) -> Result<(), String> {
         let volumes: Vec<u32> = rounds.volumes.keys().copied().collect();
-        // Counted first, so that the operator sees how far it is.
+        // Count first, so that the operator can see the progress.
         let lacking = self.count_missing(rounds, answering, &volumes).await;
         let (before, begun_ms) = (self.publish_count(rounds), self.now_ms());
         let is_news = !lacking.is_empty() && self.can_write() && rounds.fetch_failed != before;
@@ -64,7 +65,7 @@ impl Files {
         self.obstacle(rounds, missing).map_or(Ok(()), Err)
     }
 
-    /// Returns the buckets of which blocks are missing.
+    /// Counts the missing blocks, and returns the buckets that have any.
     async fn count_missing(
         &self,
         rounds: &mut Rounds,
@@ -94,7 +95,7 @@ impl Files {
         }
     }
 
-    /// Returns the number of missing blocks.
+    /// Publishes the number of missing blocks in the report, and returns it.
     fn publish_count(&self, rounds: &Rounds) -> u64 {
         let missing = rounds.buckets.values().map(|known| known.missing).sum();
         let (silent, volumes) = (self.silent_buckets(rounds), rounds.volumes.clone());
@@ -124,7 +125,8 @@ impl Files {
         self.shared(|shared| shared.complete = complete);
     }
 
-    /// If this member joins a volume, fetch what its other members have of a bucket. Those that leave may be dead.
+    /// If this member is joining a volume, fetches the blocks of a bucket that the volume's other members
+    /// have. Members that are leaving may be dead.
     async fn copy_unlisted(&self, id: u32, bucket: u32) -> Result<(), Error> {
         let own = self.host.member();
         let Some(volume) = self.volume(id).filter(|volume| volume.joining.contains(&own)) else {
@@ -165,7 +167,7 @@ impl Files {
         })
     }
 
-    /// Returns those that are still missing.
+    /// Fetches the blocks, and returns those that are still missing.
     async fn fetch_all(&self, mut blocks: Vec<BlockId>) -> Vec<BlockId> {
         let fetch = |block: BlockId| async move {
             if self.can_write()
@@ -192,12 +194,12 @@ pub(super) struct Listed<'a> {
 }
 
 impl<'a> Listed<'a> {
-    /// The volumes ascend.
+    /// Starts at the first page. `volumes` must be in ascending order.
     pub fn new(volumes: &'a [u32]) -> Self {
         Listed { volumes, after: None, has_failed: false }
     }
 
-    /// In ascending order.
+    /// Returns the next page of blocks, in ascending order.
     pub async fn next(&mut self, bucket: &mut Bucket) -> Option<Vec<BlockId>> {
         let blobs = match bucket.query(Query::Blobs { volumes: self.volumes.into(), after: self.after }).await
         {
@@ -213,7 +215,7 @@ impl<'a> Listed<'a> {
         Some(blobs.into_iter().flat_map(blocks_of).collect())
     }
 
-    /// Those of the next page that this member lacks.
+    /// Returns the blocks of the next page that this member lacks.
     async fn next_missing(&mut self, bucket: &mut Bucket) -> Option<Vec<BlockId>> {
         let mut blocks = self.next(bucket).await?;
         blocks.retain(|block| !bucket.files.host.has_block(*block));

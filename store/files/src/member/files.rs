@@ -14,7 +14,7 @@ use crate::shared::{Peer, Shared, Signal};
 
 const MINUTE_MS: u64 = 60_000;
 
-/// For how long a member's word holds that its disk is full.
+/// How long a member's announcement of a full disk stays valid.
 const FULL_MS: u64 = 3_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -22,17 +22,18 @@ pub struct Options {
     /// An object of at most this size is kept in its record.
     pub inline_bytes: usize,
     pub block_bytes: u32,
-    /// That a download reads at a time; at least 1.
+    /// The number of blocks that a download reads at a time; at least 1.
     pub read_blocks: usize,
-    /// Created with the first bucket. Members get whole volumes, so there should be many more than members.
+    /// The number of volumes, which are created with the first bucket. Members get whole volumes, so there
+    /// should be many more than members.
     pub volumes: u32,
-    /// Between two sweeps of a bucket.
+    /// The interval between two sweeps of a bucket.
     pub sweep_ms: u64,
-    /// Between two rounds of repair while nothing is known to be missing.
+    /// The interval between two rounds of repair while nothing is known to be missing.
     pub repair_ms: u64,
-    /// Between two applications of a bucket's lifecycle rules.
+    /// The interval between two applications of a bucket's lifecycle rules.
     pub expiry_ms: u64,
-    /// In this time every block is read once.
+    /// The period in which the scrub reads every block once.
     pub scrub_ms: u64,
 }
 
@@ -58,7 +59,7 @@ pub struct Files {
     pub(super) options: Options,
 }
 
-/// Chooses a signal.
+/// Selects one of the signals in the shared state.
 pub(super) type Which = fn(&mut Shared) -> &mut Signal;
 
 impl Files {
@@ -70,7 +71,7 @@ impl Files {
         &self.options
     }
 
-    /// The directory has changed.
+    /// Notifies the object store that the directory has changed.
     pub fn on_directory(&self) {
         self.signal(|shared| &mut shared.directory);
     }
@@ -91,7 +92,7 @@ impl Files {
         waker.into_iter().for_each(core::task::Waker::wake);
     }
 
-    /// Wait for a signal, and clear it. Returns false if the time has passed without one.
+    /// Waits for a signal, and clears it. Returns false on timeout.
     pub(super) async fn wait(&self, which: Which, ms: Option<u64>) -> bool {
         let mut timeout = ms.map(|ms| self.host.sleep(ms));
         poll_fn(|context| {
@@ -118,14 +119,14 @@ impl Files {
         member == self.host.member() || self.host.is_connected(member)
     }
 
-    /// As far as is known.
+    /// Returns whether a member's disks have free space, as far as this member knows.
     pub(super) fn room_of(&self, member: u64) -> Room {
         let said = self.shared(|shared| shared.full.get(&member).copied());
         let recent = said.filter(|(_, at)| self.now_ms() < at + FULL_MS);
         recent.map_or(Room { for_records: true, for_blocks: true }, |(room, _)| room)
     }
 
-    /// Returns true if the object store has been used, by this member's directory.
+    /// Returns true if the object store has been used, according to this member's directory.
     pub(super) fn has_volumes(&self) -> bool {
         self.host.directory().of_kind(GroupKind::Volume).next().is_some()
     }
@@ -134,13 +135,13 @@ impl Files {
         self.host.directory().of_kind(GroupKind::Bucket).any(|(_, bucket)| bucket.id == id)
     }
 
-    /// By this member's directory.
+    /// Returns a volume from this member's directory.
     pub(super) fn volume(&self, id: u32) -> Option<Keyspace> {
         let directory = self.host.directory();
         directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume).find(|volume| volume.id == id).cloned()
     }
 
-    /// The volumes of which this member is to have a replica, each with its generation.
+    /// Returns the volumes of which this member is to have a replica, each with its generation.
     pub(super) fn own_volumes(&self) -> BTreeMap<u32, u64> {
         let (directory, own) = (self.host.directory(), self.host.member());
         let volumes =
@@ -148,12 +149,12 @@ impl Files {
         volumes.map(|(_, volume)| (volume.id, volume.generation)).collect()
     }
 
-    /// [`Host::call`], but without waiting for a member that is known to be down.
+    /// Like [`Host::call`], but without waiting for a member that is known to be down.
     pub(super) async fn call(&self, member: u64, request: Request) -> Result<Response, Error> {
         if self.is_up(member) { self.host.call(member, request).await } else { Err(Error::Unavailable) }
     }
 
-    /// The same for work that no client waits for: a member that hangs counts as down.
+    /// Like `call`, for work that no client waits for: a member that hangs counts as down.
     pub(super) async fn ask(&self, member: u64, request: Request) -> Result<Response, Error> {
         if self.is_alive(member) { self.host.call(member, request).await } else { Err(Error::Unavailable) }
     }

@@ -1,10 +1,10 @@
 //! Removes the blocks of deleted objects, of uploads that were never committed, and of deleted buckets.
 //!
-//! Before it removes a block it must know one of two things:
-//! * Its bucket does not list its blob and has [fenced](crate::BlobId::is_fenced) it, so it never will. Both are read in one
-//!   linearizable query. For downloads that are under way, the blob is kept another two epochs after it was first found unlisted, or
-//!   after a download last asked for that.
-//! * The directory has given out its bucket's id, and no longer lists it.
+//! Before a member removes a block, it must know one of two things:
+//! * Its bucket does not list its blob and has [fenced](crate::BlobId::is_fenced) it, so it never will. Both
+//!   are read in one linearizable query. For downloads that are under way, the blob is kept another two
+//!   epochs after it was first found unlisted, or after a download last asked for that.
+//! * The directory has allocated its bucket's id, and no longer lists it.
 //!
 //! A bucket that does not answer keeps all its blocks.
 
@@ -20,16 +20,16 @@ use crate::error::Error;
 use crate::host::Severity;
 use crate::query::{Answer, Query};
 
-/// Blocks that are looked at in one step.
+/// The number of blocks that are examined in one step.
 const PAGE_BLOCKS: usize = 4096;
 
 const GRACE_EPOCHS: u32 = 2;
 
-/// Blobs that were last found unlisted, by bucket, each with the epoch since which it is.
+/// Blobs that were last found unlisted, by bucket, each with the epoch since which it has been unlisted.
 pub(super) type Unlisted = BTreeMap<(u32, BlobId), u32>;
 
 impl Files {
-    /// Remove the garbage of these buckets, and the blocks of deleted ones.
+    /// Removes the garbage of these buckets, and the blocks of deleted ones.
     ///
     /// # Errors
     /// Says what is left undone.
@@ -38,7 +38,8 @@ impl Files {
         of: Vec<Bucket>,
         unlisted: &mut Unlisted,
     ) -> Result<(), String> {
-        // Both from one directory: an id that is given out, and not listed, is deleted.
+        // Both come from one copy of the directory: a bucket whose id is allocated but not listed has been
+        // deleted.
         let directory = self.host.directory();
         let listed: BTreeSet<u32> = directory.iter().map(|(_, group)| group.id).collect();
         let is_deleted = |id: u32| id <= directory.last_id() && !listed.contains(&id);
@@ -57,7 +58,7 @@ impl Files {
                     Some(bucket) => match garbage_in(bucket, blocks, &before, unlisted).await {
                         Ok(found) => garbage.extend(found),
                         Err(error) => {
-                            // It is not waited for again in this round.
+                            // Do not wait for this bucket again in this round.
                             buckets.remove(&id);
                             unlisted.extend(before.extract_if(.., |(of, _), _| *of == id));
                             result = Err(format!("a bucket does not say what it lists: {error}"));
@@ -76,7 +77,7 @@ impl Files {
         result
     }
 
-    /// The next blocks of the buckets that are wanted, ordered by bucket; `None` at the end.
+    /// Returns the next blocks of the buckets that are wanted, ordered by bucket; `None` at the end.
     fn page_of(&self, from: &mut Option<BlockId>, is_wanted: impl Fn(u32) -> bool) -> Option<Vec<BlockId>> {
         let mut first = self.host.blocks((*from)?, 1).pop()?;
         while !is_wanted(first.bucket) {
@@ -101,7 +102,7 @@ impl Files {
     }
 }
 
-/// `blocks` ascend.
+/// Returns the garbage among `blocks`, which must be in ascending order.
 async fn garbage_in(
     bucket: &mut Bucket,
     blocks: &[BlockId],

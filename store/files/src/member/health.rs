@@ -1,4 +1,4 @@
-//! What a member says of itself.
+//! A member's reports of its own state.
 
 use super::files::Files;
 use super::writer::GRACE_MS;
@@ -7,19 +7,19 @@ use crate::message::{Health, Report};
 use crate::shared::Peer;
 
 impl Files {
-    /// How this member is.
+    /// Returns this member's report.
     pub fn report(&self) -> Report {
         let ((blocks, bytes), room) = (self.host.usage(), self.room_of(self.host.member()));
         let is_full = !(room.for_blocks && room.for_records);
         Report { blocks, bytes, is_full, ..self.shared(|shared| shared.report.clone()) }
     }
 
-    /// The report, and how far it can be trusted.
+    /// Returns the report, with details on how far it can be trusted.
     pub fn health(&self) -> Health {
         let (report, volumes, now) = (self.report(), self.own_volumes(), self.now_ms());
         let (DiskState { failure, used_bytes, .. }, has_volumes) = (self.host.disk(), self.has_volumes());
         let clock_offset_ms = self.clock_offset_ms().unwrap_or(0);
-        // It refuses blocks meanwhile.
+        // A member refuses blocks while it is being removed.
         let is_leaving = self.is_being_removed();
         self.shared(|shared| {
             let is_current =

@@ -1,7 +1,7 @@
 //! The object store's failure detector, and the hints to members that uploads have left out.
 //!
-//! A member that hangs stays connected, so every request to it would wait for a timeout. Members therefore send each other a heartbeat
-//! twice a second, on the way that requests take.
+//! A member that hangs stays connected, so every request to it would wait for a timeout. Members therefore
+//! send each other a heartbeat twice a second, over the same path as requests.
 //!
 //! | a member is | if | and then |
 //! |---|---|---|
@@ -9,10 +9,11 @@
 //! | suspected | a heartbeat has had no answer for a second | it is slow; reads and commands go to it last |
 //! | hung | for five seconds | moves and an operator's commands take it for dead |
 //!
-//! A suspicion can be false. So a client's request never fails because of one, and nothing is removed because of one.
+//! A suspicion can be false. So a client's request never fails because of one, and nothing is removed because
+//! of one.
 //!
-//! A heartbeat also names the buckets of which the receiver has missed blocks, as in Dynamo's hinted handoff. Hints are lost with the
-//! process; that ends its connections, which makes the others compare everything.
+//! A heartbeat also names the buckets of which the receiver has missed blocks, as in Dynamo's hinted handoff.
+//! Hints are lost with the process; its connections then close, which makes the others compare everything.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -32,7 +33,7 @@ const HUNG_MS: u64 = 5_000;
 impl Files {
     pub(super) async fn run_heartbeats(self) {
         self.wait(|shared| &mut shared.first_volumes, None).await;
-        // Each with the time at which it was sent.
+        // The unanswered heartbeats by member, each with the time at which it was sent.
         let mut unanswered: BTreeMap<u64, (u64, Task<'static, ()>)> = BTreeMap::new();
         loop {
             let (now, members) = (self.now_ms(), self.host.members());
@@ -113,8 +114,9 @@ impl Files {
         self.is_up(member) && self.silent_since_ms(member).is_none_or(|since| self.now_ms() < since + HUNG_MS)
     }
 
-    /// The answer to a request that may be repeated elsewhere; [`Error::OutcomeUnknown`] as soon as its member becomes suspected. One
-    /// that is suspected already is the last resort, and is waited for.
+    /// Waits for the answer to a request that may be repeated elsewhere. Fails with [`Error::OutcomeUnknown`]
+    /// as soon as the member becomes suspected. A member that is suspected already is the last resort, and is
+    /// waited for.
     pub(super) async fn unless_suspected(&self, member: u64, call: Call) -> Result<Response, Error> {
         if member == self.host.member() || self.is_suspected(member) {
             return call.await;

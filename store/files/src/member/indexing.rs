@@ -1,4 +1,5 @@
-//! Has the buckets that this member leads build their index of null versions, as soon as the level allows it.
+//! Makes the buckets that this member leads build their index of null versions, as soon as the level allows
+//! it.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -10,15 +11,15 @@ use super::files::Files;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 
-/// The level of [`Command::IndexNullVersions`].
+/// The cluster level that [`Command::IndexNullVersions`] needs.
 const LEVEL: u32 = 6;
 
-/// Between two looks for buckets that are new, or newly led by this member.
+/// The interval between two checks for buckets that are new, or newly led by this member.
 const INTERVAL_MS: u64 = 1_000;
 
 impl Files {
     pub(super) async fn run_indexing(self) {
-        // Those that have said that theirs is complete.
+        // The buckets that have reported a complete index.
         let mut indexed = BTreeSet::new();
         loop {
             self.host.sleep(INTERVAL_MS).await;

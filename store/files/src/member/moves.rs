@@ -1,13 +1,14 @@
 //! Moves of volumes. The directory says where a volume ought to be; then
 //!
 //! 1. members that leave refuse new blocks, and those that join fetch what the buckets list, by their repair;
-//! 2. each that leaves *hands over*: it sends the replicas what they still lack, such as blocks that are not committed yet, and
-//!    removes a block once all of them have confirmed it, and has read it there if only one replica stays;
+//! 2. each leaving member *hands over*: it sends the replicas what they still lack, such as blocks that are
+//!    not committed yet, and removes a block once all of them have confirmed it, and has read it there if
+//!    only one replica stays;
 //! 3. the first group's leader tells the directory that the move has settled.
 //!
-//! A member confirms no block of a volume while it hands that over. So of two that each take the other for a replica, at most one
-//! removes a block, and no block is lost however old their directories are and however moves overlap. An error
-//! or a missing answer is no confirmation.
+//! A member confirms no block of a volume while it hands that over. So of two members that each take the
+//! other for a replica, at most one removes a block, and no block is lost however old their directories are
+//! and however moves overlap. An error or a missing answer is not a confirmation.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -23,15 +24,17 @@ use crate::error::Error;
 use crate::host::Severity;
 use crate::message::{Request, Response};
 
-/// Blocks that are confirmed and removed at a time.
+/// The number of blocks that are confirmed and removed at a time.
 const PAGE_BLOCKS: usize = 256;
 
-/// Blocks that are sent at a time.
+/// The number of blocks that are sent concurrently.
 const WINDOW: usize = 8;
 
 impl Files {
+    /// Hands over the blocks of all volumes that have left this member.
+    ///
     /// # Errors
-    /// This member still has blocks of others' volumes. Says why, of the last of them.
+    /// This member still has blocks of others' volumes. The text gives the reason for the last such volume.
     pub(super) async fn hand_over_all(&self) -> Result<(), String> {
         let (mut next, mut result) = (Some(0), Ok(()));
         while let Some(first) = next.and_then(|id| self.host.blocks(BlockId::first_of(id), 1).pop()) {
@@ -49,7 +52,7 @@ impl Files {
             if blocks.is_empty() {
                 break;
             }
-            // Not before the new replicas are complete, or blocks would be both fetched and sent.
+            // Wait until the new replicas are complete, or blocks would be both fetched and sent.
             for member in &volume.joining {
                 if self.ask_moved(*member, [id].into(), Vec::new()).await.is_empty() {
                     return Err(format!("member {member:x} has not fetched its new volumes yet"));
@@ -87,7 +90,7 @@ impl Files {
         Ok(())
     }
 
-    /// Send a replica those of the blocks that it lacks. Afterwards it has confirmed all of them.
+    /// Sends a replica the blocks that it lacks. On success it has confirmed all of `blocks`.
     pub(super) async fn supply(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         let Response::Blocks(lacking) = self.ask(member, Request::Lacks(blocks.into())).await? else {
             return Err(Error::Unavailable);
@@ -96,21 +99,21 @@ impl Files {
             let data = self.fetch(block).await?;
             self.ask(member, Request::Store { block, data }).await.map(drop)
         };
-        // In parts, so that a failure ends it soon.
+        // Send in batches, so that a failure stops the transfer early.
         for part in lacking.chunks(4 * WINDOW) {
             map(part.into(), WINDOW, send).await.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
     }
 
-    /// Supply the only replica that stays, and read its copies, since one may be damaged unnoticed. The replica
-    /// then lacks that block, and the next attempt sends it.
+    /// Supplies the only remaining replica, and reads its copies, because one may have undetected damage. The
+    /// replica then lacks that block, and the next attempt sends it.
     pub(super) async fn supply_last(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         self.supply(member, blocks).await?;
         self.verify_at(member, blocks).await
     }
 
-    /// Read a member's copies of the blocks, which verifies their checksums.
+    /// Reads a member's copies of the blocks, which verifies their checksums.
     pub(super) async fn verify_at(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         let read = |block| async move {
             self.ask(member, Request::Read { block, offset: 0, length: u32::MAX }).await.map(drop)
@@ -128,8 +131,9 @@ impl Files {
         }
     }
 
-    /// End the moves whose members have done their part. One that leaves and is down or hangs is not waited for: it may be dead, and the new
-    /// replicas have all that is listed. If it comes back, it hands over then.
+    /// Ends the moves whose members have done their part. A leaving member that is down or hangs is not
+    /// waited for: it may be dead, and the new replicas have all that is listed. If it comes back, it hands
+    /// over then.
     pub(super) async fn settle_moves(&self) {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
@@ -152,7 +156,7 @@ impl Files {
         let settled: Vec<Move> =
             settled.map(|volume| Move { id: volume.id, generation: volume.generation }).collect();
         let (count, left) = (settled.len(), moving.len() - settled.len());
-        // Repeated with the next look if it fails.
+        // If this fails, the next check retries it.
         if count > 0 && self.host.change_directory(KeyspaceChange::SettleMoves(settled)).await.is_ok() {
             self.host
                 .log(Severity::Info, format_args!("the moves of {count} volumes have ended; {left} go on"));

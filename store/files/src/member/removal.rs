@@ -1,12 +1,14 @@
 //! What must hold before a member is removed from the cluster, which takes its blocks away.
 //!
-//! The directory cannot tell: a block needs only a majority, so a replica that was down or full lacks blocks without being marked. So
-//! the member itself is asked. It first stops taking and confirming blocks, and then has each of its blocks confirmed by a majority of
-//! the replicas that stay, sending what they lack. That covers uploads that are not committed yet. And of two members that are removed
-//! at the same time, at most one relies on the other, as in a [hand-over](super::moves). If only one replica stays, its copies
-//! are also read.
+//! The directory cannot tell: a block needs only a majority, so a replica that was down or full lacks blocks
+//! without being marked. So the member itself is asked. It first stops taking and confirming blocks, and then
+//! has each of its blocks confirmed by a majority of the replicas that stay, sending what they lack. That
+//! covers uploads that are not committed yet. Of two members that are removed at the same time, at most one
+//! relies on the other, just as in a [hand-over](super::moves). If only one replica stays, its copies are
+//! also read.
 //!
-//! A member that is dead cannot help, and must be removable. Then the blocks that are left without a copy are counted.
+//! A member that is dead cannot help, and must be removable. Then the blocks that are left without a copy are
+//! counted.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -22,31 +24,36 @@ use crate::error::Error;
 use crate::host::{Severity, Task};
 use crate::message::{Request, Response};
 
-/// For the confirmations, or for the count. etcd's clients do not wait much longer for a removal; more takes a drain.
+/// The timeout for the confirmations, or for the count. etcd's clients do not wait much longer for a removal;
+/// a member that needs more time must be drained first.
 const TIMEOUT_MS: u64 = 3_000;
 
-/// For how long a member that has agreed to its removal takes no blocks, unless it is told earlier that it stays. Much longer than a
-/// change of members may take.
+/// How long a member that has agreed to its removal accepts no blocks, unless it is told earlier that it
+/// stays. This is much longer than a membership change may take.
 const PAUSE_MS: u64 = 60_000;
 
-/// Blocks that are confirmed at a time.
+/// The number of blocks that are confirmed at a time.
 const PAGE_BLOCKS: usize = 4096;
 
-/// Permits the removal of a member. If that is certainly not carried out, give it to [`Files::cancel_removal`].
+/// Permits the removal of a member. If the removal has certainly not happened, pass this value to
+/// [`Files::cancel_removal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removal {
     member: u64,
     /// Names the attempt, if the member has stopped taking blocks for it.
     attempt: Option<u64>,
-    /// Blocks of objects that no other member which answers has; `None` if they could not be counted in time.
+    /// The number of object blocks that no other answering member has; `None` if they could not be counted in
+    /// time.
     pub blocks_without_copy: Option<u64>,
 }
 
 impl Files {
-    /// Call it before a member's removal is proposed.
+    /// Makes sure that the cluster can do without a member's blocks. Call it before the member's removal is
+    /// proposed.
     ///
     /// # Errors
-    /// [`Error::Unconfirmed`]: the member answers, and the replicas that stay have not confirmed its blocks in time.
+    /// [`Error::Unconfirmed`]: the member answers, and the replicas that stay have not confirmed its blocks
+    /// in time.
     pub async fn secure_blocks_of(&self, member: u64) -> Result<Removal, Error> {
         self.host.confirm_directory().await?;
         let safe = Removal { member, attempt: None, blocks_without_copy: Some(0) };
@@ -73,7 +80,7 @@ impl Files {
         }
     }
 
-    /// The member stays, and takes blocks again.
+    /// Cancels a removal: the member stays, and accepts blocks again.
     pub fn cancel_removal(&self, removal: Removal) {
         if let Some(attempt) = removal.attempt {
             drop(self.host.call(removal.member, Request::CancelRemoval { attempt }));
@@ -86,7 +93,8 @@ impl Files {
         until_ms.is_some_and(|until_ms| self.now_ms() < until_ms)
     }
 
-    /// Boxed, since it serves requests itself, and so that the future of every other request stays small.
+    /// Prepares this member for its removal. The future is boxed because it serves requests itself, and so
+    /// that the future of every other request stays small.
     pub(super) fn prepare_removal(&self, attempt: u64) -> Task<'_, Result<(), Error>> {
         Box::pin(self.pause_and_secure(attempt))
     }
@@ -111,7 +119,7 @@ impl Files {
     async fn secure_own_blocks(&self) -> Result<(), Error> {
         self.host.confirm_directory().await?;
         let disk = self.host.disk();
-        // A disk that fails may have more than it lists, too.
+        // A failing disk may also have more blocks than it lists.
         let has_unlisted = disk.has_unlisted || disk.failure.is_some();
         if has_unlisted && self.count_without_copy(self.host.member()).await != Some(0) {
             return Err(Error::Unconfirmed);
@@ -125,7 +133,7 @@ impl Files {
         Ok(())
     }
 
-    /// Have blocks of one volume confirmed by a majority of the replicas that stay.
+    /// Gets blocks of one volume confirmed by a majority of the remaining replicas.
     async fn secure(&self, volume: &Keyspace, blocks: &[BlockId]) -> Result<(), Error> {
         let mut staying: Vec<u64> =
             volume.replicas.iter().copied().filter(|member| *member != self.host.member()).collect();
@@ -143,8 +151,8 @@ impl Files {
         Err(Error::Unconfirmed)
     }
 
-    /// Below level 6 a member cannot be asked to prepare. Returns true if the others have a copy of each block, and either
-    /// the member has no blocks or a new round of repair finds none missing at the others.
+    /// Below level 6 a member cannot be asked to prepare. Returns true if the others have a copy of each
+    /// block, and either the member has no blocks or a new round of repair finds none missing at the others.
     async fn are_others_complete(&self, member: u64) -> bool {
         self.repair_all().await;
         let reports = self.reports().await;
@@ -157,7 +165,8 @@ impl Files {
             && self.count_without_copy(member).await == Some(0)
     }
 
-    /// The listed blocks, in the volumes of a member, that no other replica confirms. `None` if a bucket does not answer.
+    /// Counts the listed blocks in a member's volumes that no other replica confirms. Returns `None` if a
+    /// bucket does not answer.
     async fn count_without_copy(&self, member: u64) -> Option<u64> {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
@@ -177,11 +186,11 @@ impl Files {
         Some(count)
     }
 
-    /// Those blocks of one volume that no replica but this one confirms.
+    /// Returns the blocks, all of one volume, that no replica other than `but` confirms.
     async fn unconfirmed(&self, mut blocks: Vec<BlockId>, but: u64) -> Vec<BlockId> {
         let volume = blocks.first().and_then(|block| self.volume(block.volume)).unwrap_or_default();
         let staying: Vec<u64> = volume.replicas.into_iter().filter(|member| *member != but).collect();
-        // While the member answers, a sound copy can still replace one that is damaged unnoticed.
+        // While the member answers, a sound copy can still replace one with undetected damage.
         if let [last] = staying[..]
             && self.is_alive(but)
             && self.verify_at(last, &blocks).await.is_err()

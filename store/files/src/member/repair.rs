@@ -1,7 +1,8 @@
 //! Rounds in which a member makes its disk match what the buckets list.
 //!
-//! A round asks the buckets whether they have changed, and then removes [garbage](super::garbage), [fetches](super::fetch) what is
-//! missing and [hands over](super::moves) what has moved. It compares only what may differ:
+//! A round asks the buckets whether they have changed, and then removes [garbage](super::garbage),
+//! [fetches](super::fetch) what is missing and [hands over](super::moves) what has moved. It compares only
+//! what may differ:
 //!
 //! | a round begins | and compares |
 //! |---|---|
@@ -10,7 +11,7 @@
 //! | at intervals | the buckets that have changed |
 //! | after the deletion of a bucket | none |
 //!
-//! What a round leaves undone is a part of the next.
+//! Work that a round leaves undone is carried over to the next.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -25,30 +26,33 @@ use crate::error::Error;
 use crate::host::Severity;
 use crate::query::{Answer, Query};
 
-/// Until the round after one that has left something undone; it doubles while that goes on.
+/// The delay after a round that has left work undone. It doubles with each further such round.
 const RETRY_MS: u64 = 500;
 
-/// Between two rounds: as long as the last one took, within these bounds. Hints and damage must not keep the buckets busy.
+/// The pause between two rounds is as long as the last round took, within these bounds. Hints and damage must
+/// not keep the buckets busy.
 const MIN_PAUSE_MS: u64 = 100;
 const MAX_PAUSE_MS: u64 = 2_000;
 
-/// Buckets that are asked at a time whether they have changed.
+/// The number of buckets that are asked concurrently whether they have changed.
 const SURVEY_WINDOW: usize = 16;
 
-/// Of the buckets that do not answer, so many are named.
+/// The maximum number of unresponsive buckets that are named in a report.
 const MAX_NAMED: usize = 10;
 
-/// What the rounds know of a bucket.
+/// The state that repair keeps for a bucket.
 #[derive(Default)]
 pub(super) struct Known {
-    /// Its count of changes, unless the cluster's level has none; and its epoch when that count was first seen.
+    /// The bucket's count of changes, unless the cluster's level has none; and its epoch when that count was
+    /// first seen.
     changes: Option<(u64, u32)>,
     epoch: u32,
-    /// This disk has no garbage of it, and nothing that could become garbage unless the bucket or the disk changes.
+    /// This disk has no garbage of the bucket, and nothing that could become garbage unless the bucket or the
+    /// disk changes.
     is_clean: bool,
-    /// This disk has all its blocks.
+    /// This disk has all the bucket's blocks that belong here.
     pub is_filled: bool,
-    /// As last counted.
+    /// The number of missing blocks, as last counted.
     pub missing: u64,
     pub silent_since_ms: Option<u64>,
 }
@@ -63,12 +67,12 @@ pub(super) struct Rounds {
     pub fetch_failed: u64,
     unlisted: Unlisted,
     next_survey_ms: u64,
-    /// What was last logged of each step, so that a failure that lasts is logged once.
+    /// The message last logged for each step, so that a persistent failure is logged once.
     failures: BTreeMap<&'static str, String>,
 }
 
 impl Files {
-    /// Begin a round soon that compares a bucket, or all.
+    /// Schedules a round soon that compares one bucket, or all buckets.
     pub(super) fn compare(&self, bucket: Option<u32>) {
         self.shared(|shared| match bucket {
             Some(bucket) => _ = shared.stale.buckets.insert(bucket),
@@ -94,7 +98,7 @@ impl Files {
         }
     }
 
-    /// Returns true if nothing is left to do.
+    /// Runs one round. Returns true if nothing is left to do.
     async fn repair(&self, rounds: &mut Rounds) -> bool {
         let confirmed = self.host.confirm_directory().await;
         if !self.note(rounds, "comparison", confirmed.map_err(|error| alloc::format!("{error}"))) {
@@ -120,7 +124,7 @@ impl Files {
         self.note(rounds, "move", handed_over) && is_filled && is_clean
     }
 
-    /// Take what has become stale since the last round.
+    /// Returns the buckets to ask in this round, and consumes the staleness marks set since the last round.
     fn buckets_to_ask(&self, rounds: &mut Rounds) -> Vec<Bucket> {
         let (volumes, now) = (self.own_volumes(), self.now_ms());
         let (mut stale, written) = self.shared(|shared| {
@@ -137,7 +141,7 @@ impl Files {
         let mut before = core::mem::take(&mut rounds.buckets);
         let mut asked = Vec::new();
         for (_, bucket) in self.known_buckets() {
-            // Of a new bucket this member lacks only what it gets hints of.
+            // For a new bucket, this member lacks blocks only if it gets a hint.
             let new = || Known { is_filled: true, ..Known::default() };
             let mut known = before.remove(&bucket.id).unwrap_or_else(new);
             known.is_filled &= !stale.is_everything && !stale.buckets.contains(&bucket.id);
@@ -154,13 +158,14 @@ impl Files {
         asked
     }
 
-    /// Returns true if this member's own replica of a bucket shows nothing new to compare. Asking the group would wake it.
+    /// Returns true if this member's own replica of a bucket shows nothing new to compare. Asking the group
+    /// would wake it.
     fn seems_idle(&self, known: &Known, bucket: u32) -> bool {
         let changes = known.changes.map(|(changes, _)| changes);
         known.is_clean && changes.is_some() && self.host.local_changes(bucket) == changes
     }
 
-    /// Ask buckets whether they have changed. Returns those that answer.
+    /// Asks buckets whether they have changed. Returns those that answer.
     async fn survey(&self, rounds: &mut Rounds, asked: Vec<Bucket>) -> Vec<Bucket> {
         let ask = |mut bucket: Bucket| async move { (bucket.changes().await, bucket) };
         let mut answering = Vec::new();
@@ -182,14 +187,15 @@ impl Files {
         answering
     }
 
-    /// The names of some of the buckets that do not answer.
+    /// Returns the names of some of the buckets that do not answer.
     pub(super) fn silent_buckets(&self, rounds: &Rounds) -> Vec<String> {
         let is_silent = |id| rounds.buckets.get(&id).is_some_and(|known| known.silent_since_ms.is_some());
         let silent = self.known_buckets().into_iter().filter(|(_, bucket)| is_silent(bucket.id));
         silent.map(|(name, _)| name).take(MAX_NAMED).collect()
     }
 
-    /// Log the failure of a step, unless it is the same as in the last round. Returns true if it has succeeded.
+    /// Logs the failure of a step, unless it is the same as in the last round. Returns true if the step has
+    /// succeeded.
     fn note(&self, rounds: &mut Rounds, step: &'static str, result: Result<(), String>) -> bool {
         match &result {
             Err(why) if rounds.failures.insert(step, why.clone()).as_ref() != Some(why) => {
@@ -212,8 +218,9 @@ impl Known {
 }
 
 impl Rounds {
-    /// These buckets have been examined. A reservation ends with a sweep, which is no change: so they stay unclean until all that were
-    /// made before the last change have ended.
+    /// Records that these buckets have been examined for garbage. A reservation ends with a sweep, which does
+    /// not count as a change. So a bucket stays unclean until all reservations made before its last change
+    /// have ended.
     fn set_clean(&mut self, examined: &[u32]) {
         let has_unlisted: BTreeSet<u32> = self.unlisted.keys().map(|(bucket, _)| *bucket).collect();
         for id in examined.iter().filter(|id| !has_unlisted.contains(id)) {
@@ -225,7 +232,7 @@ impl Rounds {
 }
 
 impl Bucket {
-    /// Its count of changes, if the level has that, and its epoch.
+    /// Returns the bucket's count of changes, if the cluster's level supports it, and its epoch.
     async fn changes(&mut self) -> Result<(Option<u64>, u32), Error> {
         if self.files.host.level() < 6 {
             return Ok((None, self.info().await?.epoch));

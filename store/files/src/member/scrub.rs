@@ -1,7 +1,7 @@
 //! Reads blocks only to verify them, so that damage is repaired while other replicas are sound.
 //!
-//! The volumes take turns by the wall clock. A member saves how far it is, goes on from there after a restart, and catches up on the
-//! turns that it has missed.
+//! The volumes take turns by the wall clock. A member saves its position, resumes from there after a restart,
+//! and catches up on the turns that it has missed.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -15,10 +15,10 @@ use crate::host::{ScrubPosition, Severity};
 
 const PAGE_BLOCKS: usize = 256;
 
-/// After each block of a scrub that nobody has asked for, so that clients have the disk.
+/// The pause after each block of a background scrub, which leaves the disk to clients.
 const PAUSE_MS: u64 = 10;
 
-/// What a scrub has found.
+/// The counts of a scrub's findings.
 #[derive(Default)]
 struct Tally {
     sound: u64,
@@ -43,7 +43,7 @@ impl Files {
                 saved = Some(position);
             } else if self.wait(|shared| &mut shared.scrub, Some(turn_ms - into_ms)).await {
                 self.scrub_everything().await;
-                // Unless it was asked for again meanwhile.
+                // The scrub has ended, unless it was requested again meanwhile.
                 self.shared(|shared| shared.report.is_scrubbing = shared.scrub.is_set);
             }
         }
@@ -53,7 +53,7 @@ impl Files {
         self.shared(|shared| shared.scrub.is_set)
     }
 
-    /// To the end of the position's turn, or until a scrub is asked for.
+    /// Scrubs a volume to the end of the position's turn, or until a full scrub is requested.
     async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition) {
         if position.next.volume != volume {
             position.next = BlockId::first_of(volume);
@@ -80,7 +80,7 @@ impl Files {
         }
     }
 
-    /// At full speed. Ends early if it is asked for again.
+    /// Scrubs all blocks at full speed. Ends early if a scrub is requested again.
     async fn scrub_everything(&self) {
         self.host.log(Severity::Info, format_args!("the scrub of all blocks begins"));
         let (mut from, mut tally) = (BlockId::default(), Tally::default());
@@ -96,12 +96,13 @@ impl Files {
         self.log_tally("the scrub of all blocks ends", &tally);
     }
 
-    /// Reading a block is what has it repaired. Returns true if it could be compared with its checksum.
+    /// Reads a block, which triggers its repair if it is damaged. Returns true if it could be compared with
+    /// its checksum.
     async fn verify(&self, block: BlockId, tally: &mut Tally) -> bool {
         let (count, is_verified) = match self.read(block, 0, u32::MAX).await {
             Ok(_) => (&mut tally.sound, true),
             Err(Error::Damaged) => (&mut tally.damaged, true),
-            // It has been removed meanwhile.
+            // The block has been removed meanwhile.
             Err(Error::NotHere) => return false,
             Err(_) => (&mut tally.unreadable, false),
         };
@@ -116,7 +117,8 @@ impl Files {
     }
 }
 
-/// Where to go on in this turn. No more than one turn for each volume is made up for, and a clock that was ahead skips nothing.
+/// Returns the position at which to resume in this turn. At most one missed turn per volume is made up for,
+/// and a clock that was ahead causes no turn to be skipped.
 fn resume(saved: Option<ScrubPosition>, turn: u64, volumes: u64) -> ScrubPosition {
     let beginning = |turn| ScrubPosition { turn, next: BlockId::default() };
     let earliest = (turn + 1).saturating_sub(volumes.max(1));

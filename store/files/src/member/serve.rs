@@ -10,12 +10,14 @@ use crate::error::Error;
 use crate::host::Room;
 use crate::message::{Request, Response};
 
-/// Of an answer to [`Request::Blocks`].
+/// The maximum number of blocks in an answer to [`Request::Blocks`].
 const PAGE_BLOCKS: usize = 4096;
 
 impl Files {
+    /// Answers a request from a member.
+    ///
     /// # Errors
-    /// [`Error::NotHere`], or those of the bucket or the disk.
+    /// [`Error::NotHere`], or an error of the bucket or the disk.
     pub async fn serve(&self, request: Request) -> Result<Response, Error> {
         Ok(match request {
             Request::Query { bucket, query } => Response::Answer(self.host.query(bucket, query).await?),
@@ -85,11 +87,13 @@ impl Files {
         if self.is_keeping(block.volume) {
             self.write(block, data).await?;
         }
-        // Again: a member that has said that it has nothing of a volume any more acknowledges nothing afterwards.
+        // Check again: a member that has reported that it holds nothing of a volume must acknowledge nothing
+        // afterwards.
         if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
     }
 
-    /// A member hands over only what it has confirmed before it began, so the disk is looked at last.
+    /// Returns the blocks that this member lacks. A member hands over only what it has confirmed before the
+    /// hand-over began, so the disk is checked last.
     fn missing_of(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
         if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
             return Err(Error::NotHere);
@@ -98,7 +102,8 @@ impl Files {
         Ok(blocks)
     }
 
-    /// It must be polled to its end, or the disk seems to stall.
+    /// Writes a block to the local disk. The future must be polled to completion, or the disk appears
+    /// stalled.
     pub(super) async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
         let now = self.now_ms();
         self.shared(|shared| {
@@ -142,7 +147,7 @@ impl Files {
         Ok([joining, leaving].concat())
     }
 
-    /// The blocks here from this one on, as far as they are of its volume.
+    /// Returns the local blocks of `from`'s volume, starting at `from`.
     pub(super) fn blocks_of(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
         let mut blocks = self.host.blocks(from, limit);
         blocks.retain(|block| block.volume == from.volume);

@@ -1,11 +1,11 @@
-//! Several futures at a time, without a runtime.
+//! Runs several futures concurrently, without a runtime.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::future::poll_fn;
 use core::task::Poll;
 
-/// Do something for each item, for at most `window` of them at a time. The results come in the order in which they are ready.
+/// Runs `act` for each item, at most `window` at a time. Returns the results in order of completion.
 pub async fn map<T, F: Future>(items: Vec<T>, window: usize, mut act: impl FnMut(T) -> F) -> Vec<F::Output> {
     let (mut items, mut running, mut results) = (items.into_iter(), Vec::new(), Vec::new());
     poll_fn(|context| {
@@ -24,14 +24,14 @@ pub async fn map<T, F: Future>(items: Vec<T>, window: usize, mut act: impl FnMut
     results
 }
 
-/// The result of a future, unless `limit` ends first.
+/// Returns the result of a future, or `None` if `limit` ends first.
 pub async fn within<T>(future: impl Future<Output = T>, limit: impl Future<Output = ()>) -> Option<T> {
     let mut result = None;
     first(async { result = Some(future.await) }, limit).await;
     result
 }
 
-/// Run two futures until one of them ends.
+/// Runs two futures until one of them ends.
 pub async fn first(a: impl Future<Output = ()>, b: impl Future<Output = ()>) {
     let (mut a, mut b) = (core::pin::pin!(a), core::pin::pin!(b));
     poll_fn(

@@ -1,7 +1,8 @@
-//! Reads the clocks of the voters, for the [cluster's time](crate::clocks), and warns of those that are far off.
+//! Reads the clocks of the voters, for the [cluster's time](crate::clocks), and warns of those that are far
+//! off.
 //!
-//! That happens in the background, so a write waits for it only after a start, a pause, or a jump of this member's clock. Below level 6
-//! members cannot ask each other, and each stamps writes by its own clock.
+//! That happens in the background, so a write waits for it only after a start, a pause, or a jump of this
+//! member's clock. Below level 6 members cannot ask each other, and each stamps writes by its own clock.
 
 use alloc::vec::Vec;
 use core::future::poll_fn;
@@ -16,17 +17,17 @@ use crate::error::Error;
 use crate::host::Severity;
 use crate::message::{Request, Response};
 
-/// The level of [`Request::Clock`].
+/// The cluster level that [`Request::Clock`] needs.
 const LEVEL: u32 = 6;
 
-/// Between two rounds; and while a clock is far off, or no majority answers.
+/// The interval between two rounds. The short one applies while a clock is far off, or no majority answers.
 const INTERVAL_MS: u64 = 10_000;
 const SHORT_INTERVAL_MS: u64 = 1_000;
 
-/// For an answer. A reading lags by the time that its answer has taken.
+/// The timeout for an answer. A reading lags by the time that its answer has taken.
 const TIMEOUT_MS: u64 = 4_000;
 
-/// Whom a round waits for.
+/// Which answers a round waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
     ForAll,
@@ -34,14 +35,15 @@ enum Wait {
 }
 
 impl Files {
-    /// By how much this member's clock is ahead of the cluster's time; negative if it is behind. `None` until it has heard from a
-    /// majority of the voters, which it asks once there is a bucket and the level is 6.
+    /// Returns how far this member's clock is ahead of the cluster's time; negative if it is behind. Returns
+    /// `None` until the member has heard from a majority of the voters, which it asks once there is a bucket
+    /// and the level is 6.
     pub fn clock_offset_ms(&self) -> Option<i64> {
         let now = self.host.now();
         self.shared(|shared| shared.clocks.offset_ms(now))
     }
 
-    /// The time for a write, since 1970.
+    /// Returns the timestamp for a write, since the Unix epoch.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if this member has never heard from a majority of the voters.
@@ -60,7 +62,8 @@ impl Files {
         known().ok_or(Error::Unavailable)
     }
 
-    /// A time since 1970 that the clocks of a majority of the voters have reached. They are asked now, which needs level 6.
+    /// Returns a Unix time that the clocks of a majority of the voters have reached. They are asked now,
+    /// which needs level 6.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if no majority answers.
@@ -84,7 +87,7 @@ impl Files {
         }
     }
 
-    /// One round. Returns its readings, and the number of voters.
+    /// Runs one round. Returns its readings, and the number of voters.
     async fn read_clocks(&self, wait: Wait) -> (Bases, usize) {
         let (own, began) = (self.host.member(), self.host.now());
         let voters: Vec<u64> = self.host.members().voters().collect();

@@ -15,14 +15,14 @@ use crate::error::Error;
 use crate::host::{Severity, Task};
 use crate::message::Request;
 
-/// Between two looks at the disks, the connections and the moves.
+/// The interval between two checks of the disks, the connections and the moves.
 const WATCH_MS: u64 = 500;
 
-/// Looks at the buckets that this member leads, in each interval of their periodic work.
+/// The number of leadership checks per interval of a bucket's periodic work.
 const LOOKS: u64 = 10;
 
 impl Files {
-    /// None of them ends.
+    /// Returns the background tasks, none of which ends.
     pub fn tasks(&self) -> Vec<Task<'static, ()>> {
         let sweep = |mut bucket: Bucket| async move { bucket.execute(Command::Sweep).await.map(drop) };
         let expire = |mut bucket: Bucket| async move { bucket.expire().await };
@@ -38,12 +38,13 @@ impl Files {
         ]
     }
 
-    /// Do something for each bucket that this member leads, once in an interval. What fails is repeated soon.
+    /// Runs `act` once per interval for each bucket that this member leads. A failure is retried soon.
     async fn run_as_leader<F>(self, what: &str, interval_ms: u64, act: impl Fn(Bucket) -> F)
     where
         F: Future<Output = Result<(), Error>>,
     {
-        // Since when each was left alone. A new leader waits a whole interval: its predecessor may just have done it.
+        // When each bucket's current interval began. A new leader waits a whole interval: its predecessor may
+        // just have done the work.
         let mut since: BTreeMap<u32, u64> = BTreeMap::new();
         loop {
             self.host.sleep(interval_ms / LOOKS).await;
@@ -81,7 +82,7 @@ impl Files {
                 self.hint_after_moves(&volumes, &mut generations);
                 let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();
                 self.report_room(&up);
-                // Whatever of these changes may have left something to repair, or may make that possible.
+                // A change in any of these may have left something to repair, or may make a repair possible.
                 let now = (volumes, up, self.room_of(own), self.host.disk().failure.is_some());
                 if seen.replace(now.clone()) != Some(now) {
                     self.compare(None);
@@ -91,7 +92,8 @@ impl Files {
                     self.signal(|shared| &mut shared.repair);
                 }
                 if self.host.leads(FIRST_GROUP) {
-                    // Not for long: the disks must be looked at, and a member that has stopped answering is waited for otherwise.
+                    // Bound the wait: the disks must be checked, and a member that has stopped answering
+                    // would otherwise block this loop.
                     first(self.settle_moves(), self.host.sleep(4 * WATCH_MS)).await;
                 }
             }
@@ -99,8 +101,9 @@ impl Files {
         }
     }
 
-    /// Until it has learned of a move, this member has sent its uploads to the former replicas. The new ones may have compared before
-    /// those were committed. `generations`: of the volumes at the last look.
+    /// Sends hints to the replicas of volumes that have moved. Until this member learned of a move, it sent
+    /// its uploads to the former replicas, and the new ones may have compared before those uploads were
+    /// committed. `generations` has the volumes' generations at the last check.
     fn hint_after_moves(&self, volumes: &[Keyspace], generations: &mut BTreeMap<u32, u64>) {
         let has_moved = |volume: &&Keyspace| {
             generations.insert(volume.id, volume.generation).is_some_and(|seen| seen != volume.generation)
@@ -114,7 +117,7 @@ impl Files {
         }
     }
 
-    /// `before`: the numbers of volumes that were coming to this member and going from it.
+    /// Logs when moves begin and end. `before` has the previous numbers of incoming and outgoing volumes.
     fn log_moves(&self, volumes: &[Keyspace], before: &mut (usize, usize)) {
         let own = self.host.member();
         let coming = volumes.iter().filter(|volume| volume.joining.contains(&own)).count();

@@ -1,9 +1,10 @@
 //! Takes the bytes of an object or a part, and stores them as a blob.
 //!
-//! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk. The others get a moment
-//! more, so that a slower disk slows the upload down instead of falling ever further behind. One that misses it is left out for the
-//! rest of the blob, and by all uploads for as long as it is [slow](super::heartbeat). A replica that was left out gets a hint after the
-//! commit, and fetches the blocks that it lacks.
+//! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk.
+//! The others get a moment more, so that a slower disk slows the upload down instead of falling ever further
+//! behind. A replica that misses this grace period is left out for the rest of the blob, and by all uploads
+//! for as long as it is [slow](super::heartbeat). A replica that was left out gets a hint after the commit,
+//! and fetches the blocks that it lacks.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -22,25 +23,26 @@ use crate::host::Call;
 use crate::message::Request;
 use crate::object::Content;
 
-/// Blocks of one upload that are on their way at a time.
+/// The number of blocks of one upload that are in flight at a time.
 const WINDOW: usize = 4;
 
-/// A block that too few replicas have taken is sent once more; up to this often if its volume goes on moving.
+/// A block that too few replicas have accepted is resent once, or up to this many times if its volume keeps
+/// moving.
 const MAX_RESENDS: u32 = 8;
 
 /// How long replicas may take after a majority has a block.
 pub(super) const GRACE_MS: u64 = 1_000;
 
-/// See the [module](self). If it is dropped, what it has stored is swept.
+/// Stores one blob; see the [module](self). If a writer is dropped, the blocks that it has stored are swept.
 pub struct Writer {
     bucket: Bucket,
     /// The announced size; 0 if unknown.
     expected: u64,
     size: u64,
     buffer: BytesMut,
-    /// Once the first block is sent.
+    /// The blob's id, set when the first block is sent.
     id: Option<BlobId>,
-    /// Of the volume, at that time.
+    /// The volume's generation when the first block was sent.
     first_generation: u64,
     next_index: u32,
     sent: VecDeque<Sent>,
@@ -52,18 +54,19 @@ pub struct Writer {
     fenced_since_ms: u64,
 }
 
-/// A block on its way.
+/// A block in flight.
 struct Sent {
     block: BlockId,
     data: Bytes,
     calls: Vec<(u64, Call)>,
     majority: usize,
-    /// Of the volume, when its replicas were looked up.
+    /// The volume's generation when its replicas were looked up.
     generation: u64,
 }
 
 impl Bucket {
-    /// `expected`: the size if it is known, otherwise 0. It only saves copies.
+    /// Returns a writer for one blob. `expected` is the size if it is known, otherwise 0; it only saves
+    /// copies.
     pub fn writer(self, expected: u64) -> Writer {
         Writer {
             bucket: self,
@@ -86,10 +89,11 @@ fn majority(volume: &Keyspace) -> usize {
 }
 
 impl Writer {
-    /// Blocks that a writer holds in memory, at most.
+    /// The maximum number of blocks that a writer holds in memory.
     pub const MAX_BLOCKS: usize = WINDOW + 1;
 
-    /// Must be called at least every [`sweep_ms`](crate::Options::sweep_ms) / 3, or the upload may expire.
+    /// Appends data. Must be called at least every [`sweep_ms`](crate::Options::sweep_ms) / 3, or the upload
+    /// may expire.
     ///
     /// # Errors
     /// The upload cannot go on.
@@ -109,7 +113,8 @@ impl Writer {
         self.keep_reserved().await
     }
 
-    /// The content of an object. It must be committed through the returned handle, since its blob belongs to that very bucket.
+    /// Finishes the upload, and returns the object's content. That must be committed through the returned
+    /// handle, since its blob belongs to that very bucket.
     ///
     /// # Errors
     /// Too few replicas have taken a block.
@@ -120,7 +125,7 @@ impl Writer {
         self.finish_part().await.map(|(bucket, blob)| (bucket, Content::Blob(blob)))
     }
 
-    /// [`finish`](Self::finish) for a part, which is a blob however small it is.
+    /// Like [`finish`](Self::finish), for a part, which is a blob however small it is.
     pub async fn finish_part(mut self) -> Result<(Bucket, Blob), Error> {
         if !self.buffer.is_empty() {
             self.send_buffer().await?;
@@ -179,7 +184,7 @@ impl Writer {
         Ok(*self.id.insert(BlobId { volume: self.files().choose_volume(nonce)?, epoch, nonce }))
     }
 
-    /// `is_repeated`: the replicas that are well did not suffice.
+    /// Sends a block to its volume's replicas. `is_repeated` means that the healthy replicas did not suffice.
     fn send(&mut self, block: BlockId, data: Bytes, is_repeated: bool) -> Result<Sent, Error> {
         let files = &self.bucket.files;
         let volume = files.volume(block.volume).ok_or(Error::Unavailable)?;
@@ -207,7 +212,7 @@ impl Writer {
             if result.is_ok() {
                 break;
             }
-            // The volume may have moved, and those that were left out may be needed now.
+            // The volume may have moved, and the replicas that were left out may be needed now.
             self.files().host.confirm_directory().await?;
             let generation = self.files().volume(sent.block.volume).map(|volume| volume.generation);
             if attempt > 0 && generation == Some(sent.generation) {
@@ -258,7 +263,8 @@ impl Writer {
 }
 
 impl Files {
-    /// One of the volumes with the fewest replicas that are down, full or slow. So such a member costs nothing while enough others are well.
+    /// Chooses one of the volumes with the fewest replicas that are down, full or slow. So such a member
+    /// costs nothing while enough others are healthy.
     fn choose_volume(&self, draw: u64) -> Result<u32, Error> {
         let (directory, members) = (self.host.directory(), self.host.members());
         let is_full = |member: &u64| !self.room_of(*member).for_blocks;

@@ -5,7 +5,8 @@ use quorate_files::{Command, Error};
 use crate::cluster::Cluster;
 use crate::common::START_MS;
 
-/// Five members, and the buckets `b`, and `n0` to `n9` at three members each. Returns them with their dates.
+/// Creates five members, and the buckets `b`, and `n0` to `n9` at three members each. Returns them with their
+/// dates.
 fn cluster() -> (Cluster, Vec<(String, u64)>) {
     let (cluster, mut dated) = (Cluster::new(&[0; 5]), vec![("b".to_owned(), START_MS)]);
     cluster.execute(1, Command::Open).unwrap();
@@ -54,7 +55,7 @@ fn a_closed_bucket_leaves_its_place_to_the_next() {
     }
 }
 
-/// A replica that lags would go on telling its date.
+/// A lagging replica would keep reporting the bucket's date.
 #[test]
 fn a_deletion_is_not_reported_before_the_directory_has_it() {
     let (cluster, _) = cluster();

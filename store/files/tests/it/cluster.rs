@@ -1,4 +1,5 @@
-//! Members that share their buckets' states, each with a clock of its own. What can happen at once does.
+//! Members that share their buckets' states, each with a clock of its own. Whatever can complete immediately
+//! does so.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn, ready};
@@ -19,17 +20,18 @@ use crate::common::{Bucket, START_MS};
 pub struct World {
     pub level: u32,
     pub elapsed_ms: u64,
-    /// By how much each member's clock is ahead.
+    /// How far each member's clock is ahead.
     pub ahead_ms: BTreeMap<u64, i64>,
     pub down: BTreeSet<u64>,
-    /// Connected, but they never answer.
+    /// Members that are connected but never answer.
     pub hanging: BTreeSet<u64>,
     pub buckets: BTreeMap<u32, Bucket>,
-    /// Applied just before the next command of a member, which so was decided without them.
+    /// Commands that are applied just before a member's next command, which was therefore prepared without
+    /// them.
     pub overtaking: Vec<Command>,
-    /// Requests between members.
+    /// The number of requests between members.
     pub calls: usize,
-    /// Linearizable ones, which wake a group.
+    /// The number of linearizable queries, which wake a group.
     pub queries: usize,
     /// Changes of the directory fail.
     pub is_directory_stuck: bool,
@@ -44,12 +46,12 @@ impl World {
     }
 }
 
-/// Members have the ids from 1 on.
+/// A cluster whose members have ids from 1 on.
 #[derive(Clone)]
 pub struct Cluster(Arc<Mutex<World>>);
 
 impl Cluster {
-    /// With a member for each clock, and the bucket `b` at all of them.
+    /// Creates a cluster with a member for each clock, and the bucket `b` on all of them.
     pub fn new(ahead_ms: &[i64]) -> Self {
         let ahead_ms: BTreeMap<u64, i64> = (1..).zip(ahead_ms.iter().copied()).collect();
         let replicas: Vec<u64> = ahead_ms.keys().copied().collect();
@@ -62,7 +64,7 @@ impl Cluster {
         self.0.lock().unwrap()
     }
 
-    /// Returns its id.
+    /// Adds a bucket, and returns its id.
     pub fn add_bucket(&self, name: &str, replicas: &[u64]) -> u32 {
         let mut world = self.world();
         let id = world.buckets.len() as u32 + 2;
@@ -77,7 +79,7 @@ impl Cluster {
         Files::new(Arc::new(Process { cluster: self.clone(), id, shared }), Options::default())
     }
 
-    /// Time passes while it waits.
+    /// Runs a future to completion. Time passes while it waits.
     pub fn run<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = std::pin::pin!(future);
         for _ in 0..10_000 {
@@ -98,12 +100,12 @@ impl Cluster {
         }));
     }
 
-    /// A command for the bucket `b`, through a member.
+    /// Executes a command on the bucket `b`, through a member.
     pub fn execute(&self, member: u64, command: Command) -> Result<Outcome, Error> {
         self.run(async { self.member(member).bucket("b").await?.execute(command).await })
     }
 
-    /// Of the bucket `b`.
+    /// Queries the bucket `b`.
     pub fn query(&self, query: Query) -> Result<Answer, Error> {
         self.world().buckets[&2].query(query)
     }
@@ -156,7 +158,8 @@ impl Host for Process {
         let mut world = self.cluster.world();
         world.queries += 1;
         let replicas = world.replicas(bucket);
-        // A bucket at all members always answers, so that tests can take away the majority of the voters alone.
+        // A bucket at all members always answers, so that tests can take away the majority of the voters
+        // alone.
         let is_stuck = replicas.len() < world.ahead_ms.len()
             && 2 * replicas.iter().filter(|member| world.down.contains(member)).count() > replicas.len();
         if is_stuck { Box::pin(pending()) } else { at_once(world.buckets[&bucket].query(query)) }

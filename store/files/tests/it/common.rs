@@ -20,7 +20,7 @@ impl Bucket {
         self.apply_at(command, START_MS)
     }
 
-    /// Also checks that a command is at most one revision, and none if it fails.
+    /// Applies a command. Also checks that a command is at most one revision, and none if it fails.
     pub fn apply_at(&mut self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
         let before = self.0.revision();
         let outcome = bucket::apply(&mut self.0, 1, time_ms, command);
@@ -37,7 +37,7 @@ impl Bucket {
         bucket::query(&self.0, &query)
     }
 
-    /// The nonces of the blobs that it lists, ascending.
+    /// Returns the nonces of the blobs that the bucket lists, in ascending order.
     pub fn blobs(&self) -> Vec<u64> {
         let (mut nonces, mut after) = (Vec::new(), None);
         while let Ok(Answer::Blobs(page)) = self.query(Query::Blobs { volumes: vec![2, 3, 4], after })
@@ -51,12 +51,12 @@ impl Bucket {
     }
 }
 
-/// With so many blocks that a few fill a page.
+/// Returns a blob with so many blocks that a few such blobs fill a page.
 pub fn blob(nonce: u64, epoch: u32) -> Blob {
     Blob { id: BlobId { volume: 2 + (nonce % 3) as u32, epoch, nonce }, size: 1500, block_bytes: 1 }
 }
 
-/// Its ETag is its blob's nonce.
+/// Returns a put whose ETag is its blob's nonce.
 pub fn put(key: &str, blob: Blob, condition: Condition) -> Operation {
     let (etag, content) = (blob.id.nonce.to_string(), Content::Blob(blob));
     Operation::Put {

@@ -1,4 +1,5 @@
-//! What a command or a read costs does not depend on the number of versions of its key. Records are counted, not time.
+//! What a command or a read costs does not depend on the number of versions of its key. Records are counted,
+//! not time.
 
 use std::cell::Cell;
 
@@ -64,7 +65,8 @@ fn delete(key: &str, version: Option<VersionId>) -> Delete {
     Delete { key: key.into(), version, condition: Condition::Always }
 }
 
-/// Commands that release 0.3 has, too. Each key gets so many versions; the oldest of `null` is a null version, and `none` has none.
+/// Returns a history of commands that release 0.3 has, too. Each key gets `versions` versions; the oldest of
+/// `null` is a null version, and `none` has none.
 fn history(versions: usize) -> Vec<Command> {
     let rule =
         Rule { is_enabled: true, noncurrent_days: Some(1), keeps_noncurrent: 1 << 20, ..Rule::default() };
@@ -92,7 +94,7 @@ fn reads(act: impl FnOnce()) -> usize {
     READS.get()
 }
 
-/// The records read by each kind of query and command.
+/// Returns the number of records read by each kind of query and command.
 fn costs(versions: usize) -> Vec<usize> {
     let (mut state, null) = (filled(versions), Some(VersionId::Null));
     let (mut longest, mut outcome) = (0, Outcome::Unfinished);

@@ -1,4 +1,4 @@
-//! What buckets store and members exchange keeps its bytes.
+//! The encodings of what buckets store and members exchange do not change.
 
 use std::fmt::Debug;
 
@@ -10,13 +10,13 @@ use quorate_protocol::codec::{Decode, Encode};
 
 use crate::common::{Bucket, blob, put};
 
-/// Each sample is a kind of its own.
+/// Compares the samples with the stored encodings. Each sample is a kind of its own.
 fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
     let form = Form::of(|sample| format!("{sample:?}"));
     encodings::check(&format!("tests/encodings/{name}-level-5.txt"), &form, samples);
 }
 
-/// In an order in which they can be applied, so that they leave every kind of record.
+/// Returns commands in an order in which they can be applied, so that they leave every kind of record.
 fn commands() -> Vec<Command> {
     let (key, pairs) = (|| String::from("k"), || vec![("n".to_owned(), "v".to_owned())]);
     let checksum = Some(Checksum { algorithm: "CRC32".into(), value: "AAAAAA==".into() });

@@ -1,4 +1,4 @@
-//! Lifecycle rules delete nothing because of what has changed since they looked, or because of a wrong clock.
+//! Lifecycle rules delete nothing because of a stale listing or a wrong clock.
 
 use quorate_files::{
     Answer, Attributes, Candidate, Command, Condition, Content, Delete, Error, List, MAX_PAGE, NewObject,
@@ -40,7 +40,7 @@ impl Cluster {
         cluster
     }
 
-    /// Newest first.
+    /// Returns the versions, newest first.
     fn versions(&self) -> Vec<VersionId> {
         match self.query(Query::Versions(List { limit: MAX_PAGE, ..List::default() })) {
             Ok(Answer::Versions(page)) => page.entries.iter().map(|(_, it)| it.summary.version()).collect(),
@@ -63,15 +63,16 @@ impl Cluster {
         self.world().elapsed_ms += days * DAY_MS;
     }
 
-    /// By how much the date of a write at this member is ahead.
+    /// Returns how far the timestamp of a write at this member is ahead.
     fn date_error_ms(&self, member: u64) -> i64 {
         let Ok(Outcome::Changed(changes)) = self.execute(member, write()) else { panic!("not written") };
         changes[0].modified_ms as i64 - (START_MS + self.world().elapsed_ms) as i64
     }
 }
 
-/// Writes a history with versioning, and sweeps two days later: once undisturbed, and once overtaken by the commands that `between`
-/// makes of the versions. Returns which of these versions each has left, by their places from the newest on.
+/// Writes a history with versioning, and sweeps two days later: once undisturbed, and once overtaken by the
+/// commands that `between` makes of the versions. Returns which of these versions each has left, by their
+/// places from the newest on.
 fn race(rule: Rule, history: &[Command], between: fn(&[VersionId]) -> Vec<Command>) -> [Vec<usize>; 2] {
     [false, true].map(|is_overtaken| {
         let cluster = Cluster::with_rule(&[0], rule.clone());
@@ -210,7 +211,7 @@ fn wrong_clocks_of_a_minority_expire_nothing_early_whoever_writes_and_sweeps() {
                 cluster.world().down.extend(down);
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 assert_eq!((cluster.versions().len(), cluster.uploads()), (1, 1), "{case}");
-                // Where no majority agrees, it is late by what the clocks differ.
+                // Where no majority agrees, expiry is late by the difference between the clocks.
                 cluster.pass_days(if clocks.len() == 3 && down.is_empty() { 1 } else { 366 });
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 assert_eq!((cluster.versions().len(), cluster.uploads()), (0, 0), "{case}");

@@ -5,7 +5,7 @@ use quorate_kv::{Command, GroupKind, KeyspaceChange, Placed};
 
 use crate::running::{Cluster, Machine, OPTIONS};
 
-/// As the status shows it.
+/// Returns a member's health as the status shows it.
 pub fn health(cluster: &Cluster, of: u64) -> Health {
     let members = cluster.run(cluster.files(1).survey_members(Some(100)));
     members.into_iter().find(|(id, ..)| *id == of).and_then(|(.., health)| health).expect("it answers")
@@ -26,7 +26,7 @@ fn a_member_or_a_disk_that_hangs_does_not_slow_uploads_down() {
         cluster.machine(3, fault);
         cluster.put(1, "k", b"data").expect("a put");
         cluster.pass(1_000);
-        // For longer than a call's timeout.
+        // Run for longer than a call's timeout.
         for _ in 0..100 {
             assert!(cluster.put(2, "k", b"data").expect("a put") <= usual_ms);
             cluster.pass(300);
@@ -58,7 +58,7 @@ fn reads_do_not_wait_for_the_timeout_of_a_member_that_hangs() {
         cluster.pass(3_000);
         (0..8).for_each(|key| _ = cluster.put(1, &key.to_string(), b"data").expect("a put"));
         assert_eq!([4, 5].map(|id| cluster.block_count(id)), [0, 0], "so they must ask others");
-        // They begin before anybody suspects the member.
+        // The reads begin before any member suspects the hanging one.
         let readers = 4..=5;
         let mut downloads: Vec<_> = readers
             .flat_map(|at| (0..8).map(move |key| (at, key)))

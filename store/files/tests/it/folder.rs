@@ -1,4 +1,4 @@
-//! Whose a folder of blocks is.
+//! Deciding who owns a folder of blocks.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -14,7 +14,7 @@ const REPLACE: Consent = Consent { adopt: false, replace_lost: true };
 
 static REMOVED: LazyLock<BTreeSet<u64>> = LazyLock::new(|| [FORMER].into());
 
-/// An ordinary restart.
+/// Returns the facts of an ordinary restart.
 fn restart() -> Facts<'static> {
     Facts {
         member: 1,
@@ -30,7 +30,7 @@ fn restart() -> Facts<'static> {
     }
 }
 
-/// Also demands that only the consent to adopt changes that.
+/// Asserts the refusal, and that only the consent to adopt overrides it.
 #[track_caller]
 fn assert_refused(facts: Facts<'_>, refusal: Refusal) {
     assert_eq!(judge(&facts), Verdict::Refuse(refusal));

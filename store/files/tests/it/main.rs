@@ -1,4 +1,5 @@
-//! Tests of the bucket's state machine. What a member does around it is mostly tested by the simulator's world of files.
+//! Tests of the bucket's state machine. What a member does around it is mostly tested by the simulator's
+//! world of files.
 
 mod catalog;
 mod cluster;

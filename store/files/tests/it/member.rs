@@ -17,10 +17,10 @@ const OWN: u64 = 1;
 const OTHER: u64 = 2;
 const VOLUME: u32 = 2;
 
-/// Of a bucket that is newer than the directory, so it is no garbage.
+/// A block of a bucket that is newer than the directory, so it is not garbage.
 const BLOCK: BlockId = BlockId { volume: VOLUME, bucket: 9, epoch: 0, nonce: 0, index: 0 };
 
-/// Its peer has every block, its time stands still, and its disk never gets to removing anything.
+/// A scripted host. Its peer has every block, its clock stands still, and its disk never completes a removal.
 #[derive(Default)]
 struct Script {
     directory: Mutex<Arc<Directory>>,

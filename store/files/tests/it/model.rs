@@ -1,4 +1,4 @@
-//! Seeded commands and listings beside a naive bucket: a list of versions for each key.
+//! Seeded commands and listings compared with a naive bucket: a list of versions for each key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +12,14 @@ use crate::common::{Bucket, blob, put};
 #[derive(Clone, Debug, PartialEq)]
 struct Version {
     id: VersionId,
-    /// `None` for a delete marker.
+    /// The blob's nonce; `None` for a delete marker.
     nonce: Option<u64>,
 }
 
 #[derive(Clone, Default)]
 struct Model {
     versioning: Versioning,
-    /// Newest first, never empty.
+    /// The versions of each key, newest first and never empty.
     keys: BTreeMap<String, Vec<Version>>,
 }
 
@@ -106,7 +106,7 @@ impl Model {
         }
     }
 
-    /// A line for each folder, and for each object or each version.
+    /// Returns a line for each folder, and for each object or each version.
     fn list(&self, list: &List, has_versions: bool) -> Vec<String> {
         let mut lines = Vec::new();
         for (key, versions) in self.keys.iter().filter(|(key, _)| has_versions || self.latest(key).is_some())
@@ -131,7 +131,8 @@ impl Model {
     }
 }
 
-/// Few letters, so that keys meet; among them the least and the greatest character.
+/// Returns a name from a small alphabet, so that keys collide. It includes the least and the greatest
+/// character.
 fn name(random: &mut Random, least: u64, most: u64) -> String {
     (0..random.between(least, most))
         .map(|_| ['a', 'a', '/', '/', '\0', char::MAX][random.below(6) as usize])
@@ -166,7 +167,7 @@ fn operation(random: &mut Random, model: &Model) -> Operation {
     }
 }
 
-/// A page as lines, and what it says of the next.
+/// Returns a page as lines, with the position of the next page.
 fn page(bucket: &Bucket, list: &List, has_versions: bool) -> Page<String> {
     let query = if has_versions { Query::Versions(list.clone()) } else { Query::Objects(list.clone()) };
     let (entries, folders, next, revision): (Vec<_>, _, _, _) = match bucket.query(query) {

@@ -12,7 +12,7 @@ fn remove(cluster: &Cluster, by: u64, id: u64) -> Result<Removal, Error> {
     Ok(removal)
 }
 
-/// Three members, of which the third lacks the two blocks of `k`, and cannot write.
+/// Creates three members, of which the third lacks the two blocks of `k`, and cannot write.
 fn degraded() -> Cluster {
     let cluster = Cluster::start(3, OPTIONS);
     cluster.machine(3, |machine| machine.fails_writes = true);
@@ -44,7 +44,7 @@ fn a_member_stays_while_packs_that_it_could_not_load_may_have_the_last_copy() {
     }
 }
 
-/// Two members, of which the second has damaged copies of `k`, and does not know it.
+/// Creates two members, of which the second has damaged copies of `k`, and does not know it.
 fn damaged_unnoticed() -> Cluster {
     let cluster = Cluster::start(2, OPTIONS);
     cluster.put(1, "k", b"two blks").expect("a put");

@@ -125,7 +125,7 @@ fn what_is_past_a_limit_changes_nothing() {
     assert_eq!(bucket.change(rename("b/")), Ok(()));
 }
 
-/// A copy in place writes the tags back that it has read.
+/// A copy in place writes back the tags that it has read.
 #[test]
 fn a_change_of_tags_fails_the_command_that_relies_on_them() {
     let mut bucket = Bucket::new();

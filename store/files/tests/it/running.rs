@@ -1,6 +1,8 @@
-//! Members with their background tasks and their disks, in one thread and in virtual time. Consensus is one shared state, and disks are maps.
+//! Members with their background tasks and their disks, in one thread and in virtual time. Consensus is one
+//! shared state, and disks are maps.
 //!
-//! The simulator checks that nothing is lost under random faults. Scripts check what a given fault costs, and what is said of it.
+//! The simulator checks that nothing is lost under random faults. Scripts check what a given fault costs, and
+//! what is said of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn, ready};
@@ -15,10 +17,10 @@ use quorate_kv::{self as kv, Directory, KeyspaceChange, Member, Members, MemoryS
 /// Every task is polled this often.
 const STEP_MS: u64 = 5;
 
-/// After which a call has no answer.
+/// The time after which a call fails without an answer.
 const CALL_TIMEOUT_MS: u64 = 12_000;
 
-/// Each with its member.
+/// Tasks, each with its member.
 type Tasks = Vec<(u64, Task<'static, ()>)>;
 
 pub const OPTIONS: Options = Options {
@@ -32,18 +34,18 @@ pub const OPTIONS: Options = Options {
     scrub_ms: 1 << 40,
 };
 
-/// What outlives a member's process, and its faults.
+/// The state that outlives a member's process, and the member's faults.
 #[derive(Default)]
 pub struct Machine {
     pub files: Option<Files>,
     pub blocks: BTreeMap<BlockId, Bytes>,
     pub in_doubt: BTreeSet<BlockId>,
-    /// They fail their checksum when they are read.
+    /// Blocks that fail their checksum when they are read.
     pub damaged: BTreeSet<BlockId>,
     pub scrub: Option<ScrubPosition>,
     pub log: String,
     pub reads: Vec<BlockId>,
-    /// Its process stands still.
+    /// The member's process is frozen.
     pub hangs: bool,
     pub is_full: bool,
     pub has_unlisted: bool,
@@ -58,7 +60,7 @@ pub struct World {
     pub machines: BTreeMap<u64, Machine>,
     /// Buckets without a majority.
     pub silent: BTreeSet<u32>,
-    /// Linearizable ones, which wake a group.
+    /// The number of linearizable queries, which wake a group.
     pub queries: u64,
     /// Another member removes a closed bucket before its replica has answered.
     pub overtakes_close: bool,
@@ -76,7 +78,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Members from 1 on, and the bucket `b`.
+    /// Starts members with ids from 1 on, and creates the bucket `b`.
     pub fn start(members: u64, options: Options) -> Cluster {
         let member = |id: u64| Member { id, name: format!("m{id}"), ..Member::default() };
         let mut first = State::found(MemoryStorage::default(), (1..=members).map(member), Bytes::new());
@@ -161,7 +163,7 @@ impl Cluster {
         panic!("it has not ended in ten minutes")
     }
 
-    /// Stores the blocks of an object, and returns what commits it.
+    /// Stores the blocks of an object, and returns the operation that commits it.
     pub async fn upload(&self, at: u64, key: &str, data: &[u8]) -> Result<(Bucket, Operation), Error> {
         let mut writer = self.files(at).bucket("b").await?.writer(0);
         writer.write(data).await?;
@@ -170,7 +172,7 @@ impl Cluster {
         Ok((bucket, Operation::Put { key: key.into(), object, condition: Condition::Always }))
     }
 
-    /// Returns how long it took.
+    /// Writes an object, and returns how long that took.
     pub fn put(&self, at: u64, key: &str, data: &[u8]) -> Result<u64, Error> {
         let begun = self.world().now_ms;
         let (mut bucket, put) = self.run(self.upload(at, key, data))?;
@@ -254,7 +256,7 @@ impl Host for Process {
     fn write_quorum(&self) -> u32 {
         0
     }
-    /// Nobody leads a bucket, so only scripts sweep.
+    /// No member leads a bucket, so only scripts sweep.
     fn leads(&self, group: u32) -> bool {
         group == FIRST_GROUP && self.id == 1
     }

@@ -98,7 +98,7 @@ fn a_slow_scrub_goes_on_after_a_restart() {
     let turn_begins_in_ms = 100_000 - cluster.world().now_ms;
     cluster.pass(turn_begins_in_ms);
     cluster.machine(1, |machine| machine.reads.clear());
-    // Each life has time for 400 of the 1,000 blocks.
+    // Each incarnation has time for 400 of the 1,000 blocks.
     for _ in 0..4 {
         cluster.pass(4_000);
         cluster.restart(1);
