@@ -1,6 +1,6 @@
-//! Who may do what. Operations have no other way to the store than through the [`Gate`], so none can leave out its check.
+//! Authorization. Operations reach the store only through the [`Gate`], so none can leave out its check.
 //!
-//! The first that applies decides:
+//! The first rule that applies decides:
 //! 1. The root key may do everything.
 //! 2. Keys with `admin`, and no others, read, write and delete the policy, so that nobody is locked out.
 //! 3. What the bucket's policy denies is denied.
@@ -38,7 +38,7 @@ pub const POLICY: &str = "policy";
 pub const CORS: &str = "cors";
 pub const TAGS: &str = "tags";
 
-/// `None` for a request without a signature. `s3s` has verified the others.
+/// The caller's credentials, which `s3s` has verified; `None` for a request without a signature.
 pub type Caller<'a> = Option<&'a Credentials>;
 
 pub struct Gate {
@@ -48,14 +48,14 @@ pub struct Gate {
     cors: Cache<Option<Arc<CORSConfiguration>>>,
 }
 
-/// Those of one caller in one bucket.
+/// The rights of one caller in one bucket.
 pub struct Rights<'a> {
     gate: &'a Gate,
     bucket: &'a str,
     key: Option<Arc<AccessKey>>,
-    /// `None` for the root key.
+    /// The bucket's policy; `None` for the root key.
     policy: Option<Arc<Policy>>,
-    /// Read at most once, and only if a denial depends on it.
+    /// The bucket's versioning state. It is read at most once, and only if a denial depends on it.
     versioning: OnceLock<Versioning>,
 }
 
@@ -65,7 +65,7 @@ impl Gate {
         Gate { files, keys, policies: Cache::default(), cors: Cache::default() }
     }
 
-    /// An object of at most this size is written with one command.
+    /// Returns the size up to which an object is written with one command.
     pub fn inline_bytes(&self) -> usize {
         self.files.options().inline_bytes
     }
@@ -95,7 +95,7 @@ impl Gate {
         Ok(Rights { gate: self, bucket, key, policy, versioning: OnceLock::new() })
     }
 
-    /// For an operation that needs one check.
+    /// Checks one action, and returns the bucket. This suffices for an operation that needs a single check.
     pub async fn open(
         &self,
         caller: Caller<'_>,
@@ -106,7 +106,7 @@ impl Gate {
         self.rights(caller, bucket).await?.open(action, on).await
     }
 
-    /// Those for which the caller has a grant.
+    /// Lists the buckets for which the caller has a grant.
     pub async fn buckets(
         &self,
         caller: Caller<'_>,
@@ -130,7 +130,7 @@ impl Gate {
         }
     }
 
-    /// These are no secret: browsers ask for them without a signature.
+    /// Returns a bucket's CORS rules. They are not secret: browsers ask for them without a signature.
     pub async fn cors(&self, bucket: &str) -> S3Result<Option<Arc<CORSConfiguration>>> {
         let read = || async {
             let text = self.files.bucket(bucket).await?.document(CORS).await?;
@@ -167,7 +167,8 @@ impl Rights<'_> {
         if self.can(action, on) { Ok(()) } else { Err(self.refusal(action, on)) }
     }
 
-    /// For another name of what a request does: it need not be allowed.
+    /// Fails if the policy denies an action. The action is another name for what the request does, so it need
+    /// not be allowed.
     pub fn check_not_denied(&self, action: Action, on: Resource) -> S3Result<()> {
         match self.effect(action, on) {
             Some(Effect::Deny) => Err(self.refusal(action, on)),
@@ -175,8 +176,9 @@ impl Rights<'_> {
         }
     }
 
-    /// Checks an action on an object or on one of its versions. Returns what must be true of the key for the permission to hold: if it is
-    /// only for a noncurrent version, that this has not become the object again.
+    /// Checks an action on an object or on one of its versions. Returns what must be true of the key for the
+    /// permission to hold: if it is only for a noncurrent version, that this version has not become current
+    /// again.
     pub async fn check_version(
         &self,
         action: Action,
@@ -196,7 +198,8 @@ impl Rights<'_> {
         }
     }
 
-    /// `None` if the version is the object, or has not been written yet.
+    /// Returns the condition under which a version stays noncurrent, or `None` if it is current or has not
+    /// been written yet.
     async fn while_noncurrent(&self, key: &str, number: u64) -> S3Result<Option<Condition>> {
         let latest = match self.gate.files.bucket(self.bucket).await.or_s3()?.object(key, None).await {
             Err(Error::NoSuchKey) => return Ok(None),
@@ -208,8 +211,8 @@ impl Rights<'_> {
         })
     }
 
-    /// Checks a delete that names no version. Unless versioning is enabled, it removes the null version for good.
-    /// Returns what the command must check for the permission to hold.
+    /// Checks a delete that names no version. Unless versioning is enabled, it removes the null version for
+    /// good. Returns what the command must check for the permission to hold.
     pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
         self.check(Action::DeleteObject, on)?;
         let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(None) };
@@ -240,7 +243,8 @@ impl Rights<'_> {
         }
     }
 
-    /// For a request whose body says what it needs: refuses a caller who may do nothing here that needs this grant or a higher one.
+    /// Refuses a caller who may perform no action in this bucket that needs the grant `least` or a higher
+    /// one. This is for requests whose body says which rights they need.
     pub fn check_any(&self, least: Access) -> S3Result<()> {
         let id = self.key.as_ref().map(|key| key.id.as_str());
         if self.access() >= Some(least) || self.policy.as_ref().is_some_and(|it| it.has_allowance(id, least))
@@ -265,7 +269,8 @@ impl Rights<'_> {
     }
 
     pub async fn create_bucket(&self) -> S3Result<()> {
-        // Tools such as rclone create their bucket before every upload, and go on if they hear that it exists.
+        // Tools such as rclone create their bucket before every upload, and continue if they are told that it
+        // exists.
         if self.access().is_some() && !self.can(Action::CreateBucket, Resource::Bucket) {
             match async { self.gate.files.bucket(self.bucket).await?.info().await }.await {
                 Ok(_) => return Err(from_files(Error::BucketExists)),
@@ -274,7 +279,7 @@ impl Rights<'_> {
             }
         }
         self.check(Action::CreateBucket, Resource::Bucket)?;
-        // A policy may be that of a bucket which has just been deleted.
+        // The policy may belong to a bucket that has just been deleted.
         if self.access() != Some(Access::Admin) {
             return Err(s3_error!(AccessDenied, "only a key with the grant admin creates a bucket"));
         }
@@ -291,7 +296,7 @@ impl Rights<'_> {
     }
 }
 
-/// The gate, as `s3s` asks it.
+/// The gate, behind the interfaces that `s3s` calls.
 pub struct Hooks(pub Arc<Gate>);
 
 #[async_trait::async_trait]

@@ -1,4 +1,4 @@
-//! What a caller asks to do, by the names that policies use.
+//! The actions that a caller can request, by the names that policies use.
 
 use crate::keys::Access;
 
@@ -18,7 +18,7 @@ macro_rules! actions {
                 }
             }
 
-            /// The least grant that allows it.
+            /// Returns the lowest grant that allows the action.
             pub fn access(self) -> Access {
                 match self {
                     $($(Action::$action => Access::$access,)*)*
@@ -39,13 +39,13 @@ actions! {
 }
 
 impl Action {
-    /// Returns true if its resource is an object, and not the bucket.
+    /// Returns true if the action's resource is an object, and not the bucket.
     pub fn is_on_object(self) -> bool {
         self.name().contains("Object")
             || matches!(self, Action::AbortMultipartUpload | Action::ListMultipartUploadParts)
     }
 
-    /// The action that S3 asks for if the request names a version.
+    /// Returns the action that S3 requires, depending on whether the request names a version.
     pub fn of_version(self, is_named: bool) -> Action {
         match self {
             Action::GetObject if is_named => Action::GetObjectVersion,
@@ -60,7 +60,7 @@ impl Action {
     }
 }
 
-/// Within a bucket.
+/// The target of an action within a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     Bucket,

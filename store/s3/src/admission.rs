@@ -1,7 +1,8 @@
-//! What a request may hold in memory.
+//! Admission control: bounds the memory that a request may hold.
 //!
-//! A request is admitted once `s3s` has verified its signature, and before its body is read. It takes leases for the most that it will
-//! hold, and keeps them until its answer is written to the connection. Small requests need none: the bound on connections covers them.
+//! A request is admitted once `s3s` has verified its signature, and before its body is read. It takes leases
+//! for the most that it will hold, and keeps them until its answer is written to the connection. Small
+//! requests need none: the bound on connections covers them.
 //!
 //! | request | of the budget for | takes |
 //! |---|---|---|
@@ -32,12 +33,12 @@ pub const SMALL_BYTES: usize = 16 << 10;
 /// An upload's lease covers a signed chunk of this size. SDKs send no larger ones.
 pub const USUAL_CHUNK_BYTES: usize = 1 << 20;
 
-/// What the HTTP library reads from a connection at a time, at most.
+/// The most that the HTTP library reads from a connection at a time.
 const READ_BYTES: usize = 512 << 10;
 
 const DOCUMENT_COPIES: usize = 4;
 
-/// A page of 1,000 long keys, and its XML.
+/// The estimated memory for a page of 1,000 long keys and its XML.
 const LISTING_BYTES: usize = 2 << 20;
 
 /// The leases of a request. The request counts as in progress until the last clone is dropped.
@@ -54,17 +55,17 @@ struct Held {
 #[derive(Default)]
 struct Leases {
     bodies: Vec<Lease>,
-    /// What those were taken for. They have less if the whole budget is smaller.
+    /// The bytes for which `bodies` were taken. The leases cover less if the whole budget is smaller.
     body_bytes: usize,
     blocks: Vec<Lease>,
 }
 
-/// In the extensions of a request that is yet to be admitted.
+/// The needs of a request that is yet to be admitted, kept in its extensions.
 #[derive(Clone)]
 pub struct Demand {
     pub kind: Kind,
     pub bucket: String,
-    /// At most.
+    /// An upper bound on the size of the body.
     pub body_bytes: usize,
     pub has_signed_chunks: bool,
 }
@@ -89,7 +90,7 @@ fn slow_down(error: Exhausted) -> S3Error {
     s3_error!(SlowDown, "{error}")
 }
 
-/// Does nothing for a request that is admitted already. `operation`: its name, if `s3s` routes it.
+/// Admits a request, unless it is admitted already. `operation` is its name, if `s3s` routes it.
 pub async fn admit(
     gate: &Gate,
     caller: Caller<'_>,
@@ -104,7 +105,8 @@ pub async fn admit(
     }
     let body_bytes = if demand.body_bytes > SMALL_BYTES { demand.body_bytes } else { 0 };
     if body_bytes > 0 && !demand.bucket.is_empty() {
-        // The operation decides exactly. A transaction may only read, and `DeleteObjects` refuses a known caller key by key.
+        // The operation makes the exact check. A transaction may only read, and `DeleteObjects` refuses a
+        // known caller key by key.
         let least =
             if caller.is_some() || demand.kind == Kind::Transaction { Access::Read } else { Access::Write };
         gate.rights(caller, &demand.bucket).await?.check_any(least)?;
@@ -130,7 +132,8 @@ pub async fn admit(
 }
 
 impl Ticket {
-    /// The caller is a stranger until the request is admitted: a proxy sends requests of many callers on one connection.
+    /// Creates a ticket without leases. The caller counts as unknown until the request is admitted: a proxy
+    /// sends requests of many callers on one connection.
     pub fn new(client: &Client, memory: &Memory) -> Ticket {
         let (_busy, leases) = (client.begin_request(), Mutex::default());
         client.set_standing(Standing::Stranger);
@@ -155,13 +158,13 @@ impl Ticket {
         Ok(())
     }
 
-    /// Returns false if memory is short.
+    /// Takes a lease on spare memory for blocks. Returns false if memory is short.
     pub fn hold_spare_blocks(&self, bytes: usize) -> bool {
         let lease = self.0.memory.blocks.acquire_spare(self.client(), bytes);
         lease.map(|lease| self.0.leases.lock().blocks.push(lease)).is_some()
     }
 
-    /// Makes its leases for bodies cover these bytes, without waiting.
+    /// Extends the request's leases for bodies to cover `bytes`, without waiting.
     pub fn cover_body(&self, bytes: usize) -> S3Result {
         if bytes <= SMALL_BYTES {
             return Ok(());
@@ -175,13 +178,14 @@ impl Ticket {
         Ok(())
     }
 
-    /// Exchanges the leases for one that lasts until a large answer is written. If there is none to be had, a read is refused. The
-    /// answer to a change is always sent: the change has been made, and its answer is about as long as the request that was admitted.
+    /// Exchanges the leases for one that lasts until a large answer is written. If no lease is available, a
+    /// read is refused. The answer to a change is always sent: the change has been made, and its answer is
+    /// about as long as the request that was admitted.
     pub fn cover_answer(&self, response: &mut Response<Body>, is_read: bool) -> S3Result {
         let answer = match response.body().bytes() {
             Some(answer) if answer.len() > SMALL_BYTES => answer,
             Some(_) => return Ok(()),
-            // The work goes on while it is sent, and keeps its leases.
+            // The work continues while the answer is sent, and keeps its leases.
             None => {
                 let (body, ticket) = (std::mem::take(response.body_mut()), self.clone());
                 let guard = move |frame: Frame<Bytes>| frame.map_data(|data| guarded(data, ticket.clone()));

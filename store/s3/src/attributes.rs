@@ -1,4 +1,4 @@
-//! What a client says of an object: headers, which come back as they were sent, and tags.
+//! The attributes that a client gives an object: headers, which come back as they were sent, and tags.
 
 use http::HeaderMap;
 use quorate_files::Attributes;
@@ -9,7 +9,8 @@ use crate::text::{header, parse_query};
 
 pub const METADATA_PREFIX: &str = "x-amz-meta-";
 
-/// Stored besides the metadata. `response-NAME` in a query replaces each in one answer.
+/// The headers that are stored besides the metadata. `response-NAME` in a query overrides one for that
+/// answer.
 pub const STANDARD_HEADERS: [&str; 6] = [
     "cache-control",
     "content-disposition",
@@ -19,7 +20,7 @@ pub const STANDARD_HEADERS: [&str; 6] = [
     "expires",
 ];
 
-/// These limits are S3's. Metadata count with their names, without the prefix.
+/// These limits are S3's. The size of metadata includes the names, without their prefix.
 const MAX_METADATA_BYTES: usize = 2 << 10;
 const MAX_HEADER_BYTES: usize = 8 << 10;
 pub const MAX_OBJECT_TAGS: usize = 10;
@@ -84,7 +85,7 @@ pub fn to_tag_set(tags: Pairs) -> Vec<Tag> {
     tags.into_iter().map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect()
 }
 
-/// Sorted by their keys.
+/// Validates tags, and returns them sorted by key.
 fn checked_tags(tags: Pairs, most: usize) -> S3Result<Pairs> {
     if tags.len() > most {
         return Err(s3_error!(InvalidTag, "there are {} tags, of {most} at most", tags.len()));

@@ -1,8 +1,11 @@
-//! Keeps what every request needs, such as its access key, so that a small request costs one read or one write of the store.
+//! Caches what every request needs, such as its access key, so that a small request costs one read or one
+//! write of the store.
 //!
 //! Invariants:
-//! 1. A value is served only if its read began less than [`LIFETIME`] ago. So a change holds at every member after that time.
-//! 2. A read that began before a call of [`Cache::forget`] is not kept. So a change holds at once at the member that made it.
+//! 1. A value is served only if its read began less than [`LIFETIME`] ago. So a change holds at every member
+//!    after that time.
+//! 2. A read that began before a call of [`Cache::forget`] is not kept. So a change holds at once at the
+//!    member that made it.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -28,7 +31,8 @@ impl<T> Default for Cache<T> {
 }
 
 impl<T: Clone> Cache<T> {
-    /// Errors are not kept: what did not exist a moment ago works as soon as it does.
+    /// Returns the cached value, or reads it. Errors are not cached, so a new item works as soon as it
+    /// exists.
     pub async fn get<E, F>(&self, name: &str, read: impl FnOnce() -> F) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
@@ -51,7 +55,7 @@ impl<T: Clone> Cache<T> {
         state.generation += 1;
     }
 
-    /// The value, or else the generation.
+    /// Returns the cached value, or the current generation on a miss.
     fn find(&self, name: &str, now: Instant) -> Result<T, u64> {
         let state = self.0.lock();
         let entry = state.entries.get(name).filter(|(read_at, _)| now < *read_at + LIFETIME);

@@ -1,6 +1,7 @@
 //! ETags, `Content-MD5`, and S3's five checksums.
 //!
-//! A checksum is stored as S3 writes it: in base64, and with `-N` after it if it is composed of the checksums of N parts.
+//! A checksum is stored as S3 writes it: in base64, and with `-N` after it if it is composed of the checksums
+//! of N parts.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -29,7 +30,7 @@ impl Algorithm {
     pub const ALL: [Algorithm; 5] =
         [Algorithm::Crc32, Algorithm::Crc32c, Algorithm::Crc64Nvme, Algorithm::Sha1, Algorithm::Sha256];
 
-    /// Its name, its header, and the length of its checksums.
+    /// Returns the algorithm's name, its header, and the length of its checksums.
     fn facts(self) -> (&'static str, &'static str, usize) {
         match self {
             Algorithm::Crc32 => ("CRC32", "x-amz-checksum-crc32", 4),
@@ -48,7 +49,7 @@ impl Algorithm {
         self.facts().1
     }
 
-    /// By its name or by its header.
+    /// Parses an algorithm from its name or its header.
     pub fn parse(text: &str) -> S3Result<Algorithm> {
         let is_named =
             |it: &Algorithm| [it.name(), it.header()].iter().any(|name| name.eq_ignore_ascii_case(text));
@@ -69,7 +70,8 @@ impl Algorithm {
         }
     }
 
-    /// [`FULL_OBJECT`] or [`COMPOSITE`], for a multipart upload that asks for one of them or for neither.
+    /// Returns [`FULL_OBJECT`] or [`COMPOSITE`], for a multipart upload that asks for one of them or for
+    /// neither.
     pub fn kind(self, wanted: Option<&str>) -> S3Result<&'static str> {
         match (wanted, self) {
             (None, Algorithm::Crc64Nvme) => Ok(FULL_OBJECT),
@@ -93,7 +95,7 @@ impl Algorithm {
         crc.to_be_bytes()[8 - self.facts().2..].into()
     }
 
-    /// The checksum of an object, from those of its parts.
+    /// Computes the checksum of an object from the checksums of its parts.
     pub fn combine(self, kind: &str, parts: &[&Part]) -> S3Result<Checksum> {
         let of_part = |part: &&Part| match &part.checksum {
             Some(checksum) if checksum.algorithm == self.name() => self.decode(&checksum.value),
@@ -146,7 +148,7 @@ impl Hasher {
     }
 }
 
-/// Hashes a body, and compares the results with what the client says.
+/// Hashes a body, and compares the results with the values that the client sends.
 #[derive(Default)]
 pub struct Verifier {
     md5: Md5,
@@ -157,7 +159,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Expects only `Content-MD5`.
+    /// Returns a verifier that expects only `Content-MD5`.
     pub fn of_md5(headers: &HeaderMap) -> S3Result<Verifier> {
         let decode = |value: &str| {
             let md5 = STANDARD.decode(value).ok().filter(|md5| md5.len() == 16);
@@ -189,7 +191,7 @@ impl Verifier {
         Ok(verifier)
     }
 
-    /// Before any data: compute this checksum, whether or not the client sends it.
+    /// Requests this checksum, whether or not the client sends it. Must be called before any data is hashed.
     pub fn compute(&mut self, wanted: Algorithm) -> S3Result<()> {
         match self.hasher.get_or_insert_with(|| (wanted, Hasher::new(wanted))).0 {
             algorithm if algorithm == wanted => Ok(()),
@@ -209,7 +211,7 @@ impl Verifier {
         }
     }
 
-    /// The ETag and the checksum.
+    /// Verifies the body, and returns its ETag and checksum.
     pub fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<(String, Option<Checksum>)> {
         let md5 = self.md5.finalize();
         if self.expected_md5.is_some_and(|expected| expected != md5) {
@@ -235,7 +237,7 @@ impl Verifier {
     }
 }
 
-/// The MD5 of the parts' MD5s, and their number. `None` if one is not an MD5.
+/// Returns the MD5 of the parts' MD5s, followed by their number, or `None` if an ETag is not an MD5.
 pub fn etag_of_parts(parts: &[(u32, String)]) -> Option<String> {
     let sums = parts.iter().map(|(_, etag)| from_hex(etag)).collect::<Option<Vec<_>>>()?;
     Some(format!("{}-{}", hex(&Md5::checksum(&sums.concat())), parts.len()))
@@ -254,7 +256,8 @@ pub fn set_checksum_headers(headers: &mut HeaderMap, checksum: Option<&Checksum>
     }
 }
 
-/// `s3s` has a field for each algorithm in many structures. These are those fields, in the order of [`Algorithm::ALL`].
+/// `s3s` has a field for each algorithm in many structures. This macro lists those fields, in the order of
+/// [`Algorithm::ALL`].
 macro_rules! checksum_fields {
     ($value:ident) => {
         [
@@ -276,7 +279,7 @@ pub fn fill(fields: Fields, checksum: Option<&Checksum>) {
     }
 }
 
-/// Returns true if a field has another value than the checksum. The number of parts may be left out.
+/// Returns true if a field differs from the checksum. The number of parts may be left out.
 pub fn is_contradicted(checksum: Option<&Checksum>, fields: Fields) -> bool {
     fields.into_iter().zip(Algorithm::ALL).any(|(field, algorithm)| {
         let own = checksum.filter(|it| it.algorithm == algorithm.name()).map(|it| it.value.as_str());

@@ -13,7 +13,7 @@ fn unquoted(etag: &str) -> &str {
     etag.trim().trim_matches('"')
 }
 
-/// What `If-Match` asks. A weak ETag keeps its `W/`, and so matches nothing.
+/// Parses `If-Match` into a condition. A weak ETag keeps its `W/`, and so matches nothing.
 pub fn if_match(etags: &str) -> Condition {
     match unquoted(etags) {
         "*" => Condition::Exists,
@@ -21,7 +21,7 @@ pub fn if_match(etags: &str) -> Condition {
     }
 }
 
-/// Of a write or a delete, which the bucket decides.
+/// Returns the condition of a write or a delete, which the bucket evaluates.
 pub fn of_write(matches: Option<&str>, none_matches: Option<&str>) -> S3Result<Condition> {
     match (matches, none_matches.map(unquoted)) {
         (None, None) => Ok(Condition::Always),
@@ -38,7 +38,8 @@ pub fn of_write_headers(headers: &HeaderMap) -> S3Result<Condition> {
     of_write(header(headers, "if-match"), header(headers, "if-none-match"))
 }
 
-/// The headers with the conditions of a read: for an ETag and a date that must fit, then for those that must not.
+/// The headers with the conditions of a read: for an ETag and a date that must match, then for those that
+/// must not.
 pub type Names = [&'static str; 4];
 
 pub const OF_READ: Names = ["if-match", "if-unmodified-since", "if-none-match", "if-modified-since"];
@@ -49,7 +50,8 @@ pub const OF_COPY: Names = [
     "x-amz-copy-source-if-modified-since",
 ];
 
-/// Returns false if the client has this version already. An ETag takes precedence over a date, and an invalid date is no condition.
+/// Returns false if the client has this version already. An ETag takes precedence over a date, and an invalid
+/// date is ignored.
 ///
 /// # Errors
 /// The client asks for another version.
@@ -69,7 +71,8 @@ pub fn is_modified(headers: &HeaderMap, names: Names, version: &Summary) -> S3Re
     })
 }
 
-/// `None` for the whole object. That is also the answer to several ranges and to an invalid one, as at S3.
+/// Returns the requested range, or `None` for the whole object. Several ranges and an invalid range also
+/// yield `None`, as in S3.
 pub fn range(headers: &HeaderMap, version: &Summary) -> S3Result<Option<Range<u64>>> {
     let Some(range) = header(headers, "range").and_then(|text| s3s::dto::Range::parse(text).ok()) else {
         return Ok(None);

@@ -6,7 +6,7 @@ use s3s::{S3Result, s3_error};
 
 use crate::text::{header, is_match, set_header};
 
-/// As at S3.
+/// The maximum number of CORS rules, as in S3.
 const MAX_RULES: usize = 100;
 
 pub fn validate(rules: &CORSConfiguration) -> S3Result<()> {
@@ -33,16 +33,16 @@ pub fn validate(rules: &CORSConfiguration) -> S3Result<()> {
     Ok(())
 }
 
-/// What a browser does, or asks in a preflight request whether it may.
+/// A cross-origin request that a browser makes, or asks permission for in a preflight request.
 pub struct Question {
     origin: String,
     method: String,
-    /// In lower case.
+    /// The requested header names, in lower case.
     headers: Vec<String>,
 }
 
 impl Question {
-    /// `None` if the request does not come from a page.
+    /// Extracts the question from a request. Returns `None` if the request does not come from a web page.
     pub fn of(method: &http::Method, headers: &HeaderMap) -> Option<Question> {
         let origin = header(headers, "origin")?.into();
         if method != http::Method::OPTIONS {
@@ -68,7 +68,7 @@ impl Question {
             && self.headers.iter().all(is_allowed)
     }
 
-    /// By the first rule that allows it.
+    /// Returns the response headers from the first rule that allows the request.
     pub fn answer(&self, rules: &CORSConfiguration) -> Option<HeaderMap> {
         let rule = rules.cors_rules.iter().find(|rule| self.is_allowed_by(rule))?;
         let is_for_all = rule.allowed_origins.iter().any(|pattern| pattern == "*");

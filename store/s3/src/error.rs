@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use quorate_files::Error;
 use s3s::{S3Error, S3ErrorCode as Code, S3Result};
 
-/// Everything that may pass is a 503, which SDKs retry.
+/// Converts an error of the object store. Every transient error becomes a 503, which SDKs retry.
 pub fn from_files(error: Error) -> S3Error {
     let code = match error {
         Error::NoSuchBucket => Code::NoSuchBucket,
@@ -34,7 +34,7 @@ pub fn from_files(error: Error) -> S3Error {
     S3Error::with_message(code, error.to_string())
 }
 
-/// With a code that `s3s` does not know.
+/// Returns an error with a code that `s3s` does not know.
 pub fn custom(code: &'static str, status: StatusCode, message: impl Into<String>) -> S3Error {
     let mut error = S3Error::with_message(Code::Custom(code.into()), message.into());
     error.set_status_code(status);
@@ -42,7 +42,7 @@ pub fn custom(code: &'static str, status: StatusCode, message: impl Into<String>
 }
 
 pub fn with_headers(mut error: S3Error, mut headers: HeaderMap) -> S3Error {
-    // They replace all others.
+    // These headers replace all others of the answer.
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     error.set_headers(headers);
     error

@@ -1,11 +1,12 @@
-//! Refuses JSON in which an object has a name twice. `serde_json` would keep the last value and drop the others.
+//! Refuses JSON in which an object has a name twice. `serde_json` would keep the last value and drop the
+//! others.
 
 use std::collections::HashSet;
 use std::fmt;
 
 use serde_core::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Keeps nothing but the names of the objects that are open.
+/// Fails if an object has a name twice. Only the names of the currently open objects are kept in memory.
 pub fn check_unique_names(text: &[u8]) -> Result<(), serde_json::Error> {
     serde_json::from_slice(text).map(|Unique| ())
 }

@@ -1,7 +1,8 @@
 //! Access keys and their rights.
 //!
-//! Each is a small JSON object in the bucket `.keys`, under its id. No S3 request reaches that bucket, since a name of S3 cannot begin
-//! with a dot. Secrets are stored readable: a signature cannot be verified without them.
+//! Each key is a small JSON object in the bucket `.keys`, under its id. No S3 request reaches that bucket,
+//! since an S3 bucket name cannot begin with a dot. Secrets are stored in plain text: a signature cannot be
+//! verified without them.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -23,21 +24,21 @@ const MIN_SECRET_BYTES: usize = 8;
 pub struct AccessKey {
     pub id: String,
     pub secret: String,
-    /// For people; it need not be unique.
+    /// A name for people to read; it need not be unique.
     pub name: String,
-    /// Since 1970.
+    /// The creation time, since the Unix epoch.
     pub created_ms: u64,
     pub grants: Vec<Grant>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// A name, or a prefix with a final `*`.
+    /// A bucket name, or a prefix with a final `*`.
     pub bucket: String,
     pub access: Access,
 }
 
-/// Each includes those before it.
+/// A level of access. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Access {
     Read,
@@ -46,7 +47,7 @@ pub enum Access {
     Admin,
 }
 
-/// Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+/// The error of an operation on keys. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error(transparent)]
@@ -86,7 +87,7 @@ impl Grant {
 
     fn is_valid(&self) -> bool {
         match self.bucket.strip_suffix('*') {
-            // Some name begins with it.
+            // A prefix is valid if some bucket name begins with it.
             Some(prefix) => [prefix, &format!("{prefix}a"), &format!("{prefix}aaa")]
                 .into_iter()
                 .any(s3s::path::check_bucket_name),
@@ -101,7 +102,7 @@ pub fn is_valid_id(id: &str) -> bool {
 }
 
 impl AccessKey {
-    /// The most that any grant gives.
+    /// Returns the highest access that any of the key's grants gives to a bucket.
     pub(crate) fn access(&self, bucket: &str) -> Option<Access> {
         self.grants.iter().filter(|grant| grant.is_for(bucket)).map(|grant| grant.access).max()
     }
@@ -157,7 +158,7 @@ impl AccessKey {
     }
 }
 
-/// Five random bits in each character.
+/// Returns random text with five random bits per character.
 fn random_text(length: usize) -> Result<String, KeyError> {
     let mut bytes = vec![0; length];
     let failed = |_| KeyError::Invalid("the system gives no random numbers: name an id and a secret".into());
@@ -187,7 +188,7 @@ impl Keys {
         self.root.as_ref().is_some_and(|root| root.id == id)
     }
 
-    /// As it was at most a second ago.
+    /// Returns a key as it was at most a second ago.
     pub async fn find(&self, id: &str) -> Result<Arc<AccessKey>, KeyError> {
         match &self.root {
             Some(root) if root.id == id => Ok(root.clone()),

@@ -1,6 +1,7 @@
 //! The S3 protocol over the object store. docs/s3.md is its reference.
 //!
-//! The library `s3s`, which no other crate names, verifies signatures and reads and writes XML. A request passes these modules in turn:
+//! The library `s3s`, which no other crate names, verifies signatures and reads and writes XML. A request
+//! passes these modules in turn:
 //!
 //! | module | does |
 //! |---|---|
@@ -14,7 +15,7 @@
 //! Invariants:
 //! 1. An operation gets a bucket only from `access`, by naming an action that the caller may perform.
 //! 2. Nothing is committed before the whole body has arrived and all its checksums have been compared.
-//! 3. What a client asks for is done or refused, never ignored.
+//! 3. Every option that a client requests is honoured or refused, never ignored.
 #![forbid(unsafe_code)]
 
 mod access;

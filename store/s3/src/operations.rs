@@ -59,13 +59,13 @@ impl Operations {
     }
 }
 
-/// What a request has besides the input of its operation.
+/// The parts of a request other than the input of its operation.
 pub struct Call<'a> {
     gate: &'a Gate,
     credentials: Option<Credentials>,
     headers: HeaderMap,
     extensions: Extensions,
-    /// If `s3s` decodes the body's chunks.
+    /// The trailing headers, if `s3s` decodes the body's chunks.
     trailers: Option<s3s::TrailingHeaders>,
 }
 
@@ -79,7 +79,7 @@ impl<'a> Call<'a> {
         self.credentials.as_ref()
     }
 
-    /// A header that means nothing if it is empty.
+    /// Returns a header's value, treating an empty value as missing.
     fn optional(&self, name: &str) -> Option<&str> {
         header(&self.headers, name).filter(|value| !value.is_empty())
     }
@@ -91,7 +91,7 @@ impl S3Route for Operations {
         extensions.get::<(Kind, Target)>().is_some()
     }
 
-    /// Each operation asks for its own rights.
+    /// Each operation checks its own rights.
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
         unguarded(pin!(admit(&self.gate, request.credentials.as_ref(), "", &mut request.extensions))).await
     }
@@ -108,7 +108,7 @@ impl Operations {
         match call.extensions.remove::<(Kind, Target)>() {
             Some((Kind::Read, target)) => call.get_object(&target, is_head).await,
             Some((Kind::Put, target)) => call.put_object(&target, body).await,
-            // Boxed, so that the future of the two above stays small.
+            // Boxed, so that the future of the two cases above stays small.
             Some((Kind::PutPart, target)) => Box::pin(call.upload_part(&target, body)).await,
             Some((Kind::BeginUpload, target)) => Box::pin(call.create_multipart_upload(&target)).await,
             Some((Kind::Copy, target)) => Box::pin(call.copy_object(&target)).await,
@@ -119,7 +119,7 @@ impl Operations {
             }
             Some((Kind::Rename, target)) => Box::pin(call.rename(&target)).await,
             Some((Kind::Transaction, target)) => Box::pin(call.transaction(&target, body)).await,
-            // Only its fields, to have it admitted.
+            // This request has only the form's fields, and serves to get the form admitted.
             Some((Kind::Form, _)) => Ok(S3Response::new(Body::empty())),
             Some((Kind::Other, _)) | None => Err(s3_error!(InternalError, "the request has no route")),
         }

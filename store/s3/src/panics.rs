@@ -1,7 +1,8 @@
 //! A panic of `s3s` while it reads a request fails that request, and nothing else.
 //!
-//! Any other panic ends a member. But anybody can send a request, and the library has no state that could be left half changed. Our own
-//! operations run inside its future and do change state, so they are [`unguarded`] again.
+//! Any other panic ends a member. But anybody can send a request, and the library has no state that could be
+//! left half changed. Our own operations run inside its future and do change state, so they are [`unguarded`]
+//! again.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -13,12 +14,13 @@ thread_local! {
     static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns true if a panic of this thread would only fail a request. A panic hook that ends the process asks this first.
+/// Returns true if a panic of this thread would only fail a request. A panic hook that ends the process asks
+/// this first.
 pub fn is_reading_request() -> bool {
     IS_GUARDED.get()
 }
 
-/// `None` if it panics.
+/// Runs a future, and returns `None` if it panics.
 pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     poll_fn(|context| {
@@ -30,7 +32,8 @@ pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
     .await
 }
 
-/// For whatever `s3s` calls back. It takes a pinned future so that a large one is not copied.
+/// Runs a callback of `s3s` with panics fatal again. It takes a pinned future so that a large one is not
+/// copied.
 pub fn unguarded<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
         let before = IS_GUARDED.replace(false);

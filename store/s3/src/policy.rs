@@ -1,5 +1,5 @@
-//! Bucket policies: the part of IAM's language that can be enforced here. A policy with anything else is refused, since a condition
-//! that is ignored would allow more than its author meant.
+//! Bucket policies: the part of IAM's language that can be enforced here. A policy with anything else is
+//! refused, since a condition that is ignored would allow more than its author meant.
 
 use serde_json::{Map, Value};
 
@@ -8,10 +8,11 @@ use crate::json::check_unique_names;
 use crate::keys::is_valid_id;
 use crate::text::{can_match, is_match};
 
-/// As at S3.
+/// The maximum size of a policy, as in S3.
 const MAX_BYTES: usize = 20 << 10;
 
-/// Actions that policies for backup tools list, and that decide nothing here. Any other unknown name is taken for a mistake.
+/// Actions that policies for backup tools list, and that have no effect here. Any other unknown name is taken
+/// for a mistake.
 const INERT_ACTIONS: [&str; 9] = [
     "s3:ListAllMyBuckets",
     "s3:BypassGovernanceRetention",
@@ -24,7 +25,7 @@ const INERT_ACTIONS: [&str; 9] = [
     "s3:RestoreObject",
 ];
 
-/// A denial wins, so it is the greater.
+/// The effect of a statement. A denial wins, so it compares as the greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
     Allow,
@@ -39,26 +40,28 @@ struct Statement {
     effect: Effect,
     /// Ids of keys, or `*`.
     principals: Vec<String>,
-    /// Each pattern, with what it names.
+    /// The action patterns, each with the actions that it matches.
     actions: Vec<(String, Vec<Action>)>,
     /// Patterns for `bucket` and `bucket/key`.
     resources: Vec<String>,
 }
 
 impl Policy {
-    /// The checks of a new policy. One that is stored is only [parsed](Self::parse): an earlier release may have accepted it, and its
-    /// bucket must stay in service.
+    /// Validates a new policy. A stored policy is only [parsed](Self::parse): an earlier release may have
+    /// accepted it, and its bucket must stay in service.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Says what is wrong with the policy.
     pub fn validate(bucket: &str, text: &[u8]) -> Result<(), String> {
         let Policy(statements) = Policy::parse(bucket, text)?;
         check_unique_names(text).map_err(|error| format!("in the policy, {error}"))?;
         statements.iter().try_for_each(|statement| statement.check_applicable(bucket))
     }
 
+    /// Parses a bucket's policy.
+    ///
     /// # Errors
-    /// What is wrong with it.
+    /// Says what is wrong with the policy.
     pub fn parse(bucket: &str, text: &[u8]) -> Result<Policy, String> {
         if text.len() > MAX_BYTES {
             return Err(format!("a policy has at most {MAX_BYTES} bytes"));
@@ -73,7 +76,8 @@ impl Policy {
         statements.map(|statement| Statement::parse(bucket, statement)).collect::<Result<_, _>>().map(Policy)
     }
 
-    /// Returns true if a statement allows the principal an action that needs this grant or a higher one, on whatever it may be.
+    /// Returns true if a statement allows the principal an action that needs this grant or a higher one, on
+    /// any resource.
     pub fn has_allowance(&self, principal: Option<&str>, least: crate::keys::Access) -> bool {
         self.0.iter().any(|statement| {
             statement.effect == Effect::Allow
@@ -86,7 +90,8 @@ impl Policy {
         })
     }
 
-    /// `principal`: `None` for a request without a signature. Returns `None` if no statement applies.
+    /// Returns the policy's effect on an action, or `None` if no statement applies. `principal` is `None` for
+    /// a request without a signature.
     pub fn decide(
         &self,
         principal: Option<&str>,
@@ -142,7 +147,8 @@ impl Statement {
         })
     }
 
-    /// A denial of an action that none of the resources has would protect nothing.
+    /// Checks that the actions apply to the resources: a denial of an action that none of them has would
+    /// protect nothing.
     fn check_applicable(&self, bucket: &str) -> Result<(), String> {
         let folder = format!("{bucket}/");
         let has_bucket = self.resources.iter().any(|pattern| is_match(pattern, bucket));
@@ -182,7 +188,7 @@ fn strings<'a>(fields: &'a Map<String, Value>, name: &str) -> Result<Vec<&'a str
     strings.ok_or_else(|| format!("{name} is a string or a list of strings"))
 }
 
-/// Case does not matter in their names.
+/// Returns the actions that a pattern matches, ignoring case.
 fn actions(pattern: &str) -> Result<Vec<Action>, String> {
     let lower = pattern.to_ascii_lowercase();
     let is_named = |name: &str| is_match(&lower, &name.to_ascii_lowercase());

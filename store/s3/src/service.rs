@@ -1,4 +1,4 @@
-//! The entry of every request, and of the commands for access keys.
+//! The entry point of every request, and of the commands for access keys.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::text::escape_controls;
 pub struct Options {
     /// Id and secret of a key with all rights, which no policy restricts.
     pub root_key: Option<(String, String)>,
-    /// Under which the host `bucket.domain` names a bucket. `localhost` is always one.
+    /// The domains under which the host `bucket.domain` names a bucket. `localhost` is always one.
     pub domains: Vec<String>,
 }
 
@@ -50,7 +50,7 @@ fn respond(error: S3Error) -> Response<Body> {
 }
 
 impl Service {
-    /// With budgets of its own, of the default size.
+    /// Creates a service with its own memory budgets, of the default size.
     pub fn new(files: Files, options: Options) -> Service {
         Service::with_memory(files, options, Memory::default())
     }
@@ -70,12 +70,13 @@ impl Service {
         Service(Arc::new(Inner { gate, domains, s3: s3.build(), memory }))
     }
 
-    /// Every failure is an answer with one of S3's codes. It needs a runtime of tokio with timers.
+    /// Serves a request. Every failure becomes an answer with one of S3's codes. Needs a tokio runtime with
+    /// timers.
     pub async fn call(&self, request: http::Request<Incoming>) -> Response<Body> {
         self.call_from(&Client::default(), request).await
     }
 
-    /// [`call`](Self::call) for a connection that is dropped when its client is [ended](Client::ended).
+    /// Like [`call`](Self::call), for a connection that is dropped when its client is [ended](Client::ended).
     pub async fn call_from(&self, client: &Client, request: http::Request<Incoming>) -> Response<Body> {
         let ((mut request, incoming), ticket) = (request.into_parts(), Ticket::new(client, &self.0.memory));
         let intake = Intake::new(&request, incoming, &ticket);
@@ -85,7 +86,7 @@ impl Service {
         response
     }
 
-    /// `given`: id and secret of a key to import; otherwise both are random.
+    /// Creates an access key. `given` is the id and secret of a key to import; otherwise both are random.
     ///
     /// # Errors
     /// [`KeyError::Exists`] or [`KeyError::Invalid`], for example.
@@ -98,15 +99,15 @@ impl Service {
         self.0.gate.keys.create(name, grants, given).await
     }
 
-    /// By their ids, without the root key.
+    /// Returns all access keys except the root key, sorted by id.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The keys cannot be read.
     pub async fn keys(&self) -> Result<Vec<AccessKey>, KeyError> {
         self.0.gate.keys.list().await
     }
 
-    /// Other members accept the key for one more second at most.
+    /// Deletes an access key. Other members accept it for at most one more second.
     ///
     /// # Errors
     /// [`KeyError::NotFound`], for example.
@@ -115,7 +116,7 @@ impl Service {
     }
 }
 
-/// Read on until `form` has `bytes`, or is complete.
+/// Reads until `form` has `bytes` bytes, or is complete.
 async fn receive(body: &mut Body, form: &mut Vec<u8>, bytes: usize) -> S3Result {
     while form.len() < bytes
         && let Some(piece) = body.next().await
@@ -172,7 +173,8 @@ impl Inner {
                 let mut form = Vec::new();
                 receive(&mut body, &mut form, MAX_FIELD_BYTES).await?;
                 request.extensions.insert(screen_form(&form)?);
-                // The signature is among the fields, so `s3s` gets those alone first, and the file is kept only once it is admitted.
+                // The signature is among the fields, so `s3s` gets those alone first, and the file is kept
+                // only once the request is admitted.
                 let mut fields = request.clone();
                 fields.extensions.insert((kind, target));
                 request.extensions.remove::<Demand>();

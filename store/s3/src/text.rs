@@ -25,7 +25,7 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     text.as_bytes().chunks(2).map(hex_byte).collect()
 }
 
-/// Slashes stay, as at S3.
+/// Percent-encodes text. Slashes are kept, as in S3.
 pub fn percent_encode(text: String) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~/".contains(&byte);
     if text.bytes().all(is_plain) {
@@ -42,7 +42,7 @@ pub fn percent_encode(text: String) -> String {
     encoded
 }
 
-/// A `%` without two digits stays. `None` if the result is not UTF-8.
+/// Percent-decodes text. A `%` without two digits is kept. Returns `None` if the result is not UTF-8.
 pub fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains('%') {
         return Some(text.into());
@@ -56,7 +56,7 @@ pub fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
     String::from_utf8(decoded).ok().map(Cow::Owned)
 }
 
-/// The names and values of a query, in which `+` is a space.
+/// Parses the names and values of a query, in which `+` is a space.
 pub fn parse_query(query: &str) -> Option<Vec<(String, String)>> {
     let decode = |text: &str| percent_decode(&text.replace('+', " ")).map(Cow::into_owned);
     let pair = |pair: &str| {
@@ -66,7 +66,7 @@ pub fn parse_query(query: &str) -> Option<Vec<(String, String)>> {
     query.split('&').filter(|pair| !pair.is_empty()).map(pair).collect()
 }
 
-/// The id of an upload, or of a version.
+/// Formats the id of an upload or of a version.
 pub fn id_text(id: u64) -> String {
     hex(&id.to_be_bytes())
 }
@@ -91,7 +91,7 @@ pub fn parse_version(text: Option<&str>) -> S3Result<Option<VersionId>> {
     text.map(parse).transpose()
 }
 
-/// A continuation token has the revision, so that all pages show one moment.
+/// Returns a continuation token. It contains the revision, so that all pages show one moment.
 pub fn token(revision: i64, after: &str) -> String {
     URL_SAFE_NO_PAD.encode([&revision.to_be_bytes(), after.as_bytes()].concat())
 }
@@ -112,7 +112,7 @@ pub fn timestamp(ms: u64) -> Timestamp {
     time.map(Timestamp::from).unwrap_or_default()
 }
 
-/// Since 1970.
+/// Returns the seconds since the Unix epoch.
 pub fn seconds(time: Timestamp) -> i64 {
     OffsetDateTime::from(time).unix_timestamp()
 }
@@ -123,18 +123,20 @@ pub fn http_date(time: &Timestamp) -> String {
     String::from_utf8(text).unwrap_or_default()
 }
 
-/// Seconds since 1970. The zone may be `GMT` or a number.
+/// Parses an HTTP date into seconds since the Unix epoch. The zone may be `GMT` or a number.
 pub fn parse_http_date(text: &str) -> Option<i64> {
     let time = OffsetDateTime::parse(text, &time::format_description::well_known::Rfc2822);
     time.ok().map(OffsetDateTime::unix_timestamp)
 }
 
-/// The first value. One that is not UTF-8 is taken as empty, and so is not mistaken for a missing one.
+/// Returns the first value of a header. A value that is not UTF-8 is taken as empty, and so is not mistaken
+/// for a missing one.
 pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or_default())
 }
 
-/// A value that HTTP cannot carry is left out: whatever comes from a client has been checked before.
+/// Sets a header. A value that HTTP cannot carry is omitted: every value from a client has been checked
+/// before.
 pub fn set_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: impl Into<String>) {
     if let Ok(value) = HeaderValue::try_from(value.into()) {
         headers.insert(name, value);
@@ -147,12 +149,13 @@ pub fn to_xml(value: &impl xml::Serialize) -> S3Result<bytes::Bytes> {
     Ok(text.into())
 }
 
-/// What [`to_xml`] has made.
+/// Parses the output of [`to_xml`].
 pub fn from_xml<T: for<'a> xml::Deserialize<'a>>(text: &[u8]) -> S3Result<T> {
     T::deserialize(&mut xml::Deserializer::new(text)).map_err(S3Error::internal_error)
 }
 
-/// Writes control characters as references, as S3 does: a parser would turn a carriage return into a line feed. `None` if there are none.
+/// Writes control characters as references, as S3 does: a parser would turn a carriage return into a line
+/// feed. Returns `None` if there are none.
 pub fn escape_controls(xml: &[u8]) -> Option<Vec<u8>> {
     let is_control = |byte: u8| byte < b' ' && byte != b'\n' && byte != b'\t';
     if !xml.iter().fold(false, |found, byte| found | is_control(*byte)) {
@@ -171,7 +174,7 @@ pub fn escape_controls(xml: &[u8]) -> Option<Vec<u8>> {
 /// Returns true if the pattern matches the text. `*` stands for any characters, `?` for one.
 pub fn is_match(pattern: &str, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern.chars(), text.chars());
-    // The pattern after its last `*`, and the text after what that has taken so far.
+    // The pattern after its last `*`, and the text after what that `*` has matched so far.
     let mut retry = None;
     loop {
         let wanted = pattern.next();

@@ -1,8 +1,8 @@
 //! The XML of requests, which is read whole or refused.
 //!
-//! The reader of `s3s` leaves things out without a word, and a lifecycle rule that has lost its prefix empties a bucket. So it never
-//! sees what a client has sent. The document is compared with its [`schema`] and written again, with nothing but known elements, text,
-//! `&amp;` and `&lt;`.
+//! The reader of `s3s` silently skips things, and a lifecycle rule that has lost its prefix empties a bucket.
+//! So it never sees what a client has sent. The document is compared with its [`schema`] and written again,
+//! with nothing but known elements, text, `&amp;` and `&lt;`.
 //!
 //! | in a request | `s3s` would | here |
 //! |---|---|---|
@@ -16,8 +16,8 @@
 //! | a reference to a control character or an emoji | refuse it | it is that character |
 //! | a comment | skip it | the same |
 //!
-//! Text is not trimmed. Unlike XML 1.0, control characters are allowed and a carriage return stays one: keys may have them, and a client
-//! that does not escape them must not delete another key.
+//! Text is not trimmed. Unlike XML 1.0, control characters are allowed and a carriage return stays one: keys
+//! may have them, and a client that does not escape them must not delete another key.
 
 pub mod schema;
 #[cfg(test)]
@@ -33,7 +33,8 @@ use s3s::{S3Result, s3_error};
 
 use schema::{Content, Element};
 
-/// CDATA grows when it is escaped. This holds 1,000 keys that have nothing but `&`.
+/// The size limit of a rewritten document. CDATA grows when it is escaped; this fits 1,000 keys that consist
+/// of `&` only.
 const MAX_REWRITTEN_BYTES: usize = 6 << 20;
 
 const MAX_ATTRIBUTES: usize = 8;
@@ -54,13 +55,15 @@ pub fn read<T: Document>(body: &[u8]) -> S3Result<T> {
         .map_err(|why| s3_error!(MalformedXML, "<{}> cannot be read: {why}", T::ROOT.name))
 }
 
-/// `None` for an empty body.
+/// Reads a document. Returns `None` for an empty body.
 pub fn read_optional<T: Document>(body: &[u8]) -> S3Result<Option<T>> {
     (!body.is_empty()).then(|| read(body)).transpose()
 }
 
+/// Checks a document against its schema, and returns it in the form that `s3s` reads safely.
+///
 /// # Errors
-/// What is wrong with the document.
+/// Says what is wrong with the document.
 fn rewrite(body: &[u8], root: &Element) -> Result<String, String> {
     let text = str::from_utf8(body).map_err(|_| "the XML is not UTF-8")?;
     let mut reader = Reader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
@@ -82,7 +85,7 @@ struct Rewriter<'a> {
 enum Item<'a> {
     Start(BytesStart<'a>),
     Text(Cow<'a, str>),
-    /// Of an element. The reader has compared the names.
+    /// The end of an element. The reader has checked that the names match.
     End,
     EndOfDocument,
 }
@@ -118,7 +121,8 @@ impl<'a> Rewriter<'a> {
         }
     }
 
-    /// Up to the end of their parent. The depth of the calls is that of the schema.
+    /// Rewrites the child elements up to the end of their parent. The schema bounds the depth of the
+    /// recursion.
     fn children(&mut self, parent: &str, known: &[Element]) -> Result<(), String> {
         let (is_document, mut counts) = (self.output.is_empty(), vec![0; known.len()]);
         loop {
@@ -195,7 +199,7 @@ impl<'a> Rewriter<'a> {
     }
 }
 
-/// Those that `s3s` reads, as they are written after the name.
+/// Returns the attributes that `s3s` reads, as they are written after the element's name.
 fn attributes(element: &Element, start: &BytesStart) -> Result<String, String> {
     let mut kept = String::new();
     for (at, attribute) in start.attributes().enumerate() {
@@ -214,7 +218,7 @@ fn attributes(element: &Element, start: &BytesStart) -> Result<String, String> {
     Ok(kept)
 }
 
-/// `name`: what is between `&` and `;`.
+/// Resolves a reference. `name` is the text between `&` and `;`.
 fn resolve(name: &str) -> Result<Cow<'static, str>, String> {
     let character = || {
         let number = name.strip_prefix('#')?;
@@ -226,12 +230,12 @@ fn resolve(name: &str) -> Result<Cow<'static, str>, String> {
     resolved.ok_or_else(|| format!("the XML refers to {}, which is no character", quoted(name.as_bytes())))
 }
 
-/// The error of the reader may quote a name of any length.
+/// Describes a syntax error in bounded length: the reader's error may quote a name of any length.
 fn ill_formed(error: impl std::fmt::Display) -> String {
     format!("the XML is not well-formed: {:.200}", error.to_string())
 }
 
-/// The beginning of something that a client has sent.
+/// Quotes the beginning of text that a client has sent.
 fn quoted(text: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(&text[..text.len().min(64)]))
 }

@@ -1,4 +1,5 @@
-//! Everything has one access control list: its owner has full control. Tools read it, and write it back after a copy.
+//! Everything has one access control list: its owner has full control. Tools read it, and write it back after
+//! a copy.
 
 use s3s::dto::*;
 use s3s::{S3Result, s3_error};
@@ -21,7 +22,7 @@ fn grants() -> Vec<Grant> {
     }]
 }
 
-/// A list in the headers has been screened already.
+/// Refuses an ACL that names anyone but the owner. An ACL in the headers has been validated already.
 fn check_private(list: Option<AccessControlPolicy>) -> S3Result {
     let AccessControlPolicy { owner, grants } = list.unwrap_or_default();
     let is_owner =

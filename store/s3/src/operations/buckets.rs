@@ -17,11 +17,11 @@ use crate::request::REGION;
 use crate::text::{from_xml, timestamp, to_xml};
 use crate::xml::schema::NewBucket;
 
-/// Of CORS rules, as at S3.
+/// The maximum size of the CORS rules, as in S3.
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 
 impl Call<'_> {
-    /// For an action on the bucket itself.
+    /// Returns the bucket, after checking an action on the bucket itself.
     pub(super) async fn bucket(&self, action: Action, name: &str) -> S3Result<Bucket> {
         self.gate.open(self.caller(), action, name, Resource::Bucket).await
     }
@@ -86,7 +86,7 @@ impl Call<'_> {
         Ok(Default::default())
     }
 
-    /// No location stands for [`REGION`].
+    /// Returns an empty location, which stands for [`REGION`].
     pub async fn get_bucket_location(
         &self,
         input: GetBucketLocationInput,

@@ -1,4 +1,5 @@
-//! An operation with the checks of what was read while it was prepared. They are one command, so nothing comes between.
+//! An operation with the checks of what was read while it was prepared. They are one command, so nothing
+//! comes between.
 
 use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome};
 use s3s::{S3Result, s3_error};
@@ -11,8 +12,9 @@ pub struct Checked {
 }
 
 impl Checked {
-    /// If a check fails, the client is told to try again. With `has_condition`, the client's own condition may have
-    /// failed instead, so the error stays as it is.
+    /// Executes the checks and the operation as one command. If a check fails, the client is told to try
+    /// again. With `has_condition`, the client's own condition may have failed instead, so the error stays as
+    /// it is.
     pub async fn execute(mut self, bucket: &mut Bucket, has_condition: bool) -> S3Result<Changed> {
         let may_repeat = !self.checks.is_empty() && !has_condition;
         // A delete needs no object, so only a check can miss one.

@@ -1,10 +1,12 @@
 //! CopyObject and UploadPartCopy.
 //!
-//! A copy within a bucket shares the blobs of its source, and is one command whatever its size. Blobs belong to their bucket, so any other
-//! copy reads and writes the bytes. So does one that needs a hash of them: a part, or an object with another kind of checksum.
+//! A copy within a bucket shares the blobs of its source, and is one command whatever its size. Blobs belong
+//! to their bucket, so any other copy reads and writes the bytes. So does one that needs a hash of them: a
+//! part, or an object with another kind of checksum.
 //!
-//! A copy replaces its destination only after all bytes of the source have been stored. A copy of an object to itself must also know that
-//! the object is still the one that was read, with the same tags: the command checks that.
+//! A copy replaces its destination only after all bytes of the source have been stored. A copy of an object
+//! to itself must also know that the object is still the one that was read, with the same tags: the command
+//! checks that.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -31,14 +33,14 @@ use crate::error::{OrS3, from_files};
 use crate::request::Target;
 use crate::text::{header, parse_version, timestamp, version_text};
 
-/// For how long a copy is silent. With versioning it is longer, since only an answer that has not begun can name the new version. Most
-/// SDKs wait for 30 s or more.
+/// How long a copy runs before its answer begins. With versioning it is longer, since only an answer that has
+/// not begun can name the new version. Most SDKs wait for 30 s or more.
 const SILENCE: Duration = Duration::from_secs(2);
 const SILENCE_WITH_VERSIONING: Duration = Duration::from_secs(20);
 
 const SOURCE_VERSION: &str = "x-amz-copy-source-version-id";
 
-/// What `x-amz-copy-source` names.
+/// The object that `x-amz-copy-source` names.
 struct Location {
     bucket: Box<str>,
     key: Box<str>,
@@ -67,9 +69,10 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
-    /// For a copy in place: both the tags that it writes and its permission depend on the tags that it has read.
+    /// The check that the tags are unchanged. In a copy in place, both the tags that it writes and its
+    /// permission depend on the tags that it has read.
     tags_check: Option<Operation>,
-    /// If the bytes are read and written.
+    /// The verifier, if the copy reads and writes the bytes.
     verifier: Option<Verifier>,
 }
 
@@ -122,8 +125,8 @@ async fn silence(mut bucket: Bucket) {
     }
 }
 
-/// Returns true if a copy to the same key changes the object itself, and does not restore one of its versions. The null version is the
-/// only one that a write replaces.
+/// Returns true if a copy to the same key changes the object itself, and does not restore one of its
+/// versions. The null version is the only one that a write replaces.
 async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
     match parse_version(at.version_id.as_deref())? {
         None => Ok(true),
@@ -132,7 +135,7 @@ async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
     }
 }
 
-/// Copied tags are read at the source and written at the destination.
+/// Checks that the caller may read the copied tags at the source and write them at the destination.
 pub fn check_copied_tags(source: &mut Found, destination: &Rights, key: &str) -> S3Result {
     if source.object.attributes.tags.is_empty() {
         return Ok(());

@@ -1,8 +1,8 @@
 //! DeleteObject and DeleteObjects: one command each.
 //!
-//! They delete the keys that the client has named, and the command decides their conditions. If the caller may delete a version only
-//! because it is noncurrent, or an object only because versioning is enabled, the command checks that, too; such a
-//! delete takes a command of its own.
+//! They delete the keys that the client has named, and the command decides their conditions. If the caller
+//! may delete a version only because it is noncurrent, or an object only because versioning is enabled, the
+//! command checks that, too; such a delete takes a command of its own.
 
 use futures_util::future::join_all;
 use quorate_files::{Changed, Command, Condition, Delete, Error, Operation, Outcome};
@@ -18,14 +18,14 @@ use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
 
-/// Commands of single deletes that are under way at a time, so that they share their writes to the log.
+/// The number of single-delete commands in flight at a time, so that they share their writes to the log.
 const GUARDED_WINDOW: usize = 64;
 
 fn action(delete: &Delete) -> Action {
     Action::DeleteObject.of_version(delete.version.is_some())
 }
 
-/// Returns what the command must check for the permission to hold.
+/// Checks the permission for a delete. Returns what the command must check for the permission to hold.
 async fn permit(rights: &Rights<'_>, delete: &Delete) -> S3Result<Option<Operation>> {
     if delete.version.is_none() {
         return rights.check_delete(Resource::Object(&delete.key)).await;
@@ -65,7 +65,7 @@ impl Call<'_> {
         })
     }
 
-    /// `named` has as many objects as its schema allows, which fit into a command.
+    /// Serves `DeleteObjects`. The schema limits the objects in `named`, so they fit into one command.
     pub async fn delete_objects(&self, bucket: &str, named: dto::Delete) -> S3Result<DeleteObjectsOutput> {
         let rights = self.gate.rights(self.caller(), bucket).await?;
         let (mut deletes, mut permitted, mut results) = (Vec::new(), Vec::new(), Vec::new());
@@ -106,7 +106,7 @@ async fn prepare(rights: &Rights<'_>, object: &ObjectIdentifier) -> S3Result<(De
     let condition = match &object.e_tag {
         None => Condition::Always,
         Some(ETag::Strong(etag)) => if_match(etag),
-        // It matches nothing, as in a header.
+        // A weak ETag matches nothing, as in a header.
         Some(ETag::Weak(_)) => Condition::Matches(Vec::new()),
     };
     let delete =

@@ -1,7 +1,8 @@
 //! The body of a GetObject.
 //!
-//! A download reads several blocks ahead while the member has memory to spare. Otherwise it holds one small piece at a time, and reads the
-//! next when the connection has taken that: so thousands of slow readers fit where a hundred would.
+//! A download reads several blocks ahead while the member has memory to spare. Otherwise it holds one small
+//! piece at a time, and reads the next when the connection has taken that: so thousands of slow readers fit
+//! where a hundred would.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,16 +18,16 @@ use tokio::sync::Semaphore;
 use crate::admission::{SMALL_BYTES, Ticket, guarded};
 use crate::error::OrS3;
 
-/// Of a piece while memory is short.
+/// The size of a piece while memory is short.
 const PIECE_BYTES: u32 = 128 << 10;
 
-/// What TLS keeps of a piece that the connection has not taken.
+/// The bytes that TLS buffers of a piece that the connection has not taken yet.
 const TLS_BYTES: usize = 64 << 10;
 
 struct Pieces {
     download: Download,
     ticket: Ticket,
-    /// Held by the one piece that there may be, if memory is short.
+    /// If memory is short, the semaphore that allows only one piece at a time.
     turn: Option<Arc<Semaphore>>,
 }
 
@@ -40,7 +41,8 @@ impl Pieces {
     }
 }
 
-/// Waits for the first bytes, so that an object which cannot be read gets an error and not a broken 200.
+/// Returns the body of a download. Waits for the first bytes, so that an object which cannot be read gets an
+/// error and not a broken 200.
 pub async fn body(
     bucket: &Bucket,
     content: &Content,
@@ -51,14 +53,14 @@ pub async fn body(
     let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
     let mut download = bucket.download(content, range);
     if length <= SMALL_BYTES {
-        // Copied: a few bytes of a block would keep all that was read to verify them.
+        // Copy the bytes: a small slice of a block would keep alive all that was read to verify it.
         let mut bytes = Vec::with_capacity(length);
         while let Some(piece) = download.next().await.or_s3()? {
             bytes.extend_from_slice(&piece);
         }
         return Ok(bytes.into());
     }
-    // One more block than it reads at a time: the connection is still writing the last one.
+    // One more block than the download reads at a time: the connection is still writing the last one.
     let ahead = length.min((options.read_blocks + 1) * options.block_bytes as usize);
     let (list, mut turn) = (size_of_val(content.blobs()), None);
     if !ticket.hold_spare_blocks(list + ahead) {

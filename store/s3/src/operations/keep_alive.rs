@@ -1,5 +1,6 @@
-//! The answer to a copy that takes long. Clients give up on a silent connection, so, as at S3, the status 200 is sent before the result is
-//! known. Spaces follow, and then the result or `<Error>`, for which SDKs look. The headers of the result are lost.
+//! The answer to a copy that takes long. Clients give up on a silent connection, so, as in S3, the status 200
+//! is sent before the result is known. Spaces follow, and then the result or `<Error>`, which SDKs check for.
+//! The headers of the result are lost.
 //!
 //! The work is part of the answer's body: it ends when the client leaves.
 
@@ -20,8 +21,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 type Answer = S3Result<S3Response<Body>>;
 
-/// The answer of `work` as it is, if that ends before `delay`. `held`: those of the request, which has its memory for as long as they
-/// exist.
+/// Returns the answer of `work` unchanged if it ends before `delay`, and a keep-alive answer otherwise.
+/// `held` has the request's extensions, which keep its memory leased for as long as they exist.
 pub async fn keep_alive(
     work: impl Future<Output = Answer> + Send + 'static,
     held: Extensions,

@@ -1,4 +1,5 @@
-//! Lifecycle rules, between S3's form and the bucket's. There is one storage class, so there are no transitions.
+//! Lifecycle rules, between S3's form and the bucket's. There is one storage class, so there are no
+//! transitions.
 
 use quorate_files::{Command, Rule};
 use s3s::dto::*;
@@ -10,7 +11,7 @@ use crate::attributes::{MAX_OBJECT_TAGS, from_tag_set, to_tag_set};
 use crate::error::OrS3;
 use crate::text::{seconds, timestamp};
 
-/// As at S3.
+/// The maximum number of lifecycle rules, as in S3.
 const MAX_RULES: usize = 1000;
 const MAX_ID_BYTES: usize = 255;
 
@@ -118,7 +119,7 @@ fn parse(given: LifecycleRule) -> S3Result<Rule> {
     Ok(rule)
 }
 
-/// A rule that does nothing yet. `prefix` is the older form of a filter.
+/// Returns a rule with this filter and no actions yet. `prefix` is the older form of a filter.
 fn parse_filter(prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3Result<Rule> {
     let LifecycleRuleFilter { and, prefix: own, tag, object_size_greater_than, object_size_less_than } =
         filter.unwrap_or_default();

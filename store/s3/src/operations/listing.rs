@@ -1,7 +1,7 @@
 //! Listings of objects, versions and uploads: one query for each page.
 //!
-//! Only the token of ListObjectsV2 has room for a revision. The other listings continue at a key, and each of their pages shows a moment
-//! of its own.
+//! Only the token of ListObjectsV2 has room for a revision. The other listings continue at a key, and each of
+//! their pages shows a moment of its own.
 
 use std::io::Write;
 
@@ -56,7 +56,7 @@ impl Encoding {
         Some(if self.is_url { percent_encode(key) } else { key })
     }
 
-    /// An element that is there even if it is empty.
+    /// Encodes an element that is present even if it is empty.
     fn always(self, text: Option<String>) -> Option<String> {
         self.key(text.unwrap_or_default())
     }
@@ -83,8 +83,9 @@ impl Encoding {
     }
 }
 
-/// Versions and delete markers are one sequence, by key and then from the newest. Clients take it for the history of each key, and
-/// delete by it. The type of `s3s` has a list for each, so it only writes the other fields.
+/// Versions and delete markers are one sequence, by key and then from the newest. Clients take it for the
+/// history of each key, and delete by it. The type of `s3s` has a list for each, so it only writes the other
+/// fields.
 struct VersionsPage {
     head: ListObjectVersionsOutput,
     entries: Vec<(String, Entry)>,
@@ -136,7 +137,8 @@ impl Call<'_> {
         let page = bucket.objects(list).await.or_s3()?;
         Ok(ListObjectsOutput {
             name: Some(input.bucket),
-            // AWS's clients do not decode it in this version of the listing, so it is encoded only if XML cannot carry it.
+            // AWS's clients do not decode the prefix in this version of the listing, so it is encoded only if
+            // XML cannot carry it.
             prefix: if prefix.contains(char::is_control) { encoding.key(prefix) } else { Some(prefix) },
             delimiter: encoding.unless_empty(input.delimiter),
             marker: encoding.always(input.marker),

@@ -1,7 +1,7 @@
 //! Uploads in parts.
 //!
-//! While an upload is in progress, the checksum among its attributes has the algorithm that it was begun with, and its type in the
-//! place of a value.
+//! While an upload is in progress, the checksum among its attributes has the algorithm that it was begun
+//! with, and its type in the place of a value.
 
 use quorate_files::{Attributes, Bucket, Checksum, Command, Completion, Content, Error, MAX_PAGE, Outcome};
 use quorate_files::{Part, Upload, VersionId, Writer};
@@ -52,7 +52,7 @@ pub fn checksum_of_upload(attributes: &Attributes) -> (Option<ChecksumAlgorithm>
     attributes.checksum.clone().map(|it| (it.algorithm.into(), it.value.into())).unzip()
 }
 
-/// Where a part belongs.
+/// Identifies the upload and the position that a part belongs to.
 pub struct PartOf {
     key: String,
     upload_id: String,
@@ -109,7 +109,8 @@ impl Call<'_> {
         Ok(with_header(response, "x-amz-checksum-type", checksum_type.map(|it| it.as_str().into())))
     }
 
-    /// Fails before any byte is read if there is no such upload, and has the verifier compute the upload's checksum.
+    /// Prepares to store a part. Fails before any byte is read if there is no such upload, and makes the
+    /// verifier compute the upload's checksum.
     pub(super) async fn begin_part(
         &self,
         bucket: &str,
@@ -151,7 +152,8 @@ impl Call<'_> {
                 e_tag: Some(ETag::Strong(part.etag.clone())),
                 ..Default::default()
             };
-            // Clients copy it into their completion, and an upload without an algorithm has no use for it.
+            // Clients copy the checksum into their completion, and an upload without an algorithm has no use
+            // for it.
             fill(
                 checksum_fields!(described),
                 upload.attributes.checksum.as_ref().and(part.checksum.as_ref()),
@@ -177,7 +179,7 @@ impl Call<'_> {
         })
     }
 
-    /// What the client says of the whole object.
+    /// Returns the client's claims about the whole object.
     fn completion_input(&self, target: &Target) -> S3Result<CompleteMultipartUploadInput> {
         let size = self.optional("x-amz-mp-object-size").map(str::parse).transpose();
         let mut input = CompleteMultipartUploadInput {
@@ -195,7 +197,8 @@ impl Call<'_> {
         Ok(input)
     }
 
-    /// The command compares the ETags of the parts again, and so their sizes and checksums.
+    /// Completes an upload. The command compares the ETags of the parts again, and so their sizes and
+    /// checksums.
     pub async fn complete_multipart_upload(
         &self,
         target: &Target,
@@ -227,7 +230,7 @@ impl Call<'_> {
                 };
                 (checksum, changes.first().and_then(|changed| changed.version))
             }
-            // The client may not have heard that it has succeeded.
+            // The client may be retrying a completion whose answer was lost.
             Err(Error::NoSuchUpload) => completed(&mut bucket, &key, id, &etag).await.or_s3()?,
             Err(error) => return Err(from_files(error)),
         };
@@ -258,7 +261,7 @@ impl Call<'_> {
     }
 }
 
-/// The checksum and the version of the object, if it is the result of this upload.
+/// Returns the checksum and the version of the object, if it is the result of this upload.
 async fn completed(
     bucket: &mut Bucket,
     key: &str,
@@ -305,7 +308,7 @@ fn numbers_and_etags(named: &[CompletedPart]) -> S3Result<Vec<(u32, String)>> {
     Ok(parts)
 }
 
-/// The uploaded parts that a completion names.
+/// Returns the uploaded parts that a completion names.
 fn choose<'a>(uploaded: &'a [Part], named: &mut [CompletedPart]) -> S3Result<Vec<&'a Part>> {
     let find = |named: &mut CompletedPart| {
         let (number, etag) = number_and_etag(named)?;
@@ -320,7 +323,7 @@ fn choose<'a>(uploaded: &'a [Part], named: &mut [CompletedPart]) -> S3Result<Vec
     named.iter_mut().map(find).collect()
 }
 
-/// Checks the sizes, and what the client says of the whole. Returns the checksum of the object.
+/// Checks the sizes, and the client's claims about the whole object. Returns the checksum of the object.
 fn check_whole(
     upload: &Upload,
     parts: &[&Part],

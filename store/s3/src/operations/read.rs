@@ -19,13 +19,13 @@ use crate::error::{custom, from_files, with_headers};
 use crate::request::Target;
 use crate::text::{header, http_date, parse_version, set_header, timestamp, version_text};
 
-/// A version that is no delete marker.
+/// A version that is not a delete marker.
 pub struct Found {
     pub bucket: Bucket,
     pub object: Object,
-    /// As answers name it: the null version only if it was asked for.
+    /// The version id for the answer. The null version is named only if it was requested.
     pub version_id: Option<String>,
-    /// If it has tags that the caller may not read.
+    /// The refusal, if the object has tags that the caller may not read.
     pub tags_refusal: Option<S3Error>,
 }
 
@@ -51,7 +51,7 @@ pub async fn find(rights: &Rights<'_>, action: Action, key: &str, version: Optio
         Err(error @ (Error::NoSuchKey | Error::NoSuchVersion)) => from_files(error),
         Err(error) => return Err(from_files(error)),
     };
-    // As at S3, only those who may list a bucket learn which keys it lacks.
+    // As in S3, only callers who may list a bucket learn which keys it lacks.
     rights.check(Action::ListBucket, Resource::Bucket)?;
     Err(error)
 }
@@ -136,7 +136,7 @@ impl Call<'_> {
             let Some(name) = STANDARD_HEADERS.into_iter().find(|known| Some(*known) == name) else {
                 continue;
             };
-            // Anybody could have a public object served as a page otherwise.
+            // Otherwise anybody could have a public object served as a web page.
             if self.caller().is_none() {
                 return Err(s3_error!(InvalidRequest, "{parameter} needs a signature"));
             }
@@ -146,7 +146,7 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// An object that was not uploaded in parts is its own first part.
+    /// Returns the byte range of a part. An object that was not uploaded in parts is its own first part.
     fn part_range(
         &self,
         number: &str,
@@ -202,7 +202,7 @@ impl Call<'_> {
     }
 }
 
-/// Here S3 leaves out the number of parts.
+/// Converts a checksum for `GetObjectAttributes`, where S3 omits the number of parts.
 fn describe_checksum(checksum: &quorate_files::Checksum) -> dto::Checksum {
     let checksum_type = Some(dto::ChecksumType::from_static(kind_of(checksum)));
     let mut described = dto::Checksum { checksum_type, ..Default::default() };

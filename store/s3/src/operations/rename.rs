@@ -1,6 +1,7 @@
 //! RenameObject, which S3 has for directory buckets. Here every bucket has it, and it also renames folders.
 //!
-//! The command decides all conditions. If the source is the literal reading of a name with `+`, it also checks that no object has the other.
+//! The command decides all conditions. If the source is the literal reading of a name with `+`, it also
+//! checks that no object exists under the other reading.
 
 use quorate_files::{Bucket, Condition, Error, Operation};
 use s3s::{Body, S3Response, S3Result, s3_error};
@@ -23,7 +24,8 @@ fn resource(key: &str, is_folder: bool) -> Resource<'_> {
     if is_folder { Resource::Folder(key) } else { Resource::Object(key) }
 }
 
-/// A rename reads and deletes its source, and writes its destination. Tags go along.
+/// Checks the rights for a rename, and returns its operation. A rename reads and deletes its source, and
+/// writes its destination. Tags move with the object.
 pub async fn prepare(
     rights: &Rights<'_>,
     (from, mut source): (&str, Condition),
@@ -62,15 +64,15 @@ pub async fn prepare(
     Ok((bucket, Checked { checks, operation }))
 }
 
-/// Clients name the source with its bucket or without.
+/// Returns the key of the source, which clients name with or without its bucket.
 fn source_key<'a>(source: &'a str, bucket: &str) -> &'a str {
     let source = source.strip_prefix('/').unwrap_or(source);
     let key = source.strip_prefix(bucket).and_then(|rest| rest.strip_prefix('/'));
     key.filter(|key| !key.is_empty()).unwrap_or(source)
 }
 
-/// Which of the two readings of a name with `+` is the source. If both exist, a choice could delete the wrong object,
-/// and a repeated request would move the second over the first. So that is refused.
+/// Decides which of the two readings of a name with `+` is the source. If both exist, a choice could delete
+/// the wrong object, and a repeated request would move the second over the first. So that is refused.
 async fn choose<'a>(
     rights: &Rights<'_>,
     spaced: &'a str,

@@ -1,8 +1,9 @@
 //! Which object a header names as the source of a copy or a rename.
 //!
-//! S3 reads `+` there as a space, and clients such as s5cmd rely on it. Other clients leave a plus in a key as it is. So the name with
-//! spaces is meant, and the literal one only if that alone exists; a rename is refused if both do.
-//! The caller's rights have no part in the choice: they are checked afterwards, for the name that was chosen.
+//! S3 reads `+` there as a space, and clients such as s5cmd rely on it. Other clients leave a plus in a key
+//! as it is. So the name with spaces is meant, and the literal one only if that alone exists; a rename is
+//! refused if both do. The caller's rights have no part in the choice: they are checked afterwards, for the
+//! name that was chosen.
 
 use quorate_files::{Bucket, Error, List, VersionId};
 use s3s::S3Result;
@@ -11,7 +12,7 @@ use crate::access::Rights;
 use crate::action::{Action, Resource};
 use crate::error::OrS3;
 
-/// The header as S3 reads it, still percent-encoded.
+/// Returns the header as S3 reads it, still percent-encoded.
 pub fn with_spaces(header: &str) -> String {
     header.replace('+', "%20")
 }
@@ -19,7 +20,7 @@ pub fn with_spaces(header: &str) -> String {
 /// Which readings of a name exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Readings {
-    /// Also if neither does, or if they are the same.
+    /// The reading with spaces. This also applies if neither reading exists, or if both are the same.
     Spaced,
     Literal,
     Both,
@@ -31,7 +32,7 @@ pub async fn find_readings(
     version: Option<VersionId>,
 ) -> S3Result<Readings> {
     let action = Action::GetObject.of_version(version.is_some());
-    // A caller who may read neither learns nothing of them.
+    // A caller who may read neither name learns nothing about them.
     let readable = [spaced, literal].into_iter().find(|name| spaced != literal && rights.can(action, *name));
     let Some(readable) = readable else { return Ok(Readings::Spaced) };
     let mut bucket = rights.open(action, readable).await?;

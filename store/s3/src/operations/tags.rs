@@ -12,7 +12,7 @@ use crate::error::OrS3;
 use crate::request::Target;
 use crate::text::{from_xml, parse_version, to_xml, version_text};
 
-/// As they are stored. `None` if there are none.
+/// Returns a bucket's tags in their stored form, or `None` if there are none.
 pub fn bucket_tags(tags: Vec<Tag>) -> S3Result<Option<bytes::Bytes>> {
     let tag_set = to_tag_set(from_tag_set(tags, MAX_BUCKET_TAGS)?);
     (!tag_set.is_empty()).then(|| to_xml(&Tagging { tag_set })).transpose()
@@ -46,7 +46,7 @@ impl Call<'_> {
         })
     }
 
-    /// Returns the id of the version.
+    /// Replaces an object's tags, and returns the id of the version.
     pub async fn put_object_tagging(&self, target: &Target, tags: Vec<Tag>) -> S3Result<Option<String>> {
         let (tags, version) = (from_tag_set(tags, MAX_OBJECT_TAGS)?, target.parameter("versionId"));
         self.set_tags(Action::PutObjectTagging, &target.bucket, target.key.clone(), version, tags).await
@@ -62,7 +62,7 @@ impl Call<'_> {
         Ok(DeleteObjectTaggingOutput { version_id })
     }
 
-    /// Returns the id of the version.
+    /// Sets the tags of a version, and returns its id.
     async fn set_tags(
         &self,
         action: Action,
@@ -73,7 +73,7 @@ impl Call<'_> {
     ) -> S3Result<Option<String>> {
         let (rights, version) = (self.gate.rights(self.caller(), bucket).await?, parse_version(version)?);
         let guard = rights.check_version(action, &key, version).await?;
-        // To put no tags is to delete them.
+        // Putting an empty set of tags deletes the tags.
         if tags.is_empty() && action == Action::PutObjectTagging {
             for action in
                 [Action::DeleteObjectTagging, Action::DeleteObjectTagging.of_version(version.is_some())]

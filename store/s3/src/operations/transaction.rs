@@ -1,8 +1,9 @@
 //! `POST /bucket?transaction`: several changes in one command, so that all are made or none.
 //!
-//! A copy reads its source before the command is proposed. The command checks that the source is still that version, so the transaction
-//! is as if it had read it itself. If it is not, the transaction is prepared again. The command also checks the tags and the
-//! versioning on which the permission for a rename or a delete depends.
+//! A copy reads its source before the command is proposed. The command checks that the source is still that
+//! version, so the transaction is as if it had read it itself. If it is not, the transaction is prepared
+//! again. The command also checks the tags and the versioning on which the permission for a rename or a
+//! delete depends.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -31,10 +32,10 @@ use crate::text::{set_header, version_text};
 
 const MAX_ATTEMPTS: usize = 4;
 
-/// Of the JSON of one step, which takes many times that once it is parsed.
+/// The maximum size of one step's JSON, which takes many times that much memory once it is parsed.
 const MAX_STEP_BYTES: usize = 128 << 10;
 
-/// Blobs of all the sources of copies. More would not fit into a command.
+/// The maximum number of blobs in the sources of all copies. More would not fit into a command.
 const MAX_COPIED_BLOBS: usize = 100_000;
 
 #[derive(Debug, PartialEq)]
@@ -47,7 +48,7 @@ struct Step {
 #[derive(Debug, PartialEq)]
 enum Kind {
     Put(NewObject),
-    /// This and the next: with the source and its condition.
+    /// This variant and the next hold the source and its condition.
     Copy(String, Condition),
     Rename(String, Condition),
     Delete,
@@ -141,7 +142,7 @@ fn not_json(error: impl std::fmt::Display) -> S3Error {
     s3_error!(InvalidArgument, "the body is not JSON: {error}")
 }
 
-/// The JSON of each step. They are counted and measured before anything is built of them.
+/// Returns the JSON of each step. The steps are counted and measured before they are parsed.
 fn split(body: &[u8]) -> S3Result<Vec<&[u8]>> {
     serde_json::from_slice::<IgnoredAny>(body).map_err(not_json)?;
     let no_list =
@@ -200,7 +201,7 @@ struct Plan {
 }
 
 impl Plan {
-    /// Many steps may need the same check, which the command has once.
+    /// Adds checks without duplicates: many steps may need the same check.
     fn require(&mut self, checks: impl IntoIterator<Item = Operation>) {
         for check in checks {
             if !self.checks.contains(&check) {
@@ -252,7 +253,7 @@ impl Plan {
     }
 }
 
-/// Returns the result of each step.
+/// Executes the steps, and returns the result of each.
 async fn execute(rights: &Rights<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
     let mut failed: Option<(Vec<Operation>, Error)> = None;
     for _ in 0..MAX_ATTEMPTS {

@@ -1,4 +1,4 @@
-//! PutObject and POST forms, and the way of any bytes into a blob.
+//! PutObject and POST forms, and the path by which all bytes are written to a blob.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -17,17 +17,17 @@ use crate::error::{OrS3, from_files};
 use crate::request::{FileName, Target, sha256_mismatch};
 use crate::text::{header, http_date, version_text};
 
-/// Of one PUT, one part, or one copy that moves data.
+/// The maximum size of one PUT, one part, or one copy that moves data.
 pub const MAX_PUT_BYTES: u64 = 5 << 30;
 
-/// Hashed before other requests and threads get their turn: about half a millisecond of MD5.
+/// The bytes that are hashed before yielding to other requests and threads: about half a millisecond of MD5.
 const TURN_BYTES: usize = 256 << 10;
 
 /// Hashes bytes and stores them.
 pub struct Sink {
     writer: Writer,
     verifier: Verifier,
-    /// Announced, and still to come.
+    /// The announced bytes that have not arrived yet.
     missing: u64,
     since_yield: usize,
 }
@@ -46,7 +46,8 @@ impl Sink {
             self.since_yield += piece.len();
             if self.since_yield >= TURN_BYTES {
                 self.since_yield = 0;
-                // Even with a low priority, a thread keeps its processor for milliseconds while one of a keyspace waits.
+                // Even with a low priority, a thread keeps its processor for milliseconds while a keyspace's
+                // thread waits.
                 std::thread::yield_now();
                 tokio::task::yield_now().await;
             }
@@ -54,7 +55,7 @@ impl Sink {
         Ok(())
     }
 
-    /// The writer, which is yet to be finished, with the ETag and the checksum of its bytes.
+    /// Verifies the bytes. Returns the writer, which is yet to be finished, with the ETag and the checksum.
     pub fn verify(self, trailers: Option<&HeaderMap>) -> S3Result<(Writer, String, Option<Checksum>)> {
         if self.missing > 0 {
             return Err(s3_error!(
@@ -68,7 +69,8 @@ impl Sink {
     }
 }
 
-/// Of a body that `s3s` has refused; its types of errors are private. If it has failed before that, that reason replaces this one.
+/// Converts the error of a body that `s3s` has refused; its error types are private. If the body had failed
+/// earlier, that reason replaces this one.
 pub fn from_body(error: StdError) -> S3Error {
     match error.to_string() {
         text if text.ends_with("Sha256Mismatch") => sha256_mismatch(),
@@ -98,7 +100,7 @@ struct Stored {
 }
 
 impl Call<'_> {
-    /// The bucket, for a new object with these attributes.
+    /// Returns the bucket, after checking the rights to write a new object with these attributes.
     pub(super) async fn destination(
         &self,
         bucket: &str,
@@ -112,7 +114,7 @@ impl Call<'_> {
         rights.open(Action::PutObject, Resource::Object(key)).await
     }
 
-    /// Of the bytes of an object or a part.
+    /// Returns the announced size of an object or a part.
     pub(super) fn announced_size(&self) -> S3Result<u64> {
         let has = |name, text| header(&self.headers, name).is_some_and(|value| value.contains(text));
         let is_chunked =
@@ -196,7 +198,7 @@ impl Call<'_> {
     }
 }
 
-/// The fields of a form, as the headers of a PUT.
+/// Converts the fields of a form to the headers of a PUT.
 fn form_headers(form: &mut PostObjectInput) -> S3Result<HeaderMap> {
     let condition =
         |it: Option<s3s::dto::ETagCondition>| Some(it?.into_etag().map_or("*".into(), ETag::into_value));

@@ -1,7 +1,8 @@
 //! The body of a request, between the connection and `s3s`.
 //!
-//! `s3s` reports most failures of a body as an internal error, so the reason is kept here and replaces that answer. A body that an early
-//! answer has left unread is drained: a client that is still sending would otherwise see a broken connection instead of the answer.
+//! `s3s` reports most failures of a body as an internal error, so the reason is kept here and replaces that
+//! answer. A body that an early answer has left unread is drained: a client that is still sending would
+//! otherwise see a broken connection instead of the answer.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -28,13 +29,14 @@ use crate::checksum::Verifier;
 use crate::error::custom;
 use crate::text::{from_hex, header};
 
-/// XML or JSON. It holds 10,000 parts with their checksums, or 1,000 keys of full length.
+/// The maximum size of an XML or JSON body. It fits 10,000 parts with their checksums, or 1,000 keys of full
+/// length.
 pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_DRAINED_BYTES: u64 = 1 << 30;
 
-/// Shared between the entry of a request and the operation that reads its body.
+/// The state of a request's body, shared between the entry point and the operation that reads the body.
 #[derive(Clone)]
 pub struct Intake(Arc<Mutex<State>>);
 
@@ -45,9 +47,9 @@ struct State {
     has_ended: bool,
     pace: Pace,
     has_stalled: bool,
-    /// Until the request is answered.
+    /// The request's ticket, held until the request is answered.
     ticket: Option<Ticket>,
-    /// How many more bytes it may have.
+    /// How many more bytes the body may have.
     room: u64,
     document: Option<Box<Document>>,
     chunks: Option<Chunks>,
@@ -56,12 +58,13 @@ struct State {
     failure: Option<S3Error>,
 }
 
-/// The checks of a body that is not an object. Those of an object are made where it is stored.
+/// The checks of a body that is not an object. An object is checked where it is stored.
 struct Document {
-    /// Gathered here: `s3s` would keep each piece, and with it a whole buffer of the connection.
+    /// The body is collected here because `s3s` would keep each piece, and with it a whole buffer of the
+    /// connection.
     bytes: Vec<u8>,
     verifier: Verifier,
-    /// With the value that is signed.
+    /// The running hash, with the signed value that it must match.
     sha256: Option<(Sha256, Vec<u8>)>,
 }
 
@@ -88,7 +91,7 @@ impl Intake {
         })))
     }
 
-    /// The body, with the bounds and checks of this kind of request.
+    /// Returns the body, with the bounds and checks of this kind of request.
     pub fn body(&self, request: &Parts, kind: Kind) -> S3Result<Body> {
         let mut state = self.0.lock();
         let sha256 = header(&request.headers, "x-amz-content-sha256").unwrap_or_default();
@@ -119,7 +122,8 @@ impl Intake {
         Ok(if state.has_ended { Body::empty() } else { Body::http_body(self.clone()) })
     }
 
-    /// What the request needs to be admitted. Call it after [`body`](Self::body), and before that is read.
+    /// Returns what the request needs to be admitted. Call it after [`body`](Self::body), and before the body
+    /// is read.
     pub fn demand(&self, kind: Kind, target: &Target) -> Demand {
         let state = self.0.lock();
         let most = if state.has_ended { 0 } else { state.incoming.size_hint().upper().unwrap_or(state.room) };
@@ -131,12 +135,12 @@ impl Intake {
         }
     }
 
-    /// Once the request is answered: why its body failed, if it has.
+    /// Returns why the body failed, if it did. Call it once the request is answered.
     pub fn take_failure(&self) -> Option<S3Error> {
         self.0.lock().failure.take()
     }
 
-    /// Disposes of what has not been read.
+    /// Disposes of the unread rest of the body.
     pub fn finish(self, response: &mut http::Response<Body>) {
         let mut state = self.0.lock();
         (state.ticket, state.document, state.chunks) = (None, None, None);
@@ -209,7 +213,8 @@ impl State {
         if let Some(document) = &mut self.document {
             document.verifier.update(&self.input);
             document.sha256.iter_mut().for_each(|(hasher, _)| hasher.update(&self.input));
-            // Its lease covers it, unless it is read before the request is admitted, as for a signature over the body itself.
+            // The request's lease covers the document, unless that is read before the request is admitted, as
+            // for a signature over the body itself.
             let most = (document.bytes.len() + self.input.len()).next_power_of_two();
             self.ticket.iter().try_for_each(|ticket| ticket.cover_body(most))?;
             document.bytes.extend_from_slice(&std::mem::take(&mut self.input));
@@ -243,7 +248,7 @@ impl http_body::Body for Intake {
         Poll::Ready(Some(Err("the body has failed")))
     }
 
-    /// Only right before the first read, which is when `s3s` asks.
+    /// The hint is accurate only before the first read, which is when `s3s` asks.
     fn size_hint(&self) -> SizeHint {
         self.0.lock().incoming.size_hint()
     }

@@ -1,7 +1,8 @@
 //! Bounds the chunks of an `aws-chunked` body, each of which `s3s` keeps in memory until it is complete.
 //!
-//! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are cut anew, as their bytes arrive. A signed chunk cannot be
-//! cut, and a large one is refused. Its small pieces are gathered: each would keep a whole buffer of the connection alive.
+//! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are split again, as their bytes
+//! arrive. A signed chunk cannot be split, and a large one is refused. Its small pieces are gathered: each
+//! would keep a whole buffer of the connection alive.
 
 use std::collections::VecDeque;
 
@@ -20,7 +21,7 @@ const MAX_LINE_BYTES: usize = 256;
 enum Expected {
     /// The line with the size.
     Header,
-    /// So many more bytes.
+    /// The chunk's data, with the number of bytes left.
     Data(u64),
     /// The end of the line after the data.
     LineEnd,
@@ -52,7 +53,7 @@ impl Chunks {
         self.expected == Expected::Trailers
     }
 
-    /// What is still to come of a chunk that `s3s` will keep.
+    /// Returns the bytes still to come of a chunk that `s3s` will keep in memory.
     pub fn signed_bytes_left(&self) -> usize {
         match self.expected {
             Expected::Data(left) if self.is_signed => left as usize,
@@ -60,7 +61,8 @@ impl Chunks {
         }
     }
 
-    /// Takes bytes from the front of `input`, which must not be empty, and adds at most three pieces to `output`.
+    /// Takes bytes from the front of `input`, which must not be empty, and adds at most three pieces to
+    /// `output`.
     pub fn step(&mut self, input: &mut Bytes, output: &mut VecDeque<Bytes>) -> S3Result<()> {
         match self.expected {
             Expected::Trailers => output.push_back(std::mem::take(input)),
@@ -121,7 +123,7 @@ impl Chunks {
 mod tests {
     use super::*;
 
-    /// What is passed on if the body arrives in pieces of this size, and whether it is complete.
+    /// Returns what is passed on if the body arrives in pieces of this size, and whether it is complete.
     fn passed(is_signed: bool, body: &str, piece_bytes: usize) -> S3Result<(String, bool)> {
         let (mut chunks, mut output) = (Chunks::new(is_signed), VecDeque::new());
         for mut piece in body.as_bytes().chunks(piece_bytes).map(Bytes::copy_from_slice) {

@@ -1,23 +1,25 @@
-//! The fields of a POST form, as far as `s3s` does not pass them on: those that must be refused, and the name of the file.
+//! The fields of a POST form, as far as `s3s` does not pass them on: those that must be refused, and the name
+//! of the file.
 //!
-//! Nothing else is taken from here. Key, headers and bytes are those that `s3s` has compared with the form's signed policy.
+//! Nothing else is taken from here. Key, headers and bytes are those that `s3s` has compared with the form's
+//! signed policy.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::{S3Result, s3_error};
 
 use super::screen::check_headers;
 
-/// `s3s` keeps a whole form in memory.
+/// The maximum size of a form, which `s3s` keeps whole in memory.
 pub const MAX_FORM_BYTES: usize = 32 << 20;
 
-/// Of the fields before the file, as at S3.
+/// The maximum size of the fields before the file, as in S3.
 pub const MAX_FIELD_BYTES: usize = 20 << 10;
 
 /// What `${filename}` in the key stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileName(pub String);
 
-/// The value of `name=` or `filename=` in the headers of a field.
+/// Returns the value of `name=` or `filename=` in the headers of a field.
 fn parameter<'a>(headers: &'a str, name: &str) -> Option<&'a str> {
     let value =
         headers.split([';', '\r']).find_map(|it| it.trim_start().strip_prefix(name)?.strip_prefix('='))?;

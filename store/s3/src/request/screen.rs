@@ -1,7 +1,8 @@
-//! Refuses what `s3s` would ignore or take for something else.
+//! Refuses what `s3s` would ignore or misinterpret.
 //!
-//! It routes by the parameters that it knows, so `DELETE /bucket/key?annotation` would delete the object. It verifies the headers that
-//! a signature names, so the holder of a presigned PUT could add `x-amz-copy-source`. And it takes a signature of version 2 at any age.
+//! `s3s` routes by the parameters that it knows, so `DELETE /bucket/key?annotation` would delete the object.
+//! It verifies the headers that a signature names, so the holder of a presigned PUT could add
+//! `x-amz-copy-source`. And it accepts a signature of version 2 at any age.
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
@@ -15,12 +16,12 @@ use crate::text::{header, parse_http_date};
 /// The owner of all buckets and objects.
 pub const OWNER: &str = "quorate";
 
-/// What a client hears if it asks.
+/// The region that is reported to clients.
 pub const REGION: &str = "us-east-1";
 
 pub const MAX_SKEW_SECONDS: u32 = 15 * 60;
 
-/// Of a presigned URL of version 4: a week, as at S3.
+/// The maximum lifetime of a presigned URL of version 4: a week, as in S3.
 const MAX_LIFETIME_SECONDS: u32 = 7 * 24 * 60 * 60;
 
 const MAX_PARAMETERS: usize = 100;
@@ -43,7 +44,7 @@ const SUBRESOURCES: [(&str, &str, &str); 14] = [
     ("versions", "GET", ""),
 ];
 
-/// S3's others. A read ignores any further parameter, as at S3; a write is refused.
+/// S3's other subresources. A read ignores any further parameter, as in S3; a write is refused.
 const UNSUPPORTED: &str = "abac accelerate analytics annotation default-storage-class encryption intelligent-tiering \
     inventory legal-hold logging metadataAnnotationTable metadataConfiguration metadataInventoryTable \
     metadataJournalTable metadataTable metrics notification object-lock ownershipControls policyStatus \
@@ -61,7 +62,8 @@ const OF_SIGNATURE: [&str; 8] = [
     "signedheaders",
 ];
 
-/// Also moves into the headers what a presigned URL has in its query instead.
+/// Validates a request, and returns its kind. Also moves into the headers what a presigned URL has in its
+/// query instead.
 pub fn screen(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     let subresource = subresource(&request.method, target)?;
     check_signature(&request.headers, target, subresource)?;
@@ -69,7 +71,7 @@ pub fn screen(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     hoist(&mut request.headers, target)?;
     let is_write = !matches!(request.method, Method::GET | Method::HEAD);
     check_repeated(&request.headers, is_write)?;
-    // Only now: the source of a copy may have been in the query.
+    // The kind is known only now: the source of a copy may have been in the query.
     let kind = target.kind(request, subresource);
     check_headers(&request.headers)?;
     let has = |name: &str| request.headers.contains_key(name);
@@ -102,7 +104,7 @@ fn subresource(method: &Method, target: &Target) -> S3Result<Option<&'static str
     }
     let (mut found, mut others) = (None, Vec::new());
     for (at, (name, _)) in target.query.iter().enumerate() {
-        // A signature of version 2 would not cover it.
+        // A signature of version 2 would not cover a repeated parameter.
         if target.query[..at].iter().any(|(earlier, _)| earlier == name) {
             return Err(s3_error!(InvalidArgument, "the parameter {name} is there twice"));
         }
@@ -193,7 +195,8 @@ fn check_lifetime(target: &Target) -> S3Result<()> {
     }
 }
 
-/// An operation reads the first value of a header, so the others must be the same. Metadata are joined, and lists are read whole.
+/// Checks repeated headers. An operation reads the first value of a header, so the others must be the same.
+/// Metadata are joined, and lists are read whole.
 fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
     let has_one_value = |name: &str| match name.strip_prefix("x-amz-") {
         Some(rest) => !rest.starts_with("meta-") && !rest.ends_with("object-attributes"),
@@ -208,8 +211,9 @@ fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
     }
 }
 
-/// A signature may name any region, but `s3s` takes only small letters, digits and dashes, and s3cmd begins with `US`. This is S3's answer
-/// to a wrong region, after which clients sign for the one that it names.
+/// Redirects a client whose region `s3s` would refuse. A signature may name any region, but `s3s` accepts
+/// only lower-case letters, digits and dashes, and s3cmd begins with `US`. This is S3's answer to a wrong
+/// region, after which clients sign for the one that it names.
 pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
     let region = header(headers, "authorization")?.split_once("Credential=")?.1.split('/').nth(2)?;
     if region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
@@ -223,7 +227,8 @@ pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
     response.header("content-type", "application/xml").body(xml.into()).ok()
 }
 
-/// A signature of version 4 covers them in the query, and one of version 2 in the headers.
+/// Copies `x-amz-` parameters from the query to the headers. A signature of version 4 covers them in the
+/// query, and one of version 2 in the headers.
 fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
     for (name, value) in &target.query {
         let name = name.to_ascii_lowercase();
@@ -246,12 +251,12 @@ pub(super) fn check_headers(headers: &HeaderMap) -> S3Result<()> {
     for (name, value) in headers {
         let Some(rest) = name.as_str().strip_prefix("x-amz-") else { continue };
         let value = str::from_utf8(value.as_bytes());
-        // `s3s` would leave it out of the signature.
+        // `s3s` would leave such a header out of the signature.
         let value = value.map_err(|_| s3_error!(InvalidArgument, "the header {name} is not UTF-8"))?;
         if rest.ends_with("expected-bucket-owner") && !rest.starts_with("meta-") && value != OWNER {
             return Err(s3_error!(AccessDenied, "the owner of every bucket is {OWNER:?}"));
         }
-        // `s3s` would read its first digits.
+        // `s3s` would read only the leading digits of the value.
         if ["max-parts", "part-number-marker"].contains(&rest)
             && !value.is_empty()
             && value.parse::<i32>().is_err()
@@ -269,7 +274,7 @@ fn unsupported(name: &str, feature: &str) -> S3Error {
     s3_error!(NotImplemented, "{name} asks for {feature}, which this server does not support")
 }
 
-/// `name`: without `x-amz-`.
+/// Returns the unsupported feature that a header requests, if any. `name` is without `x-amz-`.
 fn unsupported_feature(name: &str, value: &str) -> Option<&'static str> {
     let is_in = |family: &str| name.starts_with(family);
     Some(match name {

@@ -1,4 +1,4 @@
-//! What a request is for.
+//! The target of a request: its bucket, key and operation.
 //!
 //! Most operations are served as a custom route of `s3s`, which then only verifies the signature:
 //!
@@ -8,7 +8,7 @@
 //! | those with XML in their request | `s3s` would skip parts of it |
 //! | the beginning of an upload in parts | it takes the same headers as a write, and `s3s` panics at some metadata |
 //! | copies | their answer begins before they end, and their source has two readings |
-//! | the listing of versions | `s3s` would part versions from delete markers |
+//! | the listing of versions | `s3s` would separate versions from delete markers |
 
 use http::Method;
 use http::request::Parts;
@@ -18,7 +18,7 @@ use s3s::{S3Result, s3_error};
 
 use crate::text::{header, parse_query, percent_decode};
 
-/// Under which `bucket.domain` names a bucket. Every other host is addressed in path style.
+/// The domains under which `bucket.domain` names a bucket. Every other host is addressed in path style.
 #[derive(Clone)]
 pub struct Domains(Vec<String>);
 
@@ -35,7 +35,7 @@ impl Domains {
             (end.eq_ignore_ascii_case(domain) && (before.is_empty() || before.ends_with('.')))
                 .then_some(before)
         };
-        // The longest domain counts.
+        // The longest matching domain wins.
         let bucket = self.0.iter().filter_map(before).min_by_key(|before| before.len())?.strip_suffix('.');
         bucket.filter(|_| host.parse::<std::net::IpAddr>().is_err())
     }
@@ -64,12 +64,12 @@ pub enum Kind {
     Transaction,
     ListVersions,
     Xml(XmlOperation),
-    /// This and the next are routed by `s3s`.
+    /// This kind and the next are routed by `s3s`.
     Form,
     Other,
 }
 
-/// One with XML in its request.
+/// An operation with XML in its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum XmlOperation {
     CreateBucket,
@@ -78,7 +78,7 @@ pub enum XmlOperation {
     PutCors,
     PutBucketTagging,
     PutObjectTagging,
-    /// Of a bucket or an object.
+    /// Sets the ACL of a bucket or an object.
     PutAcl,
     DeleteObjects,
     CompleteUpload,
@@ -86,9 +86,9 @@ pub enum XmlOperation {
 
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Empty for the list of buckets, and otherwise valid.
+    /// The bucket's name: empty for the list of buckets, and otherwise valid.
     pub bucket: String,
-    /// Empty for the bucket itself.
+    /// The object's key; empty for the bucket itself.
     pub key: String,
     pub query: Vec<(String, String)>,
 }
@@ -124,7 +124,8 @@ impl Target {
         self.query.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
     }
 
-    /// `subresource`: the parameter that selects the operation, if there is one.
+    /// Returns the kind of the request. `subresource` is the parameter that selects the operation, if there
+    /// is one.
     pub(super) fn kind(&self, request: &Parts, subresource: Option<&str>) -> Kind {
         let is_form = |text: &str| text.to_ascii_lowercase().trim_start().starts_with("multipart/form-data");
         let is_copy = || request.headers.contains_key("x-amz-copy-source");

@@ -1,5 +1,6 @@
-//! The elements that each document of a request may have, and how many of each. The counts bound the memory that a document takes once
-//! it is read. Which elements it must have, and what their values mean, is checked by `s3s` and by the operations.
+//! The elements that each document of a request may have, and how many of each. The counts bound the memory
+//! that a document takes once it is read. Which elements it must have, and what their values mean, is checked
+//! by `s3s` and by the operations.
 
 use quorate_files::MAX_OPERATIONS;
 use s3s::dto;
@@ -9,16 +10,16 @@ use super::Document;
 
 pub struct Element {
     pub name: &'static str,
-    /// Within one parent.
+    /// The maximum number of occurrences within one parent.
     pub most: usize,
     pub content: Content,
 }
 
 #[derive(Clone, Copy)]
 pub enum Content {
-    /// Every character counts.
+    /// Text in which every character is significant.
     Text,
-    /// A date, a boolean or one of some words. White space around this and the next does not count.
+    /// A date, a boolean or a keyword. White space around a token or an integer is ignored.
     Token,
     Integer,
     Elements(&'static [Element]),
@@ -46,7 +47,7 @@ const fn many(most: usize, element: Element) -> Element {
 
 const TAG: Element = parent("Tag", &[text("Key"), text("Value")]);
 
-/// More than is allowed anywhere, so that the usual mistake gets `InvalidTag`.
+/// Accepts more tags than are allowed anywhere, so that the usual mistake gets `InvalidTag`.
 const TAGS: Element = many(100, TAG);
 
 impl Document for dto::Tagging {
@@ -106,7 +107,7 @@ const AND: Element = parent("And", &[text("Prefix"), TAGS, LARGER, SMALLER]);
 const NONCURRENT_DAYS: Element = integer("NoncurrentDays");
 const NEWER_VERSIONS: Element = integer("NewerNoncurrentVersions");
 
-/// With transitions, so that they are refused as not implemented.
+/// The schema includes transitions, so that they are refused as not implemented.
 const LIFECYCLE_RULE: Element = parent(
     "Rule",
     &[

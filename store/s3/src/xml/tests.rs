@@ -110,7 +110,7 @@ fn a_document_is_bounded_before_it_is_built() {
     assert_eq!(code::<dto::Delete>("<Delete>".repeat(100_000)), "MalformedXML");
 }
 
-/// With every element that its schema has.
+/// Returns a document with every element of its schema.
 fn sample(element: &Element) -> String {
     let content = match (element.content, element.name) {
         (Content::Elements(children), _) => children.iter().map(sample).collect(),
@@ -148,7 +148,7 @@ fn every_element_of_the_schema_is_read() {
     assert!(new.is_directory_bucket && new.tags.len() == 1);
 }
 
-/// A character, and one of the ways to write it.
+/// Generates a character, and one of the ways to write it.
 fn spelling() -> impl Strategy<Value = (char, String)> {
     let character = prop_oneof![any::<char>(), select(&['&', '<', '>', ']', '\r', '\n', ' ', '\0', ';'][..])];
     (character, 0..5).prop_map(|(it, way)| match way {
