@@ -1,10 +1,12 @@
 //! Writing, with group commit.
 //!
-//! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn* and syncs for all
-//! that have appended; meanwhile others append and form the next batch. Every sync of the open pack is made in a turn, so
-//! that a failure reaches all blocks that it can concern. What is pending is bounded by the size of a pack.
+//! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn* and
+//! syncs for all that have appended; meanwhile others append and form the next batch. Every sync of the open
+//! pack is made in a turn, so that a failure reaches all blocks that it can concern. What is pending is
+//! bounded by the size of a pack.
 //!
-//! After a failure, only what was never acknowledged is freed. A copy in doubt is freed once the one that replaces it is durable.
+//! After a failure, only what was never acknowledged is freed. A copy in doubt is freed once the one that
+//! replaces it is durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +20,7 @@ use crate::error::BlockError;
 use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
 use crate::pack::Pack;
 
-/// The header is advanced after this much data. It bounds what opening has to check.
+/// The header is advanced after this much data. That bounds the data that must be checked on opening.
 const CHECKPOINT_BYTES: u32 = 16 << 20;
 
 /// A block that is written, but perhaps not durable.
@@ -34,7 +36,8 @@ impl Appended {
 
 pub(crate) struct Tail<D: Disk> {
     open: Option<OpenPack<D>>,
-    /// `None` until the disk has been listed: before that, any name may be taken.
+    /// The number of the last pack; `None` until the disk has been listed, because before that any name may
+    /// be in use.
     last_pack: Option<u32>,
 }
 
@@ -80,7 +83,7 @@ impl<D: Disk> OpenPack<D> {
     }
 }
 
-/// A lock that a writer stops waiting for when another has synced its block.
+/// A lock that a writer stops waiting for when another writer has synced its block.
 #[derive(Default)]
 pub(crate) struct SyncTurn {
     is_taken: Mutex<bool>,
@@ -115,8 +118,8 @@ impl Drop for Turn<'_> {
 }
 
 impl<D: Disk> Blocks<D> {
-    /// Stores a block durably. A key that is held and passes its check is not written again. After an error the block is
-    /// not held, but may be after a restart.
+    /// Stores a block durably. A block that is stored already and passes its check is not written again.
+    /// After an error the block is not held, but may be after a restart.
     pub fn write(&self, key: Key, data: &[u8]) -> Result<(), BlockError> {
         self.write_bytes(key, Bytes::copy_from_slice(data))
     }
@@ -126,7 +129,7 @@ impl<D: Disk> Blocks<D> {
         self.sync(self.append(key, data)?)
     }
 
-    /// The first half of a write. The block is not visible before a sync.
+    /// Appends a block, which is the first half of a write. The block is not visible before a sync.
     pub fn append(&self, key: Key, data: Bytes) -> Result<Appended, BlockError> {
         if !(1..=MAX_BLOCK_BYTES).contains(&data.len()) {
             return Err(BlockError::Length { bytes: data.len() });
@@ -161,7 +164,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// The second half of a write. It also makes all other appended blocks durable.
+    /// Syncs an appended block, which is the second half of a write. This also makes all other appended
+    /// blocks durable.
     pub fn sync(&self, appended: Appended) -> Result<(), BlockError> {
         loop {
             if let Some(result) = appended.0.get() {
@@ -225,7 +229,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// After a failed sync: fails all pending blocks, also those appended since it began, and writes no more to the pack.
+    /// Handles a failed sync: fails all pending blocks, including those appended since it began, and writes
+    /// no more to the pack.
     fn abandon(&self, tail: &mut Tail<D>, error: &io::Error) {
         let Some(open) = tail.open.take() else { return };
         let error = self.error(open.pack.name, io::Error::new(error.kind(), error.to_string()));
@@ -250,7 +255,7 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Returns `None` if the open pack has blocks, durable or pending.
+    /// Deletes the open pack if it is empty. Returns `None` if it has blocks, durable or pending.
     fn delete_if_empty(&self, tail: &mut Tail<D>) -> Option<io::Result<()>> {
         let is_empty = |open: &mut OpenPack<D>| {
             open.pending.is_empty() && self.index().remove_pack_if_empty(open.pack.name.number)
@@ -258,7 +263,7 @@ impl<D: Disk> Blocks<D> {
         tail.open.take_if(is_empty).map(|open| Pack::delete(&self.disk, open.pack.name))
     }
 
-    /// Returns `None`, and does nothing, if the pack has been closed.
+    /// Frees blocks in the open pack. Returns `None`, and does nothing, if the pack has been closed.
     pub(crate) fn release_in_open_pack(
         &self,
         turn: &Turn<'_>,

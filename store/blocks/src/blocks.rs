@@ -1,6 +1,7 @@
 //! The store of blocks: opening, reading and removing. Writing is in [`crate::append`].
 //!
-//! A block is freed here only if the caller removes it, or if a new copy is durable. A read never frees anything.
+//! A block is freed here only if the caller removes it, or if a new copy is durable. A read never frees
+//! anything.
 //!
 //! Locks are taken in this order: `unloaded`, the turn to sync, `tail`, `reclaiming`, `index`.
 
@@ -20,12 +21,12 @@ use crate::index::{Doubt, Index, Usage};
 use crate::notice::Notice;
 use crate::pack::Pack;
 
-/// The size of new packs. Existing packs are read whatever these are.
+/// The size of new packs. Existing packs are read regardless of these options.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// At most 1 GiB. A pack always takes its first block.
+    /// The size of a pack, at most 1 GiB. A pack always accepts its first block.
     pub pack_bytes: u32,
-    /// From 1 to 65,535.
+    /// The maximum number of blocks in a pack, from 1 to 65,535.
     pub pack_blocks: u32,
 }
 
@@ -43,25 +44,27 @@ pub struct Blocks<D: Disk> {
     pub(crate) has_room: Box<dyn Fn() -> bool + Send + Sync>,
     pub(crate) turn: SyncTurn,
     pub(crate) tail: Mutex<Tail<D>>,
-    /// Held while a closed pack is synced, so that a failure is reported to the thread whose writes it concerns.
+    /// Held while a closed pack is synced, so that a failure is reported to the thread whose writes it
+    /// concerns.
     pub(crate) reclaiming: Mutex<()>,
     index: Mutex<Index>,
-    /// The packs that are left out, ascending; `None` until the disk has been listed.
+    /// The packs that could not be loaded, in ascending order; `None` until the disk has been listed.
     pub(crate) unloaded: Mutex<Option<Vec<PackName>>>,
     pub(crate) has_unlisted: AtomicBool,
     pub(crate) notices: Mutex<Vec<Notice>>,
 }
 
 impl<D: Disk> Blocks<D> {
-    /// Creates nothing before the first write. A pack that is damaged or cannot be read is no reason to refuse: see
-    /// [`Blocks::take_notices`] and [`Blocks::load`].
+    /// Opens the store. Nothing is created before the first write. A damaged or unreadable pack is not an
+    /// error: see [`Blocks::take_notices`] and [`Blocks::load`].
     pub fn open(disk: D, cluster: u64, options: Options) -> Result<Self, BlockError> {
         let blocks = Blocks::unloaded(disk, cluster, options);
         blocks.load()?;
         Ok(blocks)
     }
 
-    /// Does not touch the disk. It has no blocks, and takes none, before [`Blocks::load`].
+    /// Creates the store without touching the disk. It has no blocks, and accepts none, before
+    /// [`Blocks::load`].
     pub fn unloaded(disk: D, cluster: u64, options: Options) -> Self {
         let options = Options {
             pack_bytes: options.pack_bytes.min(MAX_PACK_BYTES),
@@ -86,7 +89,7 @@ impl<D: Disk> Blocks<D> {
         &self.disk
     }
 
-    /// What loading has found and done since the last call, for the log.
+    /// Returns what loading has found and done since the last call, for the log.
     pub fn take_notices(&self) -> Vec<Notice> {
         std::mem::take(&mut lock(&self.notices))
     }
@@ -96,36 +99,37 @@ impl<D: Disk> Blocks<D> {
         self.index().is_sound(&key)
     }
 
-    /// Returns true if the disk may have blocks that are not listed, since packs or entries of them could not be loaded. Never waits
-    /// for the disk.
+    /// Returns true if the disk may have blocks that are not listed, since packs or entries of them could not
+    /// be loaded. Never waits for the disk.
     pub fn has_unlisted(&self) -> bool {
         self.has_unlisted.load(Ordering::Acquire)
     }
 
-    /// The number of blocks that are in doubt. Never waits for the disk.
+    /// Returns the number of blocks that are in doubt. Never waits for the disk.
     pub fn doubts(&self) -> u64 {
         self.index().doubts()
     }
 
-    /// In ascending order, beginning with `from` itself, and with those in doubt. Never waits for the disk.
+    /// Returns the keys from `from` on, in ascending order, including those in doubt. Never waits for the
+    /// disk.
     pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
         self.index().keys(from, limit)
     }
 
-    /// Never waits for the disk.
+    /// Returns the number and total size of the blocks. Never waits for the disk.
     pub fn usage(&self) -> Usage {
         self.index().usage()
     }
 
-    /// The file that holds a block, and the offsets of its bytes there.
+    /// Returns the file that holds a block, and the offsets of its bytes there.
     pub fn locate(&self, key: Key) -> Option<(String, Range<u64>)> {
         let (name, location) = self.index().get(&key)?;
         let start = u64::from(location.offset);
         Some((name.file(), start..start + u64::from(location.length)))
     }
 
-    /// Reads a range, clamped to the block. A failure puts the block in doubt, unless the process lacks descriptors or memory.
-    /// Reading it whole ends the doubt.
+    /// Reads a range, clamped to the block. A failure puts the block in doubt, unless the process lacks
+    /// descriptors or memory. Reading it whole ends the doubt.
     pub fn read(&self, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
         loop {
             let Some((name, location)) = self.index().get(&key) else { return Ok(None) };
@@ -139,7 +143,7 @@ impl<D: Disk> Blocks<D> {
                 }
                 Err(error) => error,
             };
-            // Otherwise it was removed or replaced during the read.
+            // Otherwise the block was removed or replaced during the read.
             if is_exhaustion(&error) || self.index().add_doubt(key, location, Doubt::Unread) {
                 return Err(match is_damage(&error) {
                     true => BlockError::Damaged { path: self.disk.path(&name.file()) },
@@ -149,11 +153,12 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// `data` is the whole block, and has passed its check.
+    /// Ends the doubt about a block. `data` is the whole block, and has passed its check.
     fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
         let Some(doubt) = self.index().doubt(&key) else { return };
         if doubt == Doubt::Unsynced {
-            // A removal takes this lock after the block has left the index, so nothing that it has freed is written again.
+            // A removal takes this lock after the block has left the index, so nothing that it has freed is
+            // written again.
             let _reclaiming = lock(&self.reclaiming);
             let sync = |pack: Pack<D>| pack.rewrite(location, data.clone()).and_then(|()| pack.file.sync());
             let is_listed = self.index().is_at(&key, location);
@@ -164,8 +169,8 @@ impl<D: Disk> Blocks<D> {
         self.index().clear_doubt(&key, location);
     }
 
-    /// Removes those of the keys that are listed, in doubt or not, and frees their space. After an error they are not listed
-    /// either, but may be back, whole, after a restart.
+    /// Removes those of the keys that are listed, in doubt or not, and frees their space. After an error they
+    /// are not listed either, but may be back, whole, after a restart.
     pub fn remove(&self, keys: &[Key]) -> Result<(), BlockError> {
         let unlist = |key| {
             let mut index = self.index();
@@ -174,7 +179,8 @@ impl<D: Disk> Blocks<D> {
         self.release_all(keys.iter().filter_map(unlist))
     }
 
-    /// Frees the copies that durable ones have replaced. What fails is left to the next start.
+    /// Frees the copies that durable ones have replaced. Copies that cannot be freed are left to the next
+    /// start.
     pub(crate) fn release_replaced(&self) {
         let replaced = self.index().take_replaced();
         let _ = self.release_all(replaced);
@@ -212,7 +218,7 @@ impl<D: Disk> Blocks<D> {
             return Ok(());
         }
         let pack = match Pack::open(&self.disk, name) {
-            // Somebody has deleted it, so there is nothing to free.
+            // The pack has been deleted, so there is nothing to free.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             opened => opened?,
         };

@@ -1,14 +1,14 @@
-//! Memory for blocks, aligned as direct I/O needs it. Large buffers are used again: a fresh megabyte costs more in page faults than it
-//! costs to read.
+//! Memory for blocks, aligned as direct I/O needs it. Large buffers are reused: a fresh megabyte costs more
+//! in page faults than it costs to read.
 
 use std::sync::{Mutex, PoisonError};
 
 use crate::format::MAX_BLOCK_BYTES;
 
-/// Of addresses, offsets and lengths in direct I/O.
+/// The alignment of addresses, offsets and lengths in direct I/O.
 pub(crate) const ALIGN_BYTES: usize = 4 << 10;
 
-/// Less than this goes through the page cache.
+/// Transfers smaller than this go through the page cache.
 pub(crate) const LARGE_BYTES: usize = 256 << 10;
 
 const POOLED_BYTES: usize = MAX_BLOCK_BYTES + ALIGN_BYTES;
@@ -24,7 +24,7 @@ pub(crate) struct Buffer {
 }
 
 impl Buffer {
-    /// It may have the bytes of another block: fill all of it.
+    /// Returns a buffer that may still hold the bytes of another block, so the caller must fill all of it.
     pub fn new(length: usize) -> Buffer {
         if !(LARGE_BYTES..=MAX_BLOCK_BYTES).contains(&length) {
             return Buffer { memory: vec![0; length], start: 0, length };

@@ -1,10 +1,11 @@
 //! A pack on the file system, whose large blocks bypass the page cache.
 //!
-//! In the cache, uploads would push out the states of all groups, and an fdatasync would write many megabytes at once while the log
-//! waits for the same disk. A scrub would verify memory instead of the disk. The price is that a large object comes from the disk each
-//! time it is read. Where the file system refuses direct I/O, the cache is used.
+//! In the cache, uploads would push out the states of all groups, and an fdatasync would write many megabytes
+//! at once while the log waits for the same disk. A scrub would verify memory instead of the disk. The price
+//! is that a large object comes from the disk each time it is read. Where the file system refuses direct I/O,
+//! the cache is used.
 //!
-//! A sync also fails if the file has lost its name: what is written to it then ends with the process.
+//! A sync also fails if the file has been unlinked: data written to it would be lost when the process ends.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -28,9 +29,9 @@ const DIRECT: i32 = 0;
 pub struct PackFile {
     cached: RealFile,
     path: PathBuf,
-    /// Where its size is entered; `None` if it is open for reading only.
+    /// The table in which the file's size is recorded; `None` if the file is open for reading only.
     space: Option<Arc<Space>>,
-    /// Opened when it is first needed.
+    /// The descriptor for direct I/O, opened on first use.
     direct: OnceLock<Option<File>>,
 }
 
@@ -39,7 +40,7 @@ impl PackFile {
         PackFile { cached, path, space, direct: OnceLock::new() }
     }
 
-    /// `None` if this must go through the cache.
+    /// Runs a transfer with direct I/O. Returns `None` if it must go through the page cache.
     fn directly(
         &self,
         offset: u64,
@@ -90,7 +91,7 @@ impl DiskFile for PackFile {
         self.cached.punch(offsets)
     }
 
-    /// It covers what was written directly, too: both descriptors are of one file.
+    /// Syncs the file, including direct writes: both descriptors refer to the same file.
     fn sync(&self) -> io::Result<()> {
         self.cached.sync()?;
         if !self.cached.is_at(&self.path)? {

@@ -1,8 +1,9 @@
 //! Blocks on the file system, in a folder that exists only from its first file on.
 //!
-//! Before a file is created, opened for writing or removed, the path must still lead to the folder that was locked, and the label
-//! must still be there. So a folder that is removed, emptied or unmounted is not created again, and whatever has taken its place is
-//! not touched. A pack is never created over a file that exists.
+//! Before a file is created, opened for writing or removed, the path must still lead to the folder that was
+//! locked, and the label must still be there. So a folder that is removed, emptied or unmounted is not
+//! created again, and whatever has taken its place is not touched. A pack is never created over a file that
+//! exists.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,24 +21,24 @@ use crate::error::BlockError;
 use crate::format::{PAGE_BYTES, PREFIX};
 use crate::space::{Space, has_room};
 
-/// The file that says whose the folder is. Its content is the caller's.
+/// The file that identifies the folder's owner. The caller defines its content.
 const LABEL: &str = "label";
 
-/// The file with which [`Directory::probe`] tries the disk.
+/// The file with which [`Directory::probe`] tests the disk.
 const PROBE: &str = "probe";
 
 pub type DiskBlocks = Blocks<Directory>;
 
 impl DiskBlocks {
-    /// Locks the folder if it exists, and otherwise at the first write. Writes fail with [`BlockError::Full`] unless
-    /// [`has_room`].
+    /// Opens the store in a folder. Locks the folder now if it exists, and otherwise at the first write.
+    /// Writes fail with [`BlockError::Full`] unless [`has_room`].
     pub fn open_directory(path: &Path, cluster: u64) -> Result<Self, BlockError> {
         let blocks = Self::unloaded_directory(path, cluster);
         blocks.load()?;
         Ok(blocks)
     }
 
-    /// The same, but [unloaded](Blocks::unloaded).
+    /// Like `open_directory`, but the store is [unloaded](Blocks::unloaded).
     pub fn unloaded_directory(path: &Path, cluster: u64) -> Self {
         let (disk, has_label, space) = Default::default();
         let directory = Directory { path: path.into(), disk, has_label, space };
@@ -47,10 +48,10 @@ impl DiskBlocks {
         blocks
     }
 
-    /// Puts the blocks of packs in doubt whose files somebody has deleted, and returns how many. Otherwise they would be relied on until
-    /// each is read.
+    /// Puts in doubt the blocks of packs whose files were deleted externally, and returns their number.
+    /// Otherwise they would be relied on until each is read.
     pub fn doubt_vanished_packs(&self) -> Result<usize, BlockError> {
-        // Before the listing, which therefore has the file of each, unless it is gone.
+        // Take the packs before the listing, so that the listing has the file of each pack unless it is gone.
         let (packs, disk) = (self.index().packs(), self.disk());
         if packs.is_empty() {
             return Ok(0);
@@ -74,7 +75,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// What the packs take on the disk. Never waits for it.
+    /// Returns the disk space that the packs use. Never waits for the disk.
     pub fn used_bytes(&self) -> u64 {
         self.space.used_bytes()
     }
@@ -83,7 +84,7 @@ impl Directory {
         Ok(self.list().map_err(|error| self.error(error))?.iter().any(|file| file.starts_with(PREFIX)))
     }
 
-    /// `None` if there is no folder, or it has no label.
+    /// Returns the folder's label, or `None` if there is no folder or no label.
     pub fn label(&self) -> Result<Option<Vec<u8>>, BlockError> {
         let label = self.found().and_then(|disk| disk.map_or(Ok(None), |disk| disk.read_whole(LABEL)));
         let label = label.map_err(|error| self.error(error))?;
@@ -114,8 +115,8 @@ impl Directory {
         }
     }
 
-    /// Writes, syncs and removes a small file, in a folder that it creates if there never was one. Returns true if the file system
-    /// can punch holes.
+    /// Writes, syncs and removes a small file, in a folder that it creates if there never was one. Returns
+    /// true if the file system can punch holes.
     pub fn probe(&self) -> Result<bool, BlockError> {
         let probe = |disk: RealDisk| {
             let (file, mut first) = (disk.create(PROBE)?, [1]);
@@ -129,7 +130,7 @@ impl Directory {
         self.created().and_then(probe).map_err(|error| self.error(error))
     }
 
-    /// Locks the folder if it exists.
+    /// Returns the folder, locked, if it exists.
     fn found(&self) -> io::Result<Option<RealDisk>> {
         let mut known = lock(&self.disk);
         if known.is_none() && self.path.try_exists()? {

@@ -1,9 +1,10 @@
-//! What can fail, with the path and the remedy.
+//! The errors of the block store, with the path and the remedy.
 
 use std::io;
 use std::sync::Arc;
 
-/// None of these costs a block its bytes. A read that fails leaves its block [in doubt](crate#nothing-is-freed-on-a-guess).
+/// None of these errors destroys a block's bytes. A read that fails leaves its block [in
+/// doubt](crate#nothing-is-freed-on-a-guess).
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BlockError {
     #[error("the disk is too full for more objects: delete some, enlarge the disk or add a member")]
@@ -27,7 +28,7 @@ pub enum BlockError {
 }
 
 impl BlockError {
-    /// Tells a full disk and a lock from other errors of the system.
+    /// Converts an I/O error, distinguishing a full disk and a held lock from other errors.
     pub fn from_io(path: String, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => BlockError::Full,

@@ -10,7 +10,7 @@ pub const MAX_BLOCK_BYTES: usize = 1 << 20;
 pub(crate) const PIECE_BYTES: usize = 1 << 16;
 pub(crate) const SLOT_BYTES: usize = 128;
 
-/// File systems free whole pages only.
+/// The page size. File systems free whole pages only.
 pub(crate) const PAGE_BYTES: u32 = 4096;
 
 pub(crate) const MAX_PACK_BYTES: u32 = 1 << 30;
@@ -42,7 +42,7 @@ impl PackName {
         format!("{PREFIX}1-{:016x}-{:08x}-{:x}", self.cluster, self.number, self.slots)
     }
 
-    /// The offset of the first block.
+    /// Returns the offset of the first block.
     pub fn data_offset(&self) -> u32 {
         (self.slots * SLOT_BYTES as u32).next_multiple_of(PAGE_BYTES)
     }
@@ -53,7 +53,7 @@ impl PackName {
     }
 }
 
-/// Where a block is.
+/// The location of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Location {
     pub pack: u32,
@@ -63,7 +63,7 @@ pub(crate) struct Location {
 }
 
 impl Location {
-    /// The block with its padding.
+    /// Returns the byte range of the block, including its padding.
     pub fn extent(&self) -> Range<u64> {
         let start = u64::from(self.offset);
         start..start + u64::from(self.length).next_multiple_of(PAGE_BYTES.into())
@@ -107,7 +107,7 @@ impl Slot {
         bytes
     }
 
-    /// Returns `None` for a slot that is damaged or was never written.
+    /// Decodes a slot. Returns `None` if it is damaged or was never written.
     pub fn decode(bytes: &[u8; SLOT_BYTES], pack: &PackName, slot: u32) -> Option<Slot> {
         let word = |at: usize| u32::from_le_bytes(bytes.as_chunks().0[at]);
         if word(0) != pack.checksum(slot, &bytes[4..]) {
@@ -134,7 +134,7 @@ fn put_words(bytes: &mut [u8], words: &[u32]) {
     }
 }
 
-/// The checksums of the pieces in `data`, which begins with piece number `first` of its block.
+/// Returns the checksums of the pieces in `data`, which begins with piece number `first` of its block.
 pub(crate) fn piece_checksums(key: &Key, first: usize, data: &[u8]) -> impl Iterator<Item = u32> {
     let seed = crc32c(key);
     let pieces = data.chunks(PIECE_BYTES).zip(first as u32..);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::format::{Key, Location, PackName};
 
-/// What is listed, in doubt or not. `bytes` is the blocks' total length, without padding and tables.
+/// The totals of the listed blocks, in doubt or not. `bytes` is the blocks' total length, without padding and
+/// tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub blocks: u64,
@@ -16,16 +17,17 @@ pub struct Usage {
 pub(crate) enum Doubt {
     /// A read has failed, or its check has.
     Unread,
-    /// It was among the last before a restart and could not be checked and synced, so it may be in the page cache only.
+    /// The block was among the last written before a restart and could not be checked and synced, so it may
+    /// be in the page cache only.
     Unsynced,
 }
 
 struct PackEntry {
     name: PackName,
     blocks: u32,
-    /// It may hold blocks that are not listed, so it is never deleted.
+    /// The pack may hold blocks that are not listed, so it is never deleted.
     is_pinned: bool,
-    /// Its file was found to be gone.
+    /// The pack's file was found to be gone.
     has_vanished: bool,
 }
 
@@ -70,7 +72,7 @@ impl Index {
         self.doubts.len() as u64
     }
 
-    /// Returns false, and changes nothing, if the key is no longer at this location.
+    /// Puts a block in doubt. Returns false, and changes nothing, if the key is no longer at this location.
     pub fn add_doubt(&mut self, key: Key, location: Location, doubt: Doubt) -> bool {
         let is_there = self.is_at(&key, location);
         if is_there {
@@ -85,7 +87,8 @@ impl Index {
         }
     }
 
-    /// A copy that was listed is to be freed, so the new one must then be sound and durable.
+    /// Lists a block. A copy that was listed before will be freed, so in that case the new copy must be sound
+    /// and durable.
     pub fn insert(&mut self, key: Key, location: Location) {
         self.replaced.extend(self.get(&key));
         self.remove(&key);
@@ -136,7 +139,8 @@ impl Index {
         self.packs.values().any(|pack| pack.is_pinned)
     }
 
-    /// Forgets a pack that is known to have no blocks. Returns true to the one caller that must then delete it.
+    /// Forgets a pack that is known to have no blocks. Returns true to the one caller that must then delete
+    /// it.
     pub fn remove_pack_if_empty(&mut self, number: u32) -> bool {
         matches!(self.packs.get(&number), Some(PackEntry { blocks: 0, is_pinned: false, .. }))
             && self.packs.remove(&number).is_some()

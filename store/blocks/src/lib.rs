@@ -1,14 +1,15 @@
 //! Immutable blocks of 1 byte to 1 MiB under ordered keys, in pack files on one disk.
 //!
-//! A member keeps the bytes of large objects here. Other members have copies, so damage is not repaired in place: the
-//! caller fetches a block that fails its check, and writes it again.
+//! A member keeps the bytes of large objects here. Other members have copies, so damage is not repaired in
+//! place: the caller fetches a block that fails its check, and writes it again.
 //!
 //! # Packs
 //!
-//! A pack is a file named `pack-v1-CLUSTER-NUMBER-SLOTS`: the version of the format, then three hexadecimal numbers. What
-//! is needed to read a pack stands in its name, so no damaged byte costs more than one block. The file begins with a table
-//! of SLOTS slots of 128 bytes. The blocks follow, each at a multiple of 4 KiB. Table and data are apart, so opening reads
-//! only the tables, and nothing in a user's data can pass for a slot. Integers are little-endian, checksums CRC-32C.
+//! A pack is a file named `pack-v1-CLUSTER-NUMBER-SLOTS`: the version of the format, then three hexadecimal
+//! numbers. Everything needed to read a pack is in its name, so no damaged byte costs more than one block.
+//! The file begins with a table of SLOTS slots of 128 bytes. The blocks follow, each at a multiple of 4 KiB.
+//! Table and data are apart, so opening reads only the tables, and nothing in a user's data can pass for a
+//! slot. Integers are little-endian, checksums CRC-32C.
 //!
 //! | bytes | field of a slot |
 //! |---|---|
@@ -19,31 +20,36 @@
 //! | 16..40 | its key |
 //! | 40..104 | a checksum for each piece of 64 KiB, over key, piece number and data |
 //!
-//! Slots and space are used once. One pack takes new blocks; after a restart, or a failed sync, a new one begins.
+//! Slots and space are used once. One pack takes new blocks; after a restart, or a failed sync, a new one
+//! begins.
 //!
 //! # Invariants
 //!
-//! - *A block is listed only once it is durable.* Data and slot are written together and share one fdatasync with all
-//!   concurrent writers, so a crash can keep a slot without its data. The header says up to which slot that cannot be. It
-//!   is advanced every 16 MiB; opening checks the blocks after it.
-//! - *A listed block is never punched.* Its slot is marked as removed and synced first. It is marked as free when the hole
-//!   is durable, so opening finishes what a crash has interrupted. All this overwrites, and works on a full disk.
-//! - *A failed sync is not retried*, because the kernel then considers the pages clean. Everything that was not durable in
-//!   that pack fails. For the same reason, opening writes the blocks that it has checked once more before it syncs them.
+//! - *A block is listed only once it is durable.* Data and slot are written together and share one fdatasync
+//!   with all concurrent writers, so a crash can keep a slot without its data. The header records the slot up
+//!   to which that is impossible. It is advanced every 16 MiB; opening checks the blocks after it.
+//! - *A listed block is never punched.* Its slot is marked as removed and synced first. It is marked as free
+//!   when the hole is durable, so opening finishes what a crash has interrupted. All this overwrites, and
+//!   works on a full disk.
+//! - *A failed sync is not retried*, because the kernel then considers the pages clean. Everything that was
+//!   not durable in that pack fails. For the same reason, opening writes the blocks that it has checked once
+//!   more before it syncs them.
 //! - *The index is never locked during I/O.*
 //!
 //! # Nothing is freed on a guess
 //!
-//! Bytes are freed if the caller removes their block, if another copy of it is sound and durable, or if no writer was ever told
-//! that they are stored. An I/O error proves none of these, and neither does a checksum: cables, controllers and memory fail
-//! and recover. A block whose read fails is *in doubt*. It stays listed and can be read again, but [`Blocks::contains`] denies it
-//! until it has been read whole or written again. A pack with a slot that cannot be read or decoded is never deleted.
+//! Bytes are freed if the caller removes their block, if another copy of it is sound and durable, or if no
+//! writer was ever told that they are stored. An I/O error proves none of these, and neither does a checksum:
+//! cables, controllers and memory fail and recover. A block whose read fails is *in doubt*. It stays listed
+//! and can be read again, but [`Blocks::contains`] returns false until it has been read whole or written
+//! again. A pack with a slot that cannot be read or decoded is never deleted.
 //!
 //! # Caveats
 //!
-//! Slots share sectors, so a write that is torn must leave the bytes intact that it does not change; an unreadable sector
-//! of the table hides all its blocks. Where the file system cannot punch holes, space comes back only with a whole pack.
-//! Doubt is not written to the disk that has caused it, so after a restart it takes another read to find a damaged block.
+//! Slots share sectors, so a write that is torn must leave the bytes intact that it does not change; an
+//! unreadable sector of the table hides all its blocks. Where the file system cannot punch holes, space comes
+//! back only with a whole pack. Doubt is not written to the disk that has caused it, so after a restart it
+//! takes another read to find a damaged block.
 //!
 //! ```
 //! use quorate_blocks::{Blocks, MemoryDisk, Options};

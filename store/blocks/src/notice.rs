@@ -4,31 +4,32 @@ use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// Of the pack.
+    /// The path of the pack.
     pub path: String,
     pub finding: Finding,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Nothing of it can be read.
+    /// No part of the pack can be read.
     LeftOut { cause: String },
-    /// It had been left out.
+    /// The pack is loaded, after it had been left out.
     Loaded { blocks: usize },
-    /// Slots that cannot be read or decoded, and copies of which it is not known whether they are needed.
+    /// Slots that cannot be read or decoded, and copies that may or may not be needed.
     Unknown { slots: usize },
     /// Blocks that cannot be read, fail their check, or cannot be synced.
     InDoubt { blocks: usize },
-    /// An operation has failed, so loading has freed nothing in it.
+    /// An operation has failed, so loading has freed nothing in the pack.
     Failed { cause: String },
-    /// Copies of blocks of which another one is sound and durable.
+    /// Copies that were freed because another copy of the block is sound and durable.
     Freed { blocks: usize },
-    /// It had no blocks.
+    /// The pack was deleted because it had no blocks.
     Deleted,
 }
 
 impl Notice {
-    /// Returns false for what every crash can leave behind.
+    /// Returns true if the notice deserves a warning, and false for conditions that any crash can leave
+    /// behind.
     pub fn is_warning(&self) -> bool {
         !matches!(self.finding, Finding::Loaded { .. } | Finding::Freed { .. } | Finding::Deleted)
     }

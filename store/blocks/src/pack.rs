@@ -1,9 +1,10 @@
 //! One open pack file: checked reads, and the order of writes that frees space.
 //!
-//! Only the pack that takes new blocks stays open. The others are opened for each use, which costs microseconds and keeps
-//! a disk of thousands of packs within the limit of file descriptors.
+//! Only the pack that takes new blocks stays open. The others are opened for each use, which costs
+//! microseconds and keeps a disk of thousands of packs within the limit of file descriptors.
 //!
-//! Nothing here decides what may go: see [the rules](crate#nothing-is-freed-on-a-guess) that the callers follow.
+//! Nothing here decides what may be freed: see [the rules](crate#nothing-is-freed-on-a-guess) that the
+//! callers follow.
 
 use std::io;
 use std::ops::Range;
@@ -28,7 +29,8 @@ impl<D: Disk> Pack<D> {
         Ok(Pack { name, file: disk.open_read_only(&name.file())? })
     }
 
-    /// The header is durable before any data, so that a table of zeros is never taken for that of an empty pack.
+    /// Creates a pack. The header is durable before any data, so that a table of zeros is never taken for
+    /// that of an empty pack.
     pub fn create(disk: &D, name: PackName) -> io::Result<Self> {
         let pack = Pack::<D> { name, file: disk.create(&name.file())? };
         pack.write_slot(0, Slot::Header { durable: 1, closed: false })
@@ -55,7 +57,8 @@ impl<D: Disk> Pack<D> {
         self.file.write_at(&[Bytes::copy_from_slice(&content.encode(&self.name, slot))], slot_offset(slot))
     }
 
-    /// Reads and checks the pieces that a range touches, clamped to the block. A failed check is `InvalidData`.
+    /// Reads and checks the pieces that a range touches, clamped to the block. A failed check is
+    /// `InvalidData`.
     pub fn read(&self, key: &Key, location: Location, offset: u32, length: u32) -> io::Result<Bytes> {
         let end = offset.saturating_add(length).min(location.length) as usize;
         let start = offset as usize;
@@ -78,13 +81,14 @@ impl<D: Disk> Pack<D> {
         Ok(Bytes::from_owner(data).slice(start - from..end - from))
     }
 
-    /// Writes a block that has passed its check over itself, with its slot: after a failed sync the page cache can hold what the
-    /// disk does not.
+    /// Rewrites a block that has passed its check in place, with its slot: after a failed sync the page cache
+    /// can hold what the disk does not.
     pub fn rewrite(&self, location: Location, data: Bytes) -> io::Result<()> {
         let slot = self.read_slot(location.slot)?.ok_or(io::ErrorKind::InvalidData)?;
         let written = self.file.write_at(&[data], location.offset.into());
         match written.and_then(|()| self.write_slot(location.slot, slot)) {
-            // A full copy-on-write file system cannot overwrite. It must still be possible to start and to delete.
+            // A full copy-on-write file system cannot overwrite. It must still be possible to start and to
+            // delete.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
             written => written,
         }

@@ -8,8 +8,9 @@
 //! | the space between a pack's blocks | every slot was read and decoded, and none refers to that space |
 //! | a pack | the same, and no slot has a block |
 //!
-//! Once an operation on a pack has failed, nothing more is written to it. A block that may be torn is kept in doubt: it cannot be
-//! told from one that was acknowledged and is damaged. Its pack stays open, so that the next start checks it again.
+//! Once an operation on a pack has failed, nothing more is written to it. A block that may be torn is kept in
+//! doubt: it cannot be told from one that was acknowledged and is damaged. Its pack stays open, so that the
+//! next start checks it again.
 
 use std::io;
 use std::ops::Range;
@@ -27,15 +28,16 @@ use crate::notice::{Finding, Notice};
 use crate::pack::Pack;
 use crate::table::Table;
 
-/// Blocks that are checked before any of them is written again. It bounds the memory, and the syncs for a pack without a header.
+/// The number of blocks that are checked before any of them is written again. It bounds the memory, and the
+/// syncs for a pack without a header.
 const REWRITE_BLOCKS: usize = 64;
 
 /// A copy of a block, and why it cannot be relied on.
 type Found = (Key, Location, Option<Doubt>);
 
 impl<D: Disk> Blocks<D> {
-    /// Loads the packs that are not loaded yet, and returns how many are still left out. Fails if the disk cannot be listed, or
-    /// has packs of another cluster or format; nothing has changed then.
+    /// Loads the packs that are not loaded yet, and returns how many are still left out. Fails if the disk
+    /// cannot be listed, or has packs of another cluster or format; nothing has changed then.
     pub fn load(&self) -> Result<usize, BlockError> {
         let mut unloaded = lock(&self.unloaded);
         let (names, is_retry) = match unloaded.take() {
@@ -64,7 +66,7 @@ impl<D: Disk> Blocks<D> {
         Ok(left_out.len())
     }
 
-    /// Returns the number of its blocks. After an error, nothing has changed.
+    /// Loads a pack, and returns its number of blocks. After an error, nothing has changed.
     fn load_pack(&self, name: PackName) -> io::Result<usize> {
         let pack = Pack::open_read_only(&self.disk, name)?;
         let mut table = Table::read(&pack)?;
@@ -136,7 +138,7 @@ impl<D: Disk> Blocks<D> {
         found
     }
 
-    /// Lists a copy, unless another is listed that is as good. Returns true if it did.
+    /// Lists a copy, unless an equally good copy is listed already. Returns true if it did.
     fn list(&self, pack: &Pack<D>, (key, location, doubt): Found) -> bool {
         let mut index = self.index();
         if index.get(&key).is_none() {
@@ -201,7 +203,7 @@ impl<D: Disk> Blocks<D> {
     }
 }
 
-/// In ascending order. Files that are not packs are left alone.
+/// Returns the names of the packs in ascending order. Other files are ignored.
 fn pack_names<D: Disk>(disk: &D, expected: u64) -> Result<Vec<PackName>, BlockError> {
     let files = disk.list().map_err(|error| BlockError::from_io(disk.path(""), error))?;
     let parse = |file: &String| match PackName::parse(file) {
@@ -212,7 +214,7 @@ fn pack_names<D: Disk>(disk: &D, expected: u64) -> Result<Vec<PackName>, BlockEr
     files.iter().filter(|file| file.starts_with(PREFIX)).map(parse).collect()
 }
 
-/// The parts of `all` that are not used.
+/// Returns the parts of `all` that are not used.
 fn gaps(mut used: Vec<Range<u64>>, all: Range<u64>) -> Vec<Range<u64>> {
     used.sort_unstable_by_key(|extent| extent.start);
     let (mut gaps, mut from) = (Vec::new(), all.start);

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use crate::blocks::lock;
 
-/// What each pack took when it was listed or last synced.
+/// The disk space that each pack used when it was listed or last synced.
 #[derive(Debug, Default)]
 pub(crate) struct Space(Mutex<BTreeMap<PathBuf, u64>>);
 
@@ -26,8 +26,9 @@ impl Space {
     }
 }
 
-/// Returns false if the file system of `path`, or of its nearest ancestor that exists, has less free space than its reserve:
-/// 5 %, but at least 16 MiB and at most 2 GiB. A file system that does not tell its size has room.
+/// Returns false if the file system of `path`, or of its nearest ancestor that exists, has less free space
+/// than its reserve: 5 %, but at least 16 MiB and at most 2 GiB. A file system that does not report its size
+/// counts as having room.
 pub fn has_room(path: &Path) -> bool {
     let mut ancestors = path.ancestors().chain([Path::new(".")]);
     ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok()).is_none_or(|space| {

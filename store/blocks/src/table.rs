@@ -1,6 +1,6 @@
-//! What the table of a pack says. Nothing is written here.
+//! Reads the table of a pack. Nothing is written here.
 //!
-//! Of a closed pack only the used part is read.
+//! For a closed pack, only the used part of the table is read.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use quorate_wal::{Disk, DiskFile};
 use crate::format::{Key, Location, SLOT_BYTES, Slot};
 use crate::pack::{Pack, slot_offset};
 
-/// The unit in which a disk fails.
+/// The slots in a sector, which is the unit in which a disk fails.
 const SECTOR_SLOTS: usize = 512 / SLOT_BYTES;
 
 /// After this many sectors in a row have failed, the rest is not tried: each can take seconds.
@@ -25,18 +25,18 @@ pub(crate) struct Table {
     pub is_closed: bool,
     /// The slot after the last that was used.
     pub end: u32,
-    /// The newest first.
+    /// The blocks, newest first.
     pub blocks: Vec<(Key, Location)>,
     /// Slots that have no block, and whose space may not be free yet.
     pub dead: Vec<u32>,
     /// The number of slots that may have a block, but cannot be read or decoded.
     pub unknown: usize,
-    /// Of the first read that has failed.
+    /// The error of the first failed read.
     pub failure: Option<io::Error>,
 }
 
 impl Table {
-    /// Fails if nothing of it can be read.
+    /// Reads a pack's table. Fails only if no part of it can be read.
     pub fn read<D: Disk>(pack: &Pack<D>) -> io::Result<Table> {
         let (name, file_bytes) = (pack.name, pack.file.size()?);
         let present = u32::try_from(file_bytes / SLOT_BYTES as u64).unwrap_or(u32::MAX).min(name.slots);
@@ -54,7 +54,7 @@ impl Table {
             table.add(pack, slot as u32, bytes);
         }
         if !has_header && table.end == 1 && file_bytes > name.data_offset().into() {
-            // There are data, and nothing says whose.
+            // The pack has data that no slot accounts for.
             table.unknown += 1;
         }
         match table.failure.take_if(|_| table.blocks.is_empty()) {
@@ -65,7 +65,7 @@ impl Table {
 
     fn add<D: Disk>(&mut self, pack: &Pack<D>, slot: u32, bytes: &SlotBytes) {
         if slot >= self.durable && *bytes == [0; SLOT_BYTES] {
-            // It was never written, or a crash has kept a later one only.
+            // The slot was never written, or a crash has kept only a later slot.
             self.dead.extend((slot < self.end).then_some(slot));
             return;
         }
@@ -80,7 +80,7 @@ impl Table {
         }
     }
 
-    /// A slot that cannot be read is returned as bytes that cannot be decoded.
+    /// Reads the first `count` slots. A slot that cannot be read is returned as bytes that cannot be decoded.
     fn read_slots<D: Disk>(&mut self, pack: &Pack<D>, count: u32) -> Vec<SlotBytes> {
         let mut slots = vec![[0; SLOT_BYTES]; count as usize];
         let Err(error) = pack.file.read_at(slots.as_flattened_mut(), 0) else { return slots };

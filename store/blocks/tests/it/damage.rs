@@ -4,7 +4,7 @@ use quorate_blocks::{BlockError, Blocks, Disk, MemoryDisk, Options};
 
 use crate::{CLUSTER, data, key, open};
 
-/// One closed pack and one open pack.
+/// Returns a disk with one closed pack and one open pack.
 fn filled() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let blocks = open(&disk);

@@ -1,4 +1,4 @@
-//! Errors that pass cost nothing, and a disk that cannot be written still serves.
+//! Transient errors lose nothing, and a disk that cannot be written still serves.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::{CLUSTER, data, key, open};
 
 const BLOCKS: u8 = 8;
 
-/// One closed pack and one open pack.
+/// Returns a disk with one closed pack and one open pack.
 fn filled() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let blocks = open(&disk);
@@ -204,7 +204,7 @@ fn a_read_only_disk_serves_all_blocks_and_is_tried_under_one_name() {
     (0..BLOCKS).for_each(|number| {
         assert_eq!(blocks.read(key(number), 0, 4096).unwrap().unwrap(), data(number, 4096))
     });
-    // Those of the open pack may never have reached the disk.
+    // The blocks of the open pack may never have reached the disk.
     assert_eq!(blocks.doubts(), 3);
     let refusal = || blocks.write(key(99), b"new").unwrap_err().to_string();
     assert_eq!(refusal(), refusal());

@@ -17,7 +17,7 @@ fn key(number: u8) -> Key {
     [number; 24]
 }
 
-/// No byte is zero, so a hole never passes for data.
+/// Returns test data without zero bytes, so that a hole is never mistaken for data.
 fn data(number: u8, length: usize) -> Vec<u8> {
     (0..length).map(|at| ((at + usize::from(number) * 7) % 251) as u8 + 1).collect()
 }

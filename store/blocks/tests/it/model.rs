@@ -60,7 +60,8 @@ impl Model {
         Ok(())
     }
 
-    /// What is held counts as acknowledged from then on. A torn block is listed, but in doubt.
+    /// Compares the store with the model. Every stored block counts as acknowledged from then on. A torn
+    /// block is listed, but in doubt.
     fn check(&mut self, blocks: &Blocks<MemoryDisk>, case: &str) {
         let listed: BTreeSet<u8> = blocks.keys(key(0), 100).iter().map(|key| key[0]).collect();
         let held: BTreeSet<u8> =
@@ -84,7 +85,8 @@ impl Model {
     }
 }
 
-/// Injects a fault from the `nth` operation that changes the disk on, `count` times. Returns the count of operations.
+/// Injects a fault from the `nth` operation that changes the disk on, `count` times. Returns the count of
+/// operations.
 fn inject(disk: &MemoryDisk, nth: u64, count: u64, injection: Injection) -> Arc<AtomicU64> {
     let seen = Arc::new(AtomicU64::new(0));
     let counter = seen.clone();
@@ -96,7 +98,7 @@ fn inject(disk: &MemoryDisk, nth: u64, count: u64, injection: Injection) -> Arc<
     seen
 }
 
-/// Returns false if the run had fewer than `nth` operations.
+/// Runs one sequence. Returns false if it had fewer than `nth` operations.
 fn run(seed: u64, nth: u64, count: u64, injection: Injection) -> bool {
     let case = format!("seed {seed}, {count} of {injection:?} at {nth}");
     let (disk, mut random, mut model) = (MemoryDisk::new(), Random(seed), Model::default());

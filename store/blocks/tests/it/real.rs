@@ -1,4 +1,4 @@
-//! The file system, with threads.
+//! Tests on the real file system, with threads.
 #![cfg(unix)]
 
 use quorate_blocks::{BlockError, Blocks, DiskBlocks, Options, has_room};
