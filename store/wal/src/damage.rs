@@ -4,17 +4,18 @@ use std::fmt;
 
 /// A place in the log's files that cannot be read any more.
 ///
-/// Later frames, or the other copy of the superblock, have made up for it as far as possible. Entries that are lost are
-/// listed by [`Wal::missing`](crate::Wal::missing). The damage stays in the file, and is found at every start, until
-/// its segment is no longer needed.
+/// Later frames, or the other copy of the superblock, have made up for it as far as possible. Entries that
+/// are lost are listed by [`Wal::missing`](crate::Wal::missing). The damage stays in the file, and is found
+/// at every start, until its segment is no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub file: String,
     /// The offset in bytes.
     pub offset: u64,
-    /// The sequence number of the first frame that cannot be read; 0 if it is unknown, or no frame.
+    /// The sequence number of the first frame that cannot be read; 0 if it is unknown or the damage is not in
+    /// a frame.
     pub sequence: u64,
-    /// How many frames that is; 0 if it is unknown, or none.
+    /// The number of unreadable frames; 0 if it is unknown or no frame is affected.
     pub frames: u64,
     pub why: String,
 }

@@ -1,8 +1,8 @@
 //! The errors of the log. Each text tells the operator what to do.
 //!
-//! Errors are cheap to clone because a failed log returns the same error from every later call. None of them changes
-//! what was acknowledged. After [`WalError::Write`], [`WalError::Sync`] or [`WalError::NoSpace`] from a commit, the
-//! host must end the process.
+//! Errors are cheap to clone because a failed log returns the same error from every later call. None of them
+//! changes what was acknowledged. After [`WalError::Write`], [`WalError::Sync`] or [`WalError::NoSpace`] from
+//! a commit, the host must end the process.
 
 use std::io;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ pub enum WalError {
         /// The system's error.
         error: Arc<io::Error>,
     },
-    /// Something other than a write or a sync failed. At open: nothing is lost, try again once the cause is
-    /// gone.
+    /// Something other than a write or a sync failed. If this happens at open, nothing is lost: try again
+    /// once the cause is gone.
     #[error("cannot {action} {file}: {error}; check the disk and the permissions, then start the node again")]
     Io {
         action: &'static str,
@@ -46,7 +46,8 @@ pub enum WalError {
         /// The system's error.
         error: Arc<io::Error>,
     },
-    /// A sync failed. The kernel may have dropped the data and will not report it again, so retrying is useless.
+    /// A sync failed. The kernel may have dropped the data and will not report it again, so retrying is
+    /// useless.
     #[error(
         "fsync failed on {file}: {error}; the kernel may have dropped the data; this node stops so that it \
          never acknowledges what is not durable; check the disk, then restart"
@@ -65,7 +66,8 @@ pub enum WalError {
         /// The file that could not be created or extended.
         file: String,
     },
-    /// Acknowledged data cannot be read, and the rest of the log does not tell what it was. Nothing was changed.
+    /// Acknowledged data cannot be read, and the rest of the log does not tell what it was. Nothing was
+    /// changed.
     #[error(
         "{file} is damaged at byte {offset} (frame {sequence}): {why}. What this member promised and stored \
          there cannot be told from the rest of the log, so the log is left as it is and this member does not \
@@ -74,7 +76,7 @@ pub enum WalError {
     )]
     Damaged {
         file: String,
-        /// Where in it, in bytes.
+        /// The offset in the file, in bytes.
         offset: u64,
         /// The sequence number of the frame that should be there.
         sequence: u64,
@@ -88,7 +90,8 @@ pub enum WalError {
          entries and all later ones"
     )]
     Unreadable { file: String, offset: u64 },
-    /// No copy of the superblock can be read, or both are missing although there is a log. Nothing was changed.
+    /// No copy of the superblock can be read, or both are missing although there is a log. Nothing was
+    /// changed.
     #[error(
         "the superblock {file} cannot be trusted: {why}. This member does not start. Keep a copy of the \
          directory for examination, then let the peers restore it: start this member with \
@@ -103,7 +106,7 @@ pub enum WalError {
     Level {
         file: String,
         found: u32,
-        /// The highest that this release can do.
+        /// The highest level that this release supports.
         known: u32,
     },
     /// The log is another node's, another cluster's or another protocol's. Nothing was changed.
@@ -123,13 +126,14 @@ pub enum WalError {
     /// The caller's identity cannot be stored. Nothing was changed.
     #[error("the protocol name {protocol:?} must have 1 to 64 bytes")]
     ProtocolName { protocol: String },
-    /// The caller appended operations that could not be recovered, which is a bug of the caller. Nothing was buffered.
+    /// The caller appended operations that could not be recovered, which is a bug of the caller. Nothing was
+    /// buffered.
     #[error("group {group} asked to append {what}: refused, since the log could not be read back")]
     Refused { group: GroupId, what: String },
 }
 
 impl WalError {
-    /// An error of anything but a write to the log or a sync.
+    /// Converts the error of any operation other than a write to the log or a sync.
     pub(crate) fn io(action: &'static str, file: String, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => WalError::NoSpace { file },
@@ -144,7 +148,8 @@ impl WalError {
         }
     }
 
-    /// An error of a sync. A full disk is reported apart even here: with delayed allocation it may show only now.
+    /// Converts the error of a sync. A full disk gets its own variant here too: with delayed allocation it
+    /// may show only now.
     pub(crate) fn sync(file: String, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => WalError::NoSpace { file },

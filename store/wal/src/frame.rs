@@ -1,10 +1,11 @@
 //! The 40-byte header of a frame, valid in one place only.
 //!
-//! The layout is in the crate's documentation. This module does no input or output and cannot panic on any input.
+//! The layout is in the crate's documentation. This module does no input or output and cannot panic on any
+//! input.
 
 use bytes::Bytes;
 
-/// Frames begin at multiples of this many bytes, and a write of so many is taken to be atomic.
+/// Frames begin at multiples of this many bytes, and a write of this size is assumed to be atomic.
 pub const SECTOR: u64 = 512;
 
 pub const HEADER_BYTES: usize = 40;
@@ -17,10 +18,10 @@ static PADDING: [u8; SECTOR as usize] = [0; SECTOR as usize];
 /// The position of a frame; part of its header's checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameAddress {
-    /// From the log's identity: a file of another node's log is never valid.
+    /// A value derived from the log's identity, so that a file of another node's log is never valid.
     pub salt: u32,
     pub segment: u64,
-    /// The byte in it.
+    /// The byte offset in the segment.
     pub offset: u64,
 }
 
@@ -28,7 +29,7 @@ pub struct FrameAddress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
     pub segment: u64,
-    /// The byte in it.
+    /// The byte offset in the segment.
     pub offset: u64,
     /// The next frame's sequence number.
     pub sequence: u64,
@@ -43,7 +44,7 @@ pub enum Kind {
     Operations,
     /// Proves that the frame before it was durable.
     Seal,
-    /// Valid, but of a kind this version does not know.
+    /// A valid frame of a kind that this version does not know.
     Unknown(u32),
 }
 
@@ -71,7 +72,7 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     pub kind: Kind,
-    /// Its number in the log.
+    /// The frame's sequence number in the log.
     pub sequence: u64,
     /// The header checksum of the frame before.
     pub previous: u32,
@@ -80,12 +81,13 @@ pub struct Header {
     pub payload: u32,
     /// The length in bytes of the summary between header and payload.
     pub summary_length: u32,
-    /// Separate from the payload's checksum, so that the summary can be read without the payload.
+    /// The summary's checksum. It is separate from the payload's, so that the summary can be read without the
+    /// payload.
     pub summary: u32,
 }
 
 impl Header {
-    /// The header's bytes at `place`, and its checksum (the next frame's `previous`).
+    /// Returns the header's bytes at `place`, and its checksum (the next frame's `previous`).
     pub fn encode(&self, place: FrameAddress) -> ([u8; HEADER_BYTES], u32) {
         let mut bytes = [0; HEADER_BYTES];
         bytes[4..8].copy_from_slice(&self.payload.to_le_bytes());
@@ -101,11 +103,11 @@ impl Header {
         (bytes, sum)
     }
 
-    /// The header in `bytes`, and its checksum, if it is one that belongs at `place`.
+    /// Returns the header in `bytes` and its checksum, if it is a valid header for `place`.
     pub fn decode(bytes: &[u8], place: FrameAddress) -> Option<(Header, u32)> {
         let bytes: &[u8; HEADER_BYTES] = bytes.get(..HEADER_BYTES)?.try_into().ok()?;
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
-        // Cheap, and enough for nearly all sectors of a scan; the checksum covers it as well.
+        // This check is cheap, and enough for nearly all sectors of a scan; the checksum covers it as well.
         if u32_at(24) != generation(place) {
             return None;
         }
@@ -125,18 +127,18 @@ impl Header {
         Some((header, sum))
     }
 
-    /// The frame's length including padding.
+    /// Returns the frame's length including padding.
     pub fn span(&self) -> u64 {
         span(u64::from(self.summary_length) + u64::from(self.length))
     }
 }
 
-/// The length of a frame with `bytes` after its header, including header and padding.
+/// Returns the length of a frame with `bytes` after its header, including header and padding.
 pub fn span(bytes: u64) -> u64 {
     (HEADER_BYTES as u64 + bytes).next_multiple_of(SECTOR)
 }
 
-/// The padding after them.
+/// Returns the padding of a frame with `bytes` after its header.
 pub fn padding(bytes: u64) -> Bytes {
     let zeros = span(bytes) - HEADER_BYTES as u64 - bytes;
     Bytes::from_static(&PADDING[..zeros as usize])

@@ -1,34 +1,35 @@
-//! The state of one group's log, without its entries: enough to refuse a write that could not be read back, to free
-//! segments, and to tell what a lost frame can have changed.
+//! The state of one group's log, without its entries: enough to refuse a write that could not be read back,
+//! to free segments, and to tell what a lost frame can have changed.
 //!
-//! A group's log has one of two forms ([`Form`]). *Appended* (Raft, Zab): dense, truncated and extended at its end.
-//! *Put* (Paxos): slots, each written on its own, with holes. A log without entries may take either.
+//! A group's log has one of two forms ([`Form`]). *Appended* (Raft, Zab): dense, truncated and extended at
+//! its end. *Put* (Paxos): slots, each written on its own, with holes. A log without entries may take either.
 //!
-//! Invariants of a [`GroupLog`]: 1. `base.index <= last`; 2. the log's entries have indexes from `base.index + 1` to
-//! `last`, without holes if it is appended, and each entry is the last one written at its index; 3. `held` is not
-//! before any of them, and decreases only by [`WriteOp::Truncate`] of a log that ends with it; 4. `held_before_damage`
-//! never decreases. [`GroupLog::check`] enforces them.
+//! Invariants of a [`GroupLog`]: 1. `base.index <= last`; 2. the log's entries have indexes from
+//! `base.index + 1` to `last`, without holes if it is appended, and each entry is the last one written at its
+//! index; 3. `held` is not before any of them, and decreases only by [`WriteOp::Truncate`] of a log that ends
+//! with it; 4. `held_before_damage` never decreases. [`GroupLog::check`] enforces them.
 //!
-//! Every frame carries a summary of these states. It does not tell what became of the entries from before a gap, some
-//! of which a lost frame may have replaced. For an appended log, `last_truncation` and `lowest_truncated` answer that;
-//! see [`GroupLog::surviving_before`]. In a put log nothing is dropped, since an older acceptance is still true, but
-//! `held_before_damage` records that there may have been a newer one; see [`GroupLog::possible_loss`].
+//! Every frame carries a summary of these states. It does not tell what became of the entries from before a
+//! gap, some of which a lost frame may have replaced. For an appended log, `last_truncation` and
+//! `lowest_truncated` answer that; see [`GroupLog::surviving_before`]. In a put log nothing is dropped, since
+//! an older acceptance is still true, but `held_before_damage` records that there may have been a newer one;
+//! see [`GroupLog::possible_loss`].
 
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Ballot, Entry, Index, LogId, WriteOp};
 
-/// No truncation in this segment.
+/// The value of `lowest_truncated` if this segment has no truncation.
 const NO_TRUNCATION: Index = Index(u64::MAX);
 
 /// How a log's entries are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Form {
-    /// It never had any.
+    /// The log never had any entries.
     #[default]
     Unwritten = 0,
-    /// By [`WriteOp::Append`] and [`WriteOp::Truncate`].
+    /// Written by [`WriteOp::Append`] and [`WriteOp::Truncate`].
     Appended = 1,
-    /// By [`WriteOp::Put`].
+    /// Written by [`WriteOp::Put`].
     Put = 2,
 }
 
@@ -36,25 +37,25 @@ pub enum Form {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLog {
     pub promised: Ballot,
-    /// The leader whose history it took over last.
+    /// The ballot of the leader whose history the replica adopted last.
     pub joined: Ballot,
     /// The last entry that was purged or is covered by a snapshot.
     pub base: LogId,
     /// The greatest index of an entry, `base.index` if it has none.
     pub last: Index,
-    /// Appended: the greatest entry, by (round, index), that it ever had, except those that a truncation removed. Put:
-    /// the greatest ballot and, independently, the greatest index that it ever had.
+    /// Appended: the greatest entry, by (round, index), that the log ever had, except those that a truncation
+    /// removed. Put: the greatest ballot and, independently, the greatest index that it ever had.
     pub held: LogId,
     pub form: Form,
-    /// Put: the value of `held` when damage was last found, or when the log was reset to an earlier index. Zero before.
+    /// Put: `held` when damage was last found or the log was reset to an earlier index; zero before that.
     pub held_before_damage: LogId,
-    /// The sequence number of the last frame that replaced or removed entries. For entries removed by a recovery: of
-    /// the frame after it. In a put log, every frame that put entries counts.
+    /// The sequence number of the last frame that replaced or removed entries. For entries removed by a
+    /// recovery: of the frame after it. In a put log, every frame that put entries counts.
     pub last_truncation: u64,
-    /// The lowest index at which entries were replaced or removed in this segment. In a start frame's summary: in the
-    /// segment before.
+    /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
+    /// summary: in the segment before.
     pub lowest_truncated: Index,
-    /// If the last truncation was a recovery: the first frame since which the entries that it kept are unchanged.
+    /// If a recovery made the last truncation: the first frame since which the kept entries are unchanged.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -94,19 +95,19 @@ pub enum Change {
         first: Index,
         held: LogId,
     },
-    /// With the ballots of the entry at `last` and of the log's last entry, if they are known.
+    /// A truncation, with the ballots of the entry at `last` and of the log's last entry, if known.
     Truncate {
         last: Index,
         ballots: Option<(Ballot, Ballot)>,
     },
     Reset(LogId),
     Purge(LogId),
-    /// The operations that follow write everything again that the log holds; see [`Wal::rewrite`](crate::Wal::rewrite).
+    /// The following operations rewrite the whole log; see [`Wal::rewrite`](crate::Wal::rewrite).
     Rewrite,
 }
 
 impl Change {
-    /// The change that `op` makes; none if it has no entries.
+    /// Returns the change that `op` makes, or `None` if it has no entries.
     pub fn of(op: &WriteOp) -> Option<Change> {
         Some(match op {
             WriteOp::Meta { promised, joined } => Change::Promise { promised: *promised, joined: *joined },
@@ -128,7 +129,7 @@ impl Change {
         })
     }
 
-    /// Add the ballots that a truncation needs, for a log that ends at `end`.
+    /// Adds the ballots that a truncation needs, for a log that ends at `end`.
     pub fn with(mut self, end: Index, ballot_at: impl Fn(Index) -> Option<Ballot>) -> Change {
         if let Change::Truncate { last, ballots } = &mut self {
             *ballots = ballot_at(*last).zip(ballot_at(end));
@@ -137,7 +138,7 @@ impl Change {
     }
 }
 
-/// The greater of two by (round, index).
+/// Returns the greater of two ids by (round, index).
 fn later(a: LogId, b: LogId) -> LogId {
     if rank(b) > rank(a) { b } else { a }
 }
@@ -146,7 +147,7 @@ fn rank(id: LogId) -> (u64, Index) {
     (id.ballot.round, id.index)
 }
 
-/// The greater ballot and the greater index of the two.
+/// Returns the greater ballot and the greater index of two ids.
 pub fn join(a: LogId, b: LogId) -> LogId {
     LogId { ballot: a.ballot.max(b.ballot), index: a.index.max(b.index) }
 }
@@ -220,7 +221,7 @@ impl GroupLog {
         }
     }
 
-    /// Apply a change written in frame `sequence`.
+    /// Applies a change written in frame `sequence`.
     pub fn apply(&mut self, change: Change, sequence: u64) {
         match change {
             Change::Promise { promised, joined } => (self.promised, self.joined) = (promised, joined),
@@ -264,15 +265,15 @@ impl GroupLog {
         }
     }
 
-    /// The entries after `last`, up to `end`, are removed: no peer relies on them. But entries that the disk had lost
-    /// before still count as held.
+    /// Records that the entries after `last`, up to `end`, are removed: no peer relies on them. Entries that
+    /// the disk had lost before still count as held.
     fn record_truncation(&mut self, last: LogId, end: LogId) {
         if rank(end) >= rank(self.held) {
             self.held = last;
         }
     }
 
-    /// A log that is reset to begin before its end has held more than it will contain.
+    /// Records a reset. A log reset to begin before its end has held more than it will contain.
     fn record_reset(&mut self, id: LogId) {
         if id.index >= self.last {
             return;
@@ -283,35 +284,35 @@ impl GroupLog {
         }
     }
 
-    /// Entries that are purged or covered by a snapshot count as held, if the log ever held any.
+    /// Records a new base. Purged or snapshotted entries count as held, if the log ever held any.
     fn record_base(&mut self, id: LogId) {
         if self.form == Form::Appended && self.held != LogId::default() {
             self.held = later(self.held, id);
         }
     }
 
-    /// Remove the entries from `first` on, in frame `sequence`.
+    /// Removes the entries from `first` on, in frame `sequence`.
     pub fn truncate(&mut self, first: Index, sequence: u64) {
         self.last = self.last.min(first.prev()).max(self.base.index);
         self.last_truncation = sequence;
         self.lowest_truncated = self.lowest_truncated.min(first);
     }
 
-    /// Start a new segment.
+    /// Starts a new segment.
     pub fn begin_segment(&mut self) {
         self.lowest_truncated = NO_TRUNCATION;
     }
 
-    /// A recovery kept only the entries up to `last`. The last gap it found began with frame `gap`; the next frame will
-    /// be `sequence`.
+    /// Records that a recovery kept only the entries up to `last`. The last gap it found began with frame
+    /// `gap`; the next frame will be `sequence`.
     pub fn record_recovery(&mut self, last: Index, gap: u64, sequence: u64) {
         self.truncate(last.next(), sequence);
         self.unchanged_since = gap;
     }
 
-    /// For an appended log whose state was read from frame `sequence`, after a gap that begins with frame `gap`: the
-    /// entries from before the gap are unchanged below the returned index. `covered` means that the gap lies in the
-    /// segment that `lowest_truncated` describes.
+    /// Returns the index below which an appended log's entries from before a gap are unchanged. The state was
+    /// read from frame `sequence`, and the gap begins with frame `gap`. `covered` means that the gap lies in
+    /// the segment that `lowest_truncated` describes.
     pub fn surviving_before(&self, gap: u64, covered: bool, sequence: u64) -> Index {
         if self.last_truncation < gap {
             return NO_TRUNCATION;
@@ -326,8 +327,8 @@ impl GroupLog {
         }
     }
 
-    /// For a put log whose state was read after a gap that begins with frame `gap`: the greatest ballot and index that
-    /// the lost frames may have put, if they may have put any.
+    /// Returns the greatest ballot and index that lost frames may have put, if any. This is for a put log
+    /// whose state was read after a gap that begins with frame `gap`.
     pub fn possible_loss(&self, gap: u64) -> Option<LogId> {
         let some = self.form == Form::Put && self.last_truncation >= gap && self.last > self.base.index;
         some.then_some(LogId { index: self.last, ..self.held })
@@ -338,7 +339,7 @@ impl GroupLog {
         covers(self.held_before_damage, possible_loss)
     }
 
-    /// The value for [`Recovered::held`](crate::Recovered::held).
+    /// Returns the value for [`Recovered::held`](crate::Recovered::held).
     pub fn reported_held(&self) -> LogId {
         match self.form {
             Form::Put => self.held_before_damage,
@@ -346,7 +347,7 @@ impl GroupLog {
         }
     }
 
-    /// The length of its encoding.
+    /// Returns the length of this state's encoding.
     pub fn bytes(&self) -> u64 {
         let has = |some: bool, bytes: u64| if some { bytes } else { 0 };
         97 + has(self.joined != Ballot::default(), 16)
@@ -354,8 +355,8 @@ impl GroupLog {
             + has(self.last_reset > 0, 8)
     }
 
-    /// Returns true if this state can follow `read`. They differ only if a recovery came in between, which may have
-    /// kept fewer entries. `held_is_uncertain` means that a truncation in `read` could not be followed.
+    /// Returns true if this state can follow `read`. They differ only after a recovery, which may keep fewer
+    /// entries. `held_is_uncertain` means a truncation in `read` could not be followed.
     pub fn may_follow(&self, read: &GroupLog, held_is_uncertain: bool) -> bool {
         let fewer = self.last <= read.last || self.last == self.base.index;
         let held = match self.form {
@@ -438,11 +439,10 @@ impl Decode for GroupLog {
     }
 }
 
-/// The first entry of each ballot in an appended log. A truncation needs them to find the ballot of the entry that the
-/// log then ends with.
+/// The first entry of each ballot in an appended log, for finding the last ballot after a truncation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BallotStarts {
-    /// The first of them may be purged.
+    /// The first entry of each ballot. The earliest of them may be purged.
     firsts: Vec<LogId>,
 }
 
@@ -465,7 +465,7 @@ impl BallotStarts {
         self.firsts.truncate(self.firsts.partition_point(|first| first.index < index));
     }
 
-    /// The ballot of the entry at `index`, which the log holds, or which is the base.
+    /// Returns the ballot of the entry at `index`, which must be in the log or be the base.
     pub fn at(&self, index: Index, base: LogId) -> Option<Ballot> {
         if index <= base.index {
             return Some(base.ballot);

@@ -46,9 +46,9 @@ fn held_never_decreases_without_truncation() {
     assert_eq!(held, expected);
 }
 
-/// Zab, seed 612639: a log that had lost much was being filled again when a synchronisation cut it back. The log said
-/// of itself from then on that it had never held more, and its node could have helped somebody lead who lacked a
-/// committed entry.
+/// Zab, seed 612639: a log that had lost many entries was being refilled when a synchronisation truncated it.
+/// From then on the log reported that it had never held more, so its node could have helped elect a leader
+/// that lacked a committed entry.
 #[test]
 fn truncation_lowers_held_only_for_entries_the_log_has() {
     let cut = |log: &mut GroupLog, last: u64| {

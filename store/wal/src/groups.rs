@@ -1,8 +1,8 @@
 //! The summary in every frame, and the operations a frame carries.
 //!
-//! A [`Summary`] holds the state of the groups' logs *before* its frame. If the frames between two readable ones are
-//! lost, the summary of the second still gives the promises, the bounds of each log, and the greatest entry it ever
-//! held.
+//! A [`Summary`] holds the state of the groups' logs *before* its frame. If the frames between two readable
+//! ones are lost, the summary of the second still gives the promises, the bounds of each log, and the
+//! greatest entry it ever held.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +16,8 @@ use crate::group_log::GroupLog;
 /// All groups, in order.
 pub type GroupLogs = BTreeMap<GroupId, GroupLog>;
 
-/// Up to this many groups, every summary covers all of them. Beyond, it covers only those that the previous frame
-/// changed, so that a commit of one group does not cost a summary of thousands.
+/// Up to this many groups, every summary covers all of them. With more groups, a summary covers only those
+/// that the previous frame changed, so that a commit of one group does not cost a summary of thousands.
 const SUMMARY_GROUPS: usize = 64;
 
 /// The state of the groups before a frame.
@@ -33,7 +33,8 @@ impl Summary {
         Summary { since: 0, logs: logs.clone() }
     }
 
-    /// Covers all groups if they are few; otherwise those that the last frame changed, with that frame's number.
+    /// Returns a summary that covers all groups if they are few; otherwise those that the last frame changed,
+    /// with that frame's number.
     pub fn brief(logs: &GroupLogs, recent: Option<&(u64, BTreeSet<GroupId>)>) -> Self {
         match recent {
             Some((since, groups)) if logs.len() > SUMMARY_GROUPS => {
@@ -62,14 +63,14 @@ impl Summary {
 
 layout!(struct Summary { since, logs });
 
-/// Append one group's operations to the payload of an operations frame. An empty list announces that the group's next
-/// list rewrites its whole log ([`Change::Rewrite`](crate::group_log::Change::Rewrite)).
+/// Appends one group's operations to the payload of an operations frame. An empty list announces that the
+/// group's next list rewrites its whole log ([`Change::Rewrite`](crate::group_log::Change::Rewrite)).
 pub fn encode_operations(group: GroupId, ops: &[WriteOp], out: &mut Writer) {
     out.u32(group);
     out.list(ops);
 }
 
-/// The payload of an operations frame.
+/// Decodes the payload of an operations frame.
 pub fn decode_operations(payload: Bytes) -> Result<Vec<(GroupId, Vec<WriteOp>)>, Malformed> {
     let mut input = Reader::new(payload);
     let mut all = Vec::new();

@@ -1,14 +1,14 @@
 //! The write-ahead log of a node. A change is acknowledged only after it is durable here.
 //!
-//! One log serves all consensus groups of a node. The operations that the cores request ([`WriteOp`]) are buffered by
-//! [`Wal::append`] and made durable by [`Wal::commit`]: everything buffered becomes *one* frame, with one vectored
-//! write and one fdatasync (group commit). The rest of this crate is about recovery: to find exactly what had been
-//! acknowledged before a crash, and to report it when that is impossible.
+//! One log serves all consensus groups of a node. The operations that the cores request ([`WriteOp`]) are
+//! buffered by [`Wal::append`] and made durable by [`Wal::commit`]: everything buffered becomes *one* frame,
+//! with one vectored write and one fdatasync (group commit). The rest of this crate is about recovery: to
+//! find exactly what had been acknowledged before a crash, and to report it when that is impossible.
 //!
 //! # Files
 //!
-//! All files are in one flat directory, accessed through the [`Disk`] trait: [`RealDisk`] in production, [`MemoryDisk`]
-//! in tests and in the simulator, where unsynced sectors can be lost, kept or torn at will.
+//! All files are in one flat directory, accessed through the [`Disk`] trait: [`RealDisk`] in production,
+//! [`MemoryDisk`] in tests and in the simulator, where unsynced sectors can be lost, kept or torn at will.
 //!
 //! | name | content |
 //! |---|---|
@@ -16,17 +16,17 @@
 //! | `wal-NNNNNNNNNNNNNNNN.log` | a segment, by its number in hexadecimal, from 1 without gaps |
 //! | `wal-next.tmp`, `superblock.tmp` | a file under construction; ignored after a crash and removed at open |
 //!
-//! A segment is allocated and zero-filled to its full length before its first use, so that an fdatasync writes data and
-//! no metadata. The segment's number is its *generation*: a segment whose entries have all been purged is renamed to
-//! the next number and reused with its old bytes. Every frame's checksum covers the segment's number and the frame's
-//! offset, so old bytes never pass for a frame of the new generation. For the same reason a misdirected write is
-//! noticed.
+//! A segment is allocated and zero-filled to its full length before its first use, so that an fdatasync
+//! writes data and no metadata. The segment's number is its *generation*: a segment whose entries have all
+//! been purged is renamed to the next number and reused with its old bytes. Every frame's checksum covers the
+//! segment's number and the frame's offset, so old bytes never pass for a frame of the new generation. For
+//! the same reason a misdirected write is noticed.
 //!
 //! # A frame
 //!
-//! Frames begin at sector boundaries (512 bytes) and are padded with zeros to the next one: no write ever touches a
-//! sector that holds an acknowledged frame (but see below on the last one, at recovery). All integers are
-//! little-endian, checksums are CRC-32C.
+//! Frames begin at sector boundaries (512 bytes) and are padded with zeros to the next one: no write ever
+//! touches a sector that holds an acknowledged frame (but see below on the last one, at recovery). All
+//! integers are little-endian, checksums are CRC-32C.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -40,14 +40,14 @@
 //! | 32..36, 36..40 | summary length, summary checksum |
 //! | 40.. | summary, payload, then zeros up to the sector boundary |
 //!
-//! - *Start* is the first frame of every segment. Its payload is the segment's length in bytes (u64). It is written
-//!   together with a seal and synced before anything follows it.
-//! - *Operations* carry, until the payload ends: group (u32), count (u32), that many [`WriteOp`]s. A count of 0
-//!   announces that the group's next operations write its whole log again ([`Wal::rewrite`]).
+//! - *Start* is the first frame of every segment. Its payload is the segment's length in bytes (u64). It is
+//!   written together with a seal and synced before anything follows it.
+//! - *Operations* carry, until the payload ends: group (u32), count (u32), that many [`WriteOp`]s. A count of
+//!   0 announces that the group's next operations write its whole log again ([`Wal::rewrite`]).
 //! - *Seal* has no payload, and the sequence number the next frame will have; that frame overwrites it.
 //!
-//! The *summary* describes the state of the groups just before the frame: first a sequence number (u64) and a count
-//! (u32), then per group
+//! The *summary* describes the state of the groups just before the frame: first a sequence number (u64) and a
+//! count (u32), then per group
 //!
 //! | bytes | field |
 //! |---|---|
@@ -62,123 +62,135 @@
 //! | 24 | put: the greatest ballot and index held when damage was last found, if any was |
 //! | 8 | the last frame that reset it, if any did |
 //!
-//! The summary of a start frame covers all groups: promises and bases in earlier segments are not needed after it. So
-//! does every other summary while there are no more than 64 groups. With more groups, a summary covers those that the
-//! previous frame changed, as its sequence number says.
+//! The summary of a start frame covers all groups: promises and bases in earlier segments are not needed
+//! after it. So does every other summary while there are no more than 64 groups. With more groups, a summary
+//! covers those that the previous frame changed, as its sequence number says.
 //!
 //! # Several groups
 //!
-//! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on, so one idle
-//! group with a few entries in an old segment would keep everything that the others have written since.
-//! [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the current segment.
-//! Promises and bases are repeated by every start frame and pin nothing. If the summary of a start frame is damaged, the
-//! segment before it stays as long as this one.
+//! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on, so
+//! one idle group with a few entries in an old segment would keep everything that the others have written
+//! since. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the
+//! current segment. Promises and bases are repeated by every start frame and pin nothing. If the summary of a
+//! start frame is damaged, the segment before it stays as long as this one.
 //!
 //! # Torn or damaged
 //!
-//! A crash may leave the last frame half written. It was never acknowledged, so it is dropped. Bit rot, a bug or a disk
-//! that lies may damage any other frame. Such a frame *was* acknowledged, and dropping it would let this node deny a
-//! vote or an entry that others rely on. Both cases look alike, and one rule tells them apart:
+//! A crash may leave the last frame half written. It was never acknowledged, so it is dropped. Bit rot, a bug
+//! or a disk that lies may damage any other frame. Such a frame *was* acknowledged, and dropping it would let
+//! this node deny a vote or an entry that others rely on. Both cases look alike, and one rule tells them
+//! apart:
 //!
 //! > Frame N+1 is written only after the fdatasync of frame N has returned.
 //!
-//! So if an invalid frame N is followed, anywhere, by a valid *header* of a later frame of the same generation, frame N
-//! had been durable and is damaged. Otherwise frame N is a torn tail. A header is sufficient proof: it fits into a
-//! sector, and its payload may itself be torn.
+//! So if an invalid frame N is followed, anywhere, by a valid *header* of a later frame of the same
+//! generation, frame N had been durable and is damaged. Otherwise frame N is a torn tail. A header is
+//! sufficient proof: it fits into a sector, and its payload may itself be torn.
 //!
-//! By this rule nothing would prove that the last acknowledged frame of an idle log was durable. [`Wal::seal`] adds the
-//! proof: a frame without operations, written after the commit and without waiting for the disk. The subtle cases:
+//! By this rule nothing would prove that the last acknowledged frame of an idle log was durable.
+//! [`Wal::seal`] adds the proof: a frame without operations, written after the commit and without waiting for
+//! the disk. The subtle cases:
 //!
-//! - *A seal is lost or torn by a crash.* It has no sequence number of its own: the next frame takes its place and
-//!   number, so nothing depends on a seal having reached the disk.
-//! - *A crash while the next frame overwrites the seal.* Both headers are in one sector; either of them proves that the
-//!   frame before was durable.
-//! - *A process killed between write and fdatasync* leaves a frame that is complete in the page cache but not on the
-//!   disk. Recovery therefore syncs before anything acts on what it read. If the process ended because this fdatasync
-//!   failed, the kernel considers the frame clean although it is not on the disk: recovery writes the last frame again,
-//!   with the same bytes, before it syncs.
-//! - *A torn frame is dropped, then another crash.* Recovery writes a seal over the torn frame's header and syncs it
-//!   before anything is appended, so that sectors of two unacknowledged frames never combine into a valid one.
-//! - *A crash between the creation of a segment and its start frame* leaves an unused segment; it is removed at open.
-//! - *A segment is missing, or its start frame.* The superblock contains the number of the newest segment in use,
-//!   written after its start frame and before its first operations: up to there something had been durable. Segments
-//!   are removed from the oldest on, one at a time, with the directory synced in between, and only when their entries
-//!   are purged.
-//! - *A write that the disk acknowledged and lost.* The old bytes fail the checksum or are zeros; the next frame proves
-//!   that there was one.
+//! - *A seal is lost or torn by a crash.* It has no sequence number of its own: the next frame takes its
+//!   place and number, so nothing depends on a seal having reached the disk.
+//! - *A crash while the next frame overwrites the seal.* Both headers are in one sector; either of them
+//!   proves that the frame before was durable.
+//! - *A process killed between write and fdatasync* leaves a frame that is complete in the page cache but not
+//!   on the disk. Recovery therefore syncs before anything acts on what it read. If the process ended because
+//!   this fdatasync failed, the kernel considers the frame clean although it is not on the disk: recovery
+//!   writes the last frame again, with the same bytes, before it syncs.
+//! - *A torn frame is dropped, then another crash.* Recovery writes a seal over the torn frame's header and
+//!   syncs it before anything is appended, so that sectors of two unacknowledged frames never combine into a
+//!   valid one.
+//! - *A crash between the creation of a segment and its start frame* leaves an unused segment; it is removed
+//!   at open.
+//! - *A segment is missing, or its start frame.* The superblock contains the number of the newest segment in
+//!   use, written after its start frame and before its first operations: up to there something had been
+//!   durable. Segments are removed from the oldest on, one at a time, with the directory synced in between,
+//!   and only when their entries are purged.
+//! - *A write that the disk acknowledged and lost.* The old bytes fail the checksum or are zeros; the next
+//!   frame proves that there was one.
 //!
-//! Not detectable: damage in the very last frame if the node lost power before its seal reached the disk, or in the
-//! last frame and its seal at once.
+//! Not detectable: damage in the very last frame if the node lost power before its seal reached the disk, or
+//! in the last frame and its seal at once.
 //!
 //! # Reading around damage
 //!
-//! A damaged log can be opened if the rest of it tells two things of every group: its last promise, and the greatest
-//! entry, by (round, index), that it ever held. Then the replica neither breaks a promise nor denies an entry:
-//! [`Recovered::held`] tells it how far its log had reached, and it fetches missing entries from its peers. Recovery
-//! continues at the first later frame with a readable summary, which has both values and the bounds of the log. Several
-//! damaged frames, a start frame, a whole segment: all are handled alike, as long as anything after them can be read. A
-//! sector that the device cannot read (EIO) counts as damage of the frames that touch it.
+//! A damaged log can be opened if the rest of it tells two things of every group: its last promise, and the
+//! greatest entry, by (round, index), that it ever held. Then the replica neither breaks a promise nor denies
+//! an entry: [`Recovered::held`] tells it how far its log had reached, and it fetches missing entries from
+//! its peers. Recovery continues at the first later frame with a readable summary, which has both values and
+//! the bounds of the log. Several damaged frames, a start frame, a whole segment: all are handled alike, as
+//! long as anything after them can be read. A sector that the device cannot read (EIO) counts as damage of
+//! the frames that touch it.
 //!
-//! A replica that appends ([`WriteOp::Append`]) always gets a *prefix* of the log it had. Entries from before the gap
-//! are kept as far as no lost frame can have replaced them, according to the summary. It may err on the low side; then
-//! entries are fetched although they were there. Entries from after the gap are useless without those before, unless
-//! the caller of [`Wal::open_at`] has a state machine that is past the gap; then the log begins after that position.
+//! A replica that appends ([`WriteOp::Append`]) always gets a *prefix* of the log it had. Entries from before
+//! the gap are kept as far as no lost frame can have replaced them, according to the summary. It may err on
+//! the low side; then entries are fetched although they were there. Entries from after the gap are useless
+//! without those before, unless the caller of [`Wal::open_at`] has a state machine that is past the gap; then
+//! the log begins after that position.
 //!
-//! Nothing is repaired in place: the damage stays, and every later start reads around it again, until its segment is
-//! purged. But the result of a recovery is recorded, in the seal it writes at the end and in the next frame's summary.
-//! From there the log continues as if the missing entries had been truncated, except that `held` never decreases. So it
-//! does not matter whether the replica has fetched its entries, in part or at all, when the next crash or the next
-//! damage occurs, nor whether a sector becomes readable again.
+//! Nothing is repaired in place: the damage stays, and every later start reads around it again, until its
+//! segment is purged. But the result of a recovery is recorded, in the seal it writes at the end and in the
+//! next frame's summary. From there the log continues as if the missing entries had been truncated, except
+//! that `held` never decreases. So it does not matter whether the replica has fetched its entries, in part or
+//! at all, when the next crash or the next damage occurs, nor whether a sector becomes readable again.
 //!
-//! A log is refused, with [`WalError::Damaged`] and without changing the directory, if something had been durable after
-//! the last readable summary:
+//! A log is refused, with [`WalError::Damaged`] and without changing the directory, if something had been
+//! durable after the last readable summary:
 //!
 //! - there is a valid header, but its summary is damaged too;
-//! - the superblock refers to a segment of which nothing can be read, or the newest segment is shorter than it was,
-//!   according to its start frame or, if that is lost as well, because there is no space for the next seal;
+//! - the superblock refers to a segment of which nothing can be read, or the newest segment is shorter than
+//!   it was, according to its start frame or, if that is lost as well, because there is no space for the next
+//!   seal;
 //! - the device cannot read the place where the log seems to end, and there is no seal.
 //!
-//! A single damaged place (a bit, a sector, a frame) causes none of these except the last: a sector that can no longer
-//! be read exactly where the next frame would go. Valid frames that contradict each other, as in a log put together
-//! from two, are refused as well; no disk causes that. A damaged superblock copy is replaced from the other.
+//! A single damaged place (a bit, a sector, a frame) causes none of these except the last: a sector that can
+//! no longer be read exactly where the next frame would go. Valid frames that contradict each other, as in a
+//! log put together from two, are refused as well; no disk causes that. A damaged superblock copy is replaced
+//! from the other.
 //!
 //! # Logs of slots
 //!
-//! A replica that writes its entries slot by slot ([`WriteOp::Put`], Paxos) has other needs. Nothing is truncated: each
-//! slot contains what an acceptor has accepted there, and holes are normal. An entry that was read is a true answer
-//! even if a later one of the same slot is lost; it may only be outdated. So after damage all readable entries are
-//! returned, and [`Recovered::held`], which is zero otherwise, is the greatest ballot and the greatest index that lost
-//! frames can have put, independently of each other. Beyond that index and that ballot, the entries read are complete.
-//! Until every slot up to that index is chosen, or accepted again at that ballot or a later one, the replica must
-//! promise nothing. Promise, joined ballot and base are exact, as always.
+//! A replica that writes its entries slot by slot ([`WriteOp::Put`], Paxos) has other needs. Nothing is
+//! truncated: each slot contains what an acceptor has accepted there, and holes are normal. An entry that was
+//! read is a true answer even if a later one of the same slot is lost; it may only be outdated. So after
+//! damage all readable entries are returned, and [`Recovered::held`], which is zero otherwise, is the
+//! greatest ballot and the greatest index that lost frames can have put, independently of each other. Beyond
+//! that index and that ballot, the entries read are complete. Until every slot up to that index is chosen, or
+//! accepted again at that ballot or a later one, the replica must promise nothing. Promise, joined ballot and
+//! base are exact, as always.
 //!
-//! These two values come from the summary *after* the gap, so every start that reads around the same damage gets the
-//! same ones, whatever has been put since. They are recorded with the rest of the recovery's result and never decrease:
-//! later starts return them after the entries have been fetched, after the segment is gone, and when the sector has
-//! become readable again (then newer entries appear, all of them within these values). A lost frame that cannot have
-//! put anything in a group does not affect that group, nor do purged entries.
+//! These two values come from the summary *after* the gap, so every start that reads around the same damage
+//! gets the same ones, whatever has been put since. They are recorded with the rest of the recovery's result
+//! and never decrease: later starts return them after the entries have been fetched, after the segment is
+//! gone, and when the sector has become readable again (then newer entries appear, all of them within these
+//! values). A lost frame that cannot have put anything in a group does not affect that group, nor do purged
+//! entries.
 //!
-//! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped where a lost frame may have put others:
-//! another value may have been chosen there, and a replica does not compare applied entries again.
+//! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped where a lost frame may have put
+//! others: another value may have been chosen there, and a replica does not compare applied entries again.
 //!
-//! A segment is reused when every entry put in it is purged, whether a newer one of the same slot exists or not; a
-//! segment with a lost frame, when everything is purged that the frame can have put.
+//! A segment is reused when every entry put in it is purged, whether a newer one of the same slot exists or
+//! not; a segment with a lost frame, when everything is purged that the frame can have put.
 //!
-//! A log that contains entries of one form refuses the other's operations, since a mixture could not be read back. Both
-//! forms have the same frames, checksums and recovery, so one crate serves them. Appending every acceptance as a new
-//! entry would need no second form, but an index from slots to entries: a second state machine in the log.
+//! A log that contains entries of one form refuses the other's operations, since a mixture could not be read
+//! back. Both forms have the same frames, checksums and recovery, so one crate serves them. Appending every
+//! acceptance as a new entry would need no second form, but an index from slots to entries: a second state
+//! machine in the log.
 //!
 //! # Failure
 //!
-//! After a failed write or fsync every later call returns the same error, and the host must end the process. After a
-//! failed fsync the kernel marks the pages clean, so a retry would "succeed" without the data being on the disk.
+//! After a failed write or fsync every later call returns the same error, and the host must end the process.
+//! After a failed fsync the kernel marks the pages clean, so a retry would "succeed" without the data being
+//! on the disk.
 //!
 //! # Usage
 //!
-//! One thread holds the [`Wal`]: it appends what is waiting, commits, releases what depends on the commit, and seals
-//! after some idle milliseconds. After a change of segment ([`Wal::wants_next`]) it wakes another thread that holds the
-//! [`Preparer`]. A simulator splits [`Wal::commit`] into [`Wal::write`] and [`Wal::sync`], so that the power can fail
-//! in between.
+//! One thread holds the [`Wal`]: it appends what is waiting, commits, releases what depends on the commit,
+//! and seals after some idle milliseconds. After a change of segment ([`Wal::wants_next`]) it wakes another
+//! thread that holds the [`Preparer`]. A simulator splits [`Wal::commit`] into [`Wal::write`] and
+//! [`Wal::sync`], so that the power can fail in between.
 //!
 //! ```
 //! use quorate_wal::{Identity, MemoryDisk, Options, Wal, WriteOp};

@@ -1,21 +1,21 @@
 //! A disk in memory that simulates the faults of real disks, reproducibly.
 //!
-//! Used by this crate's tests and by the simulator. Handles are cheap to clone and share one disk; the simulator keeps
-//! one to cut the power ([`MemoryDisk::crash`]) under the node that holds another. There is no randomness here: a crash
-//! gets a function that picks a number below a bound, and faults come from a hook that sees every operation and returns
-//! an [`Injection`]. The caller seeds both.
+//! Used by this crate's tests and by the simulator. Handles are cheap to clone and share one disk; the
+//! simulator keeps one to cut the power ([`MemoryDisk::crash`]) under the node that holds another. There is
+//! no randomness here: a crash gets a function that picks a number below a bound, and faults come from a hook
+//! that sees every operation and returns an [`Injection`]. The caller seeds both.
 //!
 //! The model of a crash:
-//! - Unsynced bytes are decided *per sector of 512 bytes*: each has the content of any of the writes since the last
-//!   sync, or of none. A quarter of all crashes lose everything, a quarter keep everything.
+//! - Unsynced bytes are decided *per sector of 512 bytes*: each has the content of any of the writes since
+//!   the last sync, or of none. A quarter of all crashes lose everything, a quarter keep everything.
 //! - An unsynced length is old or new.
 //! - Creations, renamings and removals since the last `sync_dir` are undone or kept one by one.
 //! - After a *failed* sync the sectors it should have written may be lost in a later crash even if a later
 //!   sync succeeds: the kernel has marked them clean.
 //! - Files that were open can no longer be used.
 //!
-//! A caller can also flip bits ([`MemoryDisk::flip`]) and make sectors unreadable ([`MemoryDisk::spoil`]) without the
-//! log's knowledge, and make the file system read-only ([`MemoryDisk::set_read_only`]).
+//! A caller can also flip bits ([`MemoryDisk::flip`]) and make sectors unreadable ([`MemoryDisk::spoil`])
+//! without the log's knowledge, and make the file system read-only ([`MemoryDisk::set_read_only`]).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,12 +56,13 @@ pub enum Operation {
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Injection {
-    /// It succeeds.
+    /// The operation succeeds.
     #[default]
     Pass,
-    /// It fails with an input/output error and has no effect (but see the crate's model of a failed sync).
+    /// The operation fails with an input/output error and has no effect (but see the crate's model of a
+    /// failed sync).
     IoError,
-    /// It fails because the disk is full.
+    /// The operation fails because the disk is full.
     NoSpace,
     /// A write fails after this many of its bytes.
     Short(usize),
@@ -76,7 +77,7 @@ pub enum Injection {
 /// Decides the outcome of each operation, given the operation, the file and the offset (0 if there is none).
 type Hook = Box<dyn FnMut(Operation, &str, u64) -> Injection + Send>;
 
-/// A change of names that no `sync_dir` has made durable.
+/// A creation, renaming or removal that no `sync_dir` has made durable yet.
 #[derive(Clone, Debug)]
 enum Naming {
     Link(String, u64),
@@ -100,13 +101,13 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Call the hook. `Ok` is an injection that the operation itself must implement.
+    /// Calls the hook. `Ok` is an injection that the operation itself must implement.
     pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Injection> {
         if self.halted {
             return Err(io::Error::other("the power is off"));
         }
         match operation {
-            // Opening is judged by its mode.
+            // An open is checked according to its mode.
             Operation::List | Operation::Open | Operation::Read => {}
             Operation::Sync if self.is_read_only => return Ok(Injection::IoError),
             _ => self.require_writable()?,
@@ -122,7 +123,7 @@ impl State {
         }
     }
 
-    /// The same for an open file, whatever its name is by now.
+    /// Like `judge`, for an open file, whatever its current name is.
     pub(crate) fn judge_inode(
         &mut self,
         operation: Operation,
@@ -159,15 +160,15 @@ impl State {
     }
 }
 
-/// The error of a failing device, as Unix numbers it.
+/// The Unix error number of a failing device.
 pub(crate) const EIO: i32 = 5;
 
-/// The error of a failing device.
+/// Returns the error of a failing device.
 pub(crate) fn io_error() -> io::Error {
     io::Error::from_raw_os_error(EIO)
 }
 
-/// The error of a full device.
+/// Returns the error of a full device.
 pub(crate) fn no_space() -> io::Error {
     io::ErrorKind::StorageFull.into()
 }
@@ -205,22 +206,22 @@ impl fmt::Debug for MemoryDisk {
 }
 
 impl MemoryDisk {
-    /// An empty disk without limits or faults.
+    /// Creates an empty disk without limits or faults.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Let `hook` decide the outcome of every operation from now on. It must not use the disk.
+    /// Lets `hook` decide the outcome of every operation from now on. It must not use the disk.
     pub fn set_hook(&self, hook: impl FnMut(Operation, &str, u64) -> Injection + Send + 'static) {
         self.lock().hook = Some(Box::new(hook));
     }
 
-    /// Remove the hook: every operation succeeds again.
+    /// Removes the hook: every operation succeeds again.
     pub fn clear_hook(&self) {
         self.lock().hook = None;
     }
 
-    /// Apply an injection to the `nth` (from 0) of the operations like `operation` from now on, once.
+    /// Applies an injection once, to the `nth` (from 0) future operation of the kind `operation`.
     pub fn strike(&self, operation: Operation, nth: u64, injection: Injection) {
         let mut left = Some(nth);
         self.set_hook(move |seen, _, _| match left {
@@ -236,23 +237,24 @@ impl MemoryDisk {
         });
     }
 
-    /// Limit the total size of all files.
+    /// Limits the total size of all files.
     pub fn set_capacity(&self, bytes: u64) {
         self.lock().capacity = bytes;
     }
 
-    /// While it is read-only, as after `errors=remount-ro`, no file can be opened for writing, and whatever would change the disk
-    /// fails, also through a file that is open. A crash does not end that.
+    /// Makes the disk read-only, as after `errors=remount-ro`, or writable again. While it is read-only, no
+    /// file can be opened for writing, and whatever would change the disk fails, also through a file that is
+    /// open. A crash does not end that.
     pub fn set_read_only(&self, is_read_only: bool) {
         self.lock().is_read_only = is_read_only;
     }
 
-    /// The total size of all files, without punched holes.
+    /// Returns the total size of all files, without punched holes.
     pub fn used_bytes(&self) -> u64 {
         self.lock().used_bytes()
     }
 
-    /// Cut the power and switch it on again. `pick(n)` must return a number below `n`. Hook and capacity
+    /// Cuts the power and switches it on again. `pick(n)` must return a number below `n`. Hook and capacity
     /// stay.
     pub fn crash(&self, mut pick: impl FnMut(u64) -> u64) {
         let mut state = self.lock();
@@ -275,22 +277,23 @@ impl MemoryDisk {
         }
     }
 
-    /// Flip one bit of a file, without an operation or a sync. Returns false if there is no such bit.
+    /// Flips one bit of a file, without an operation or a sync. Returns false if there is no such bit.
     pub fn flip(&self, file: &str, byte: u64, bit: u8) -> bool {
         let mut state = self.lock();
         let Ok(id) = state.find(file) else { return false };
         state.inodes.get_mut(&id).is_some_and(|inode| inode.flip(byte, bit))
     }
 
-    /// Make every sector that `offsets` touch unreadable (EIO) until it is written again. Returns false if there is
-    /// none.
+    /// Makes every sector that `offsets` touch unreadable (EIO) until it is written again. Returns false if
+    /// there is none.
     pub fn spoil(&self, file: &str, offsets: Range<u64>) -> bool {
         let mut state = self.lock();
         let Ok(id) = state.find(file) else { return false };
         state.inodes.get_mut(&id).is_some_and(|inode| inode.spoil(offsets))
     }
 
-    /// All files with their lengths in bytes, in ascending order, as places to damage. Does not call the hook.
+    /// Returns all files with their lengths in bytes, in ascending order, as places to damage. Does not call
+    /// the hook.
     pub fn sizes(&self) -> Vec<(String, u64)> {
         let state = self.lock();
         let size = |id| state.inodes.get(id).map_or(0, Inode::size);
@@ -303,7 +306,7 @@ impl MemoryDisk {
         state.inodes.get(&id).map(|inode| inode.bytes().to_vec())
     }
 
-    /// An independent copy of the disk, in which everything is durable; without hook or capacity.
+    /// Returns an independent copy of the disk, in which everything is durable; without hook or capacity.
     pub fn duplicate(&self) -> MemoryDisk {
         let copy = MemoryDisk::new();
         let state = self.lock();
@@ -326,7 +329,8 @@ impl MemoryDisk {
     }
 }
 
-/// Make one change of names durable, as far as it still makes sense without those that were undone.
+/// Makes one creation, renaming or removal durable, as far as it still applies without those that were
+/// undone.
 fn enact(names: &mut BTreeMap<String, u64>, naming: Naming) {
     match naming {
         Naming::Link(name, inode) => {

@@ -29,7 +29,7 @@ pub(crate) struct Inode {
     holes: BTreeSet<u64>,
 }
 
-/// The sectors that `len` bytes touch, at least one.
+/// Returns the sectors that `len` bytes touch, at least one.
 fn sectors(offset: u64, len: u64) -> RangeInclusive<u64> {
     let sector = SECTOR as u64;
     offset / sector..=(offset + len.max(1) - 1) / sector
@@ -67,7 +67,7 @@ impl Inode {
         any
     }
 
-    /// The same file with everything durable.
+    /// Returns a copy of the file in which everything is durable.
     pub(crate) fn settled(&self) -> Inode {
         let (bytes, unreadable) = (self.bytes.clone(), self.unreadable.clone());
         Inode { bytes, durable_size: self.size(), unreadable, holes: self.holes.clone(), ..Inode::default() }
@@ -129,7 +129,7 @@ impl Inode {
         }
     }
 
-    /// Decide the content of each sector: `pick(n)` is below `n`, 0 for the oldest content.
+    /// Decides the content of each sector: `pick(n)` is below `n`, 0 for the oldest content.
     pub(crate) fn crash(&mut self, pick: &mut dyn FnMut(u64) -> u64) {
         for (number, durable) in std::mem::take(&mut self.dropped) {
             if pick(2) == 0 {
@@ -166,7 +166,7 @@ impl MemoryFile {
         self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    /// Call the hook for an operation on this file, and apply the operation.
+    /// Calls the hook for an operation on this file, and applies the operation.
     fn on_inode<T>(
         &self,
         operation: Operation,

@@ -1,12 +1,13 @@
 //! Prepares the next segment in advance, and reuses or removes old ones.
 //!
-//! Creating a segment takes a fraction of a second, and a commit must not wait for it. So the host lets a background
-//! thread call [`Preparer::prepare_next`] after each change of segment. If it does not, or not in time, the commit that
-//! needs the segment creates it (but removes nothing: without calls, old files are only reused). Segments whose entries
-//! have all been purged are retired: they stay in place, oldest first, until the next segment is needed, since a
-//! renamed file needs no zero-filling. No more than [`Options::spares`](crate::Options) are kept. Since they are
-//! removed from the oldest on, with the directory synced after each step, a crash at any point leaves a log without
-//! gaps. Nothing else makes a segment unwanted: no error does, and no damage.
+//! Creating a segment takes a fraction of a second, and a commit must not wait for it. So the host lets a
+//! background thread call [`Preparer::prepare_next`] after each change of segment. If it does not, or not in
+//! time, the commit that needs the segment creates it (but removes nothing: without calls, old files are only
+//! reused). Segments whose entries have all been purged are retired: they stay in place, oldest first, until
+//! the next segment is needed, since a renamed file needs no zero-filling. No more than
+//! [`Options::spares`](crate::Options) are kept. Since they are removed from the oldest on, with the
+//! directory synced after each step, a crash at any point leaves a log without gaps. Nothing else makes a
+//! segment unwanted: no error does, and no damage.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,7 +16,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
 use crate::segment::{NEXT, file_name};
 
-/// Prepares segments, on any thread. The directory stays locked as long as one exists.
+/// Prepares segments, on any thread. The directory stays locked as long as a preparer exists.
 #[derive(Clone)]
 pub struct Preparer<D: Disk> {
     disk: D,
@@ -57,7 +58,7 @@ enum Job {
 }
 
 impl<D: Disk> Preparer<D> {
-    /// For segments from number `next` on.
+    /// Creates a preparer for the segments from number `next` on.
     pub(crate) fn new(disk: D, segment_bytes: u64, spares: usize, next: u64) -> Self {
         let (retired, counts) = (VecDeque::new(), Counts::default());
         let state = State { next, prepared: None, retired, failed: None, counts };
@@ -71,11 +72,11 @@ impl<D: Disk> Preparer<D> {
         state.prepared.is_none() || state.retired.len() > self.spares
     }
 
-    /// Prepare the next segment, if it is not ready, and remove unneeded ones. Slow.
+    /// Prepares the next segment, if it is not ready, and removes unneeded ones. This is slow.
     ///
-    /// After [`WalError::NoSpace`] the rest of the current segment can still be used, and the next call tries again
-    /// (unless names were changed and the disk is too full to make that durable: that failure is final). After any
-    /// other error the host must end the process, as after a failed commit.
+    /// After [`WalError::NoSpace`] the rest of the current segment can still be used, and the next call tries
+    /// again (unless names were changed and the disk is too full to make that durable: that failure is
+    /// final). After any other error the host must end the process, as after a failed commit.
     pub fn prepare_next(&self) -> Result<(), WalError> {
         let _work = lock(&self.work);
         while let Some(job) = self.pick(true) {
@@ -84,7 +85,7 @@ impl<D: Disk> Preparer<D> {
         Ok(())
     }
 
-    /// The next segment, and whether the caller had to wait for it.
+    /// Returns the next segment, and whether the caller had to wait for it.
     pub(crate) fn take(&self) -> Result<(Prepared<D>, bool), WalError> {
         let _work = lock(&self.work);
         let ready = self.state().prepared.is_some();
@@ -105,7 +106,7 @@ impl<D: Disk> Preparer<D> {
         Some(prepared)
     }
 
-    /// Retire a segment that is no longer needed; older ones must have been retired before.
+    /// Retires a segment that is no longer needed; older ones must have been retired before.
     pub(crate) fn retire(&self, number: u64, size: u64) {
         self.state().retired.push_back((number, size));
     }
@@ -114,7 +115,7 @@ impl<D: Disk> Preparer<D> {
         self.state().counts
     }
 
-    /// The size of all spare and prepared segments.
+    /// Returns the size of all spare and prepared segments.
     pub(crate) fn held_bytes(&self) -> u64 {
         let state = self.state();
         let prepared = state.prepared.as_ref().map_or(0, |prepared| prepared.size);
@@ -126,7 +127,8 @@ impl<D: Disk> Preparer<D> {
         let oldest = state.retired.front().copied();
         match oldest {
             _ if state.prepared.is_some() && !tidy => None,
-            // A segment of another length (for one huge frame, or after a change of the setting) is not worth keeping.
+            // A segment of another length (for one huge frame, or after a change of the setting) is not worth
+            // keeping.
             Some((number, size)) if size != self.segment_bytes => Some(Job::Remove(number)),
             Some((from, size)) if state.prepared.is_none() => {
                 Some(Job::Recycle { from, to: state.next, size })
@@ -175,7 +177,7 @@ impl<D: Disk> Preparer<D> {
         Ok(())
     }
 
-    /// Create a file, complete and durable under its own name, or nothing at all.
+    /// Creates a segment file that is complete and durable under its own name, or creates nothing at all.
     fn create(&self, number: u64) -> Result<D::File, WalError> {
         let path = self.disk.path(NEXT);
         let made = (|| {
@@ -206,7 +208,8 @@ impl<D: Disk> Preparer<D> {
         self.half_done(disk.sync_dir().map_err(|error| WalError::sync(disk.path(""), error)))
     }
 
-    /// Finish a change of names. After an error, even that of a full disk, the files differ from this state.
+    /// Records the outcome of finishing a rename or removal. Any error, even a full disk, is final: the files
+    /// then differ from this state.
     fn half_done<T>(&self, outcome: Result<T, WalError>) -> Result<T, WalError> {
         if let Err(error) = &outcome {
             self.state().failed = Some(error.clone());
@@ -219,7 +222,8 @@ impl<D: Disk> Preparer<D> {
     }
 }
 
-/// A panic elsewhere leaves these values consistent: each is changed in one step.
+/// Locks a mutex, ignoring poisoning. A panic elsewhere leaves these values consistent: each is changed in
+/// one step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }

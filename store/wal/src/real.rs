@@ -1,15 +1,15 @@
-//! The file system.
+//! The disk on a real file system.
 //!
-//! Opening a [`RealDisk`] takes an exclusive `flock` on the directory itself, so there is no lock file that could be
-//! left behind: the kernel releases it when the process ends in whatever way. It also keeps two nodes of one process
-//! apart.
+//! Opening a [`RealDisk`] takes an exclusive `flock` on the directory itself, so there is no lock file that
+//! could be left behind: the kernel releases it when the process ends in whatever way. It also keeps two
+//! nodes of one process apart.
 //!
-//! Extending a file allocates its blocks and then writes zeros over them. Allocation alone would leave "unwritten"
-//! extents, whose conversion is metadata that each fdatasync would have to journal. The zeros are synced piece by
-//! piece, because one sync of a whole segment would delay commits on the same disk.
+//! Extending a file allocates its blocks and then writes zeros over them. Allocation alone would leave
+//! "unwritten" extents, whose conversion is metadata that each fdatasync would have to journal. The zeros are
+//! synced piece by piece, because one sync of a whole segment would delay commits on the same disk.
 //!
-//! Files and directories are created for their owner alone, whatever the umask. Nothing is removed, replaced or punched but what the
-//! caller names: it must know that nobody needs it.
+//! Files and directories are created for their owner alone, whatever the umask. Only what the caller names is
+//! removed, replaced or punched: the caller must know that it is no longer needed.
 
 use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, IoSlice};
@@ -24,10 +24,10 @@ use rustix::fs::{FlockOperation, flock};
 use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
 
-/// The length of one write of zeros.
+/// The buffer for one write of zeros.
 static ZEROS: [u8; 1 << 18] = [0; 1 << 18];
 
-/// The number of zeros between two syncs.
+/// The number of zero bytes written between two syncs.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
 /// The kernel refuses more slices than this in one call (IOV_MAX).
@@ -50,7 +50,7 @@ pub struct RealFile {
 }
 
 impl RealDisk {
-    /// Use and lock `directory`, which is created (with its parents) if it does not exist.
+    /// Opens and locks `directory`, which is created (with its parents) if it does not exist.
     pub fn open(directory: impl AsRef<Path>) -> Result<Self, WalError> {
         let path = directory.as_ref();
         let dir = path.display().to_string();
@@ -65,7 +65,7 @@ impl RealDisk {
         let handle = File::open(path).map_err(refuse)?;
         std::fs::read_dir(path).map_err(refuse)?;
         let lock = || flock(&handle, FlockOperation::NonBlockingLockExclusive);
-        // On a file system of the network, a signal may interrupt it.
+        // On a network file system, a signal may interrupt the call.
         match rustix::io::retry_on_intr(lock) {
             Ok(()) => {
                 Ok(RealDisk { path: Arc::new(path.to_path_buf()), directory: Arc::new(handle), synced: true })
@@ -75,7 +75,7 @@ impl RealDisk {
         }
     }
 
-    /// Use a directory that exists, without a lock: for a caller that holds another one.
+    /// Opens an existing directory without locking it, for a caller that holds another lock.
     pub fn unlocked(directory: &Path) -> io::Result<Self> {
         Ok(RealDisk {
             path: Arc::new(directory.into()),
@@ -84,17 +84,18 @@ impl RealDisk {
         })
     }
 
-    /// Never sync: acknowledged data may be lost at a power failure. For tests only.
+    /// Disables syncs, so acknowledged data may be lost at a power failure. For tests only.
     pub fn without_sync(self) -> Self {
         RealDisk { synced: false, ..self }
     }
 
-    /// Returns false if the path no longer leads to the directory that was locked: it was removed, moved or unmounted.
+    /// Returns false if the path no longer leads to the directory that was locked: it was removed, moved or
+    /// unmounted.
     pub fn is_in_place(&self) -> io::Result<bool> {
         leads_to(&self.path, &self.directory.metadata()?)
     }
 
-    /// The content of a small file; `None` if there is none.
+    /// Returns the content of a small file, or `None` if the file does not exist.
     pub fn read_whole(&self, file: &str) -> io::Result<Option<Vec<u8>>> {
         match std::fs::read(self.join(file)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -102,7 +103,7 @@ impl RealDisk {
         }
     }
 
-    /// Create or replace a small file, atomically and durably.
+    /// Creates or replaces a small file, atomically and durably.
     pub fn replace_whole(&self, file: &str, content: &[u8]) -> io::Result<()> {
         let temporary = format!("{file}.new");
         let new = self.create(&temporary)?;
@@ -118,7 +119,7 @@ impl RealDisk {
 }
 
 impl RealFile {
-    /// The space that it takes on the disk, without its holes.
+    /// Returns the disk space that the file uses, without its holes.
     pub fn used_bytes(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.blocks() * 512)
     }
@@ -246,7 +247,7 @@ fn write_vectored(file: &File, slices: &[IoSlice<'_>], offset: u64) -> io::Resul
     file.write_at(&slices[0], offset)
 }
 
-/// Allocate the space, so that a full disk is noticed here and not during a commit.
+/// Allocates the space, so that a full disk is noticed here and not during a commit.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn reserve(file: &File, start: u64, len: u64) -> io::Result<()> {
     match len {
@@ -255,8 +256,8 @@ fn reserve(file: &File, start: u64, len: u64) -> io::Result<()> {
     }
 }
 
-/// Some file systems cannot allocate, and a signal may interrupt it, in some environments every time. Writing the zeros is
-/// enough.
+/// Ignores the harmless errors of an allocation. Some file systems cannot allocate, and a signal may
+/// interrupt the call, in some environments every time. Writing the zeros is enough.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn reserved(allocated: rustix::io::Result<()>) -> io::Result<()> {
     use rustix::io::Errno;

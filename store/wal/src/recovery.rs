@@ -1,12 +1,13 @@
 //! Reads the log back: finds its end, tells torn from damaged frames, and rebuilds every group.
 //!
-//! The rule and the subtle cases are in the crate's documentation. Nothing is written until everything has been read
-//! and judged ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it was. Then
-//! [`make_durable`] syncs what was read, removes unused segments, and seals the end; the seal's summary records what
-//! recovery made of the damage.
+//! The rule and the subtle cases are in the crate's documentation. Nothing is written until everything has
+//! been read and judged ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it
+//! was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the end; the seal's
+//! summary records what recovery made of the damage.
 //!
-//! Only a tail that was read and is torn is overwritten, and only segments are removed that the superblock does not know. Entries that
-//! the device cannot read are given up only if other members can send them: see [`RecoveredLog::refuse_read_errors`].
+//! Only a tail that was read and is torn is overwritten, and only segments that the superblock does not know
+//! are removed. Entries that the device cannot read are given up only if other members can send them: see
+//! [`RecoveredLog::refuse_read_errors`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,7 +25,7 @@ use crate::segment::{self, Extent, NEXT, Segment, file_name, number_of};
 use crate::superblock;
 use crate::walk::{UNREADABLE, Walk};
 
-/// A log read back.
+/// A log as recovery has read it back.
 pub struct RecoveredLog<D: Disk> {
     pub tip: Tip,
     pub segments: VecDeque<Segment>,
@@ -38,7 +39,8 @@ pub struct RecoveredLog<D: Disk> {
 }
 
 impl<D: Disk> RecoveredLog<D> {
-    /// Fails if entries are missing and the device has failed to read a frame: the error may pass, and a seal would be final.
+    /// Fails if entries are missing and the device has failed to read a frame: the error may be transient,
+    /// and a seal would be final.
     pub fn refuse_read_errors(&self) -> Result<(), WalError> {
         match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)) {
             Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {
@@ -49,8 +51,8 @@ impl<D: Disk> RecoveredLog<D> {
     }
 }
 
-/// Read the log whose newest segment in use is `newest`; `None` if it was never completely created. `applied` gives the
-/// positions of the state machines.
+/// Reads the log whose newest segment in use is `newest`. Returns `None` if it was never completely created.
+/// `applied` gives the positions of the state machines.
 pub fn recover<D: Disk>(
     disk: &D,
     salt: u32,
@@ -78,7 +80,7 @@ pub fn recover<D: Disk>(
     Ok(Some(RecoveredLog { tip, segments, file, last, logs, recovered, damage, missing }))
 }
 
-/// Make the recovered log durable, remove leftovers, and seal it.
+/// Makes the recovered log durable, removes leftovers, and seals it.
 pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Result<(), WalError> {
     remove_unwanted(disk, |number| number > found.tip.segment)?;
     let path = || disk.path(&file_name(found.tip.segment));
@@ -86,8 +88,8 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
         found.file.write_at(parts, offset).map_err(|error| WalError::write(path(), error))
     };
     let sync = || found.file.sync().map_err(|error| WalError::sync(path(), error));
-    // The last frame may be in the page cache only, and if its fsync failed, the kernel considers it clean. Only
-    // writing the same bytes again makes the sync reliable. All frames before it are durable.
+    // The last frame may be in the page cache only, and if its fsync failed, the kernel considers it clean.
+    // Only writing the same bytes again makes the sync reliable. All frames before it are durable.
     let mut last = vec![0; (found.tip.offset - found.last) as usize];
     found.file.read_at(&mut last, found.last).map_err(|error| WalError::io("read", path(), error))?;
     write(&[last.into()], found.last)?;
@@ -103,7 +105,7 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
     sync()
 }
 
-/// The bytes of a seal at `tip`.
+/// Returns the bytes of a seal at `tip`.
 pub fn seal(salt: u32, tip: Tip, summary: &Summary) -> [Bytes; 3] {
     let place = FrameAddress { salt, segment: tip.segment, offset: tip.offset };
     let (header, summary, _) = frame(place, Kind::Seal, tip, summary, &[]);
@@ -111,7 +113,7 @@ pub fn seal(salt: u32, tip: Tip, summary: &Summary) -> [Bytes; 3] {
     [header, summary, padding]
 }
 
-/// A frame's header and summary as bytes; and the header with its checksum.
+/// Returns a frame's header and summary as bytes, and the header with its checksum.
 pub fn frame(
     place: FrameAddress,
     kind: Kind,
@@ -133,7 +135,7 @@ pub fn frame(
     (Bytes::copy_from_slice(&bytes), summary, (header, sum))
 }
 
-/// Remove files under construction and all segments that `unwanted` selects.
+/// Removes files under construction and all segments that `unwanted` selects.
 pub fn remove_unwanted<D: Disk>(disk: &D, unwanted: impl Fn(u64) -> bool) -> Result<(), WalError> {
     let files = disk.list().map_err(|error| WalError::io("list", disk.path(""), error))?;
     for file in files {

@@ -12,7 +12,7 @@ type Frame = (Kind, Summary, Bytes);
 
 const SIZE: u64 = 4096;
 
-/// Write segments, each a list of frames, chained and numbered as they should be; then read them back.
+/// Writes segments, each a list of frames that are correctly chained and numbered, and reads them back.
 fn read_back(segments: &[&[Frame]]) -> Result<Tip, String> {
     let disk = MemoryDisk::new();
     let (mut sequence, mut previous) = (1, 0);

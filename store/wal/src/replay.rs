@@ -1,9 +1,9 @@
 //! Rebuilds a group's log from its frames, with gaps.
 //!
-//! Entries are ordered by index and may have gaps: where a frame was lost, and where old segments are gone because a
-//! later purge makes their entries unnecessary. Gaps are accepted while reading and judged by [`Replay::finish`]. For
-//! an appended log it returns a dense run and reports what is missing after it. For a put log it returns all entries
-//! that were read, and reports the slots that may have had newer ones.
+//! Entries are ordered by index and may have gaps: where a frame was lost, and where old segments are gone
+//! because a later purge makes their entries unnecessary. Gaps are accepted while reading and judged by
+//! [`Replay::finish`]. For an appended log it returns a dense run and reports what is missing after it. For a
+//! put log it returns all entries that were read, and reports the slots that may have had newer ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,17 +15,17 @@ use crate::group_log::{Change, Form, GroupLog, join};
 
 /// Entries that a group's log had and that cannot be read.
 ///
-/// The replica still counts as having held them: [`Recovered::held`] tells it how far its log had reached, and it
-/// fetches them from its peers.
+/// The replica still counts as having held them: [`Recovered::held`] tells it how far its log had reached,
+/// and it fetches them from its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
     pub group: GroupId,
     pub first: Index,
-    /// The last entry the log had. Entries that could be read between the two are unusable without the others, and are
-    /// fetched as well.
+    /// The last entry the log had. Entries that could be read between `first` and `last` are unusable without
+    /// the others, and are fetched as well.
     pub last: Index,
-    /// The log is written slot by slot, and it is unknown which of these slots had entries that cannot be read. Entries
-    /// that were read are kept, and may be older than the lost ones.
+    /// The log is written slot by slot, and it is unknown which of these slots had entries that cannot be
+    /// read. Entries that were read are kept, and may be older than the lost ones.
     pub stale: bool,
 }
 
@@ -55,18 +55,18 @@ pub struct Gap {
     pub segment: u64,
     /// The first frame that is missing.
     pub from: u64,
-    /// The frame after it.
+    /// The first frame after the gap.
     pub to: u64,
-    /// Whether it lies in the segment that `lowest_truncated` in the next summary refers to.
+    /// Whether the gap lies in the segment that `lowest_truncated` in the next summary refers to.
     pub covered: bool,
 }
 
 /// Entries that a put log may have lost in gaps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct PossibleLoss {
-    /// Their greatest ballot and index; zero if there are none.
+    /// The greatest ballot and index of these entries; zero if there are none.
     held: LogId,
-    /// Their lowest index.
+    /// The lowest index of these entries.
     first: Index,
 }
 
@@ -90,7 +90,7 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Apply an operation of frame `sequence`.
+    /// Applies an operation of frame `sequence`.
     pub fn apply(&mut self, op: WriteOp, sequence: u64) {
         let Some(change) = Change::of(&op) else { return };
         let change = change.with(self.log.last, |index| self.ballot_at(index));
@@ -116,14 +116,14 @@ impl Replay {
         self.log.apply(change, sequence);
     }
 
-    /// The next operation rewrites the whole log: earlier entries are neither needed nor missing.
+    /// Notes that the next operation rewrites the whole log: earlier entries are neither needed nor missing.
     pub fn rewrite(&mut self) {
         self.entries.clear();
         (self.possible_loss, self.new) = Default::default();
     }
 
-    /// Continue from the next frame's summary. Returns false if it contradicts what was read: without a gap, only an
-    /// earlier recovery can have made the log shorter.
+    /// Continues from the next frame's summary. Returns false if it contradicts what was read: without a gap,
+    /// only an earlier recovery can have made the log shorter.
     pub fn apply_summary(&mut self, told: GroupLog, gap: Option<Gap>) -> bool {
         match gap {
             None if !told.may_follow(&self.log, self.held_is_uncertain) => return false,
@@ -140,7 +140,7 @@ impl Replay {
         true
     }
 
-    /// Drop entries that a gap may have removed, and record which it may have replaced.
+    /// Drops the entries that a gap may have removed, and records which ones it may have replaced.
     fn cross_gap(&mut self, told: &GroupLog, gap: Gap) {
         if told.last_reset >= gap.from {
             self.entries.clear();
@@ -160,7 +160,7 @@ impl Replay {
         }
     }
 
-    /// The greatest index that lost frames may have put.
+    /// Returns the greatest index that lost frames may have put.
     pub fn last_possible_loss(&self) -> Index {
         self.possible_loss.held.index
     }
@@ -186,15 +186,16 @@ impl Replay {
         }
     }
 
-    /// The index of the last entry that follows the base without a hole.
+    /// Returns the index of the last entry that follows the base without a hole.
     fn dense_end(&self) -> Index {
         let base = self.log.base.index.0;
         let dense = self.entries.keys().zip(1..).take_while(|(index, at)| index.0 == base + at);
         Index(base + dense.count() as u64)
     }
 
-    /// The recovered log, and what is missing from it. Entries up to `applied`, the position of the state machine, are
-    /// not needed. The last gap began with frame `gap`; `sequence` is the next frame's number.
+    /// Returns the recovered log, and what is missing from it. Entries up to `applied`, the position of the
+    /// state machine, are not needed. The last gap began with frame `gap`; `sequence` is the next frame's
+    /// number.
     pub fn finish(
         mut self,
         group: GroupId,
@@ -219,7 +220,7 @@ impl Replay {
         (self.log, recovered, missing)
     }
 
-    /// Keep a dense run.
+    /// Finishes an appended log by keeping a dense run of entries.
     fn finish_appended(
         &mut self,
         group: GroupId,
@@ -239,10 +240,10 @@ impl Replay {
         Some(Missing { group, first: end.next(), last, stale: false })
     }
 
-    /// Keep all entries, and record the possible loss.
+    /// Finishes a put log: keeps all entries, and records the possible loss.
     fn finish_put(&mut self, group: GroupId, applied: LogId, sequence: u64) -> Option<Missing> {
-        // A replica does not compare applied entries with the chosen ones again. So entries that may be outdated are
-        // dropped up to there: the state machine has them.
+        // A replica does not compare applied entries with the chosen ones again. So entries that may be
+        // outdated are dropped up to there: the state machine has them.
         if self.last_possible_loss() > self.log.base.index && applied.index > self.log.base.index {
             self.apply(WriteOp::Purge { id: applied }, sequence);
         }
@@ -325,7 +326,7 @@ mod tests {
         assert_eq!((log.last, log.last_truncation, log.lowest_truncated), (Index(10), 90, Index(11)));
     }
 
-    /// Entries 1 to 3 and 7 to 9; those between were lost.
+    /// Returns a replay with entries 1 to 3 and 7 to 9; those between were lost.
     fn gapped() -> Replay {
         let mut replay = replay([append(1, 1..=3)]);
         let told = GroupLog { last: Index(6), held: id(1, 6), ..replay.log };

@@ -13,9 +13,10 @@ use crate::groups::encode_operations;
 use crate::wal::Wal;
 
 impl<D: Disk> Wal<D> {
-    /// Empty a group's log, durably, so that it begins at index 0 again. [`Recovered::held`] still covers the entries
-    /// it had. For a replica that has lost its state machine while the log begins at a later index: the rest of the log
-    /// is useless without the state, and earlier entries from peers would be refused.
+    /// Empties a group's log, durably, so that it begins at index 0 again. [`Recovered::held`] still covers
+    /// the entries it had. This is for a replica that has lost its state machine while the log begins at a
+    /// later index: the rest of the log is useless without the state, and earlier entries from peers would be
+    /// refused.
     pub fn start_over(&mut self, group: GroupId) -> Result<Recovered, WalError> {
         self.append(group, &[WriteOp::Reset { id: LogId::default() }])?;
         self.commit()?;
@@ -25,15 +26,15 @@ impl<D: Disk> Wal<D> {
         Ok(Recovered { promised, joined, held: log.reported_held(), ..Recovered::default() })
     }
 
-    /// Groups whose entries prevent reuse of segments other than the `recent` newest ones.
+    /// Returns the groups whose entries prevent the reuse of segments other than the `recent` newest ones.
     pub fn groups_pinning(&self, recent: usize) -> BTreeSet<GroupId> {
         let old = self.segments.len().saturating_sub(recent);
         self.segments.iter().take(old).flat_map(|segment| segment.needed_by(&self.durable)).collect()
     }
 
-    /// Write a group's whole log again, durably, so that it needs no older segment. `entries` are all entries after its
-    /// base. For a group that is idle, or cannot commit, while others keep writing: otherwise every segment since its
-    /// last purge would have to stay. Commits buffered operations first.
+    /// Writes a group's whole log again, durably, so that it needs no older segment. `entries` are all
+    /// entries after its base. This is for a group that is idle, or cannot commit, while others keep writing:
+    /// otherwise every segment since its last purge would have to stay. Commits buffered operations first.
     ///
     /// After [`WalError::Refused`] the log is unchanged.
     pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), WalError> {

@@ -1,9 +1,9 @@
 //! Reads written frames again, to find damage while the peers still have copies of the entries.
 //!
-//! [`Wal::scrub`] checks the durable frames in turn, a few per call. It checks what recovery would check: that each
-//! frame follows the previous one in place and number, and its checksums. It changes nothing; the next start repairs
-//! the damage, see the crate's documentation. Data in the page cache is not read from the disk, so this is useful for
-//! old segments.
+//! [`Wal::scrub`] checks the durable frames in turn, a few per call. It checks what recovery would check:
+//! that each frame follows the previous one in place and number, and its checksums. It changes nothing; the
+//! next start repairs the damage, see the crate's documentation. Data in the page cache is not read from the
+//! disk, so this is useful for old segments.
 
 use crate::damage::Damage;
 use crate::disk::Disk;
@@ -32,8 +32,8 @@ struct Bad {
 }
 
 impl Cursor {
-    /// Advance past the frame at the cursor. Returns the frames that turn out to be missing before it, and the frame
-    /// itself if it is damaged.
+    /// Advances past the frame at the cursor. Returns the frames that turn out to be missing before it, and
+    /// the frame itself if it is damaged.
     fn step(&mut self, seen: Option<FrameParts>) -> [Option<Bad>; 2] {
         let here = (self.segment, self.offset);
         let Some(FrameParts { header, summary, payload, .. }) =
@@ -54,7 +54,7 @@ impl Cursor {
         ]
     }
 
-    /// The frames before frame `sequence` that were not found.
+    /// Returns the frames before frame `sequence` that were not found.
     fn missing(&self, sequence: u64) -> Option<Bad> {
         let (segment, offset) = self.gap?;
         match self.sequence {
@@ -69,8 +69,8 @@ impl Cursor {
 }
 
 impl<D: Disk> Wal<D> {
-    /// Check about `bytes` bytes of frames, to the end of a frame, from where the last call stopped, and from the
-    /// oldest segment again after the end. Returns newly found damage; a restart repairs it while the peers are up.
+    /// Checks about `bytes` bytes, in whole frames. It continues where the last call stopped, and wraps
+    /// around to the oldest segment. Returns newly found damage; a restart repairs it while the peers are up.
     /// Reads synchronously, so call it regularly with small sizes.
     pub fn scrub(&mut self, bytes: u64) -> Result<Vec<Damage>, WalError> {
         self.check_failure()?;
@@ -105,7 +105,7 @@ impl<D: Disk> Wal<D> {
         Ok(new.collect())
     }
 
-    /// Continue in a segment that is still in use.
+    /// Returns the cursor, moved to a segment that is still in use if necessary.
     fn scrub_cursor(&self) -> Cursor {
         let mut numbers = self.segments.iter().map(|segment| segment.number);
         let segment =
@@ -116,7 +116,7 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Record damage, unless it is known already.
+    /// Records damage, unless it is known already.
     fn remember(&mut self, damage: Damage) -> Option<Damage> {
         let is_known = |known: &Damage| {
             let frames = known.sequence..known.sequence + known.frames;

@@ -14,12 +14,12 @@ use crate::groups::GroupLogs;
 /// The name of a segment under construction.
 pub const NEXT: &str = "wal-next.tmp";
 
-/// The file of segment `number`.
+/// Returns the file name of segment `number`.
 pub fn file_name(number: u64) -> String {
     format!("wal-{number:016x}.log")
 }
 
-/// The segment number in a file name.
+/// Returns the segment number in a file name.
 pub fn number_of(file: &str) -> Option<u64> {
     let digits = file.strip_prefix("wal-")?.strip_suffix(".log")?;
     let number = u64::from_str_radix(digits, 16).ok()?;
@@ -30,33 +30,35 @@ pub fn number_of(file: &str) -> Option<u64> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment {
     pub number: u64,
-    /// Its length in bytes.
+    /// The segment's length in bytes.
     pub size: u64,
-    /// The summary of its start frame cannot be read: without the segment before it, later frames may be lost.
+    /// The summary of its start frame cannot be read: without the segment before it, later frames may be
+    /// lost.
     pub needs_previous: bool,
-    /// The highest index it contains of each group, including entries that were replaced later.
+    /// The highest index that the segment contains for each group, including entries that were replaced
+    /// later.
     highest: BTreeMap<GroupId, u64>,
 }
 
 impl Segment {
-    /// A segment without entries.
+    /// Creates a segment without entries.
     pub fn new(number: u64, size: u64) -> Self {
         Segment { number, size, needs_previous: false, highest: BTreeMap::new() }
     }
 
-    /// The groups with entries in this segment after their base.
+    /// Returns the groups with entries in this segment after their base.
     pub fn needed_by(&self, groups: &GroupLogs) -> impl Iterator<Item = GroupId> {
         let base = |group| groups.get(group).map_or(0, |log| log.base.index.0);
         self.highest.iter().filter(move |(group, highest)| **highest > base(*group)).map(|(group, _)| *group)
     }
 
-    /// Record that it contains an entry, or may contain one.
+    /// Records that the segment contains an entry, or may contain one.
     pub fn record_entry(&mut self, group: GroupId, index: Index) {
         let highest = self.highest.entry(group).or_default();
         *highest = (*highest).max(index.0);
     }
 
-    /// Record a change written to the last of `segments` in all of them.
+    /// Records, in all `segments`, a change that was written to the last of them.
     pub fn record_change<'a>(
         segments: impl DoubleEndedIterator<Item = &'a mut Segment>,
         group: GroupId,
@@ -78,9 +80,9 @@ impl Segment {
     }
 }
 
-/// The state before any segment has been read.
+/// What is known about the segments before any of them has been read.
 pub struct Extent {
-    /// The segments there are, ascending.
+    /// The numbers of the existing segments, in ascending order.
     pub numbers: Vec<u64>,
     /// The newest segment in use according to the superblock.
     pub newest: u64,
@@ -89,8 +91,8 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// The segment to begin with. If all others are purged, it may be one that only the lost copy of the superblock
-    /// referred to.
+    /// Returns the segment at which reading begins. If all others are purged, it may be one that only the
+    /// lost copy of the superblock referred to.
     pub fn oldest<D: Disk>(&self, disk: &D) -> Result<u64, WalError> {
         let newest = self.newest.saturating_add(u64::from(self.doubtful));
         let oldest = self.numbers.first().copied().filter(|oldest| *oldest <= newest);
@@ -102,13 +104,13 @@ impl Extent {
         number <= self.newest || self.doubtful
     }
 
-    /// The later segments that the log may extend to.
+    /// Returns the later segments that the log may extend to.
     pub fn after(&self, segment: u64) -> impl Iterator<Item = &u64> {
         let reach = if self.doubtful { u64::MAX } else { self.newest.saturating_add(1) };
         self.numbers.iter().filter(move |number| **number > segment && **number <= reach)
     }
 
-    /// The error of a segment in use without anything readable.
+    /// Returns the error for a segment that is in use but has nothing readable.
     pub fn nothing_in<D: Disk>(&self, disk: &D, number: u64, sequence: u64) -> WalError {
         let why = match self.numbers.binary_search(&number) {
             Ok(_) => format!("nothing in it can be read, although the log reaches to segment {number}"),
@@ -120,8 +122,8 @@ impl Extent {
 
 /// Reads a segment sequentially in large pieces.
 ///
-/// Sectors that the device cannot read are returned as zeros, so that their frames fail their checksums like other
-/// damaged ones. They are remembered, since they must not pass for the end of the log.
+/// Sectors that the device cannot read are returned as zeros, so that their frames fail their checksums like
+/// other damaged ones. They are remembered, since they must not pass for the end of the log.
 pub struct Window<F> {
     file: F,
     path: String,
@@ -141,13 +143,14 @@ pub const WINDOW_BYTES: u64 = 1 << 20;
 const UNREADABLE_SECTORS: usize = 256;
 
 impl<F: DiskFile> Window<F> {
-    /// Over all of `file`, called `path` in messages. Reads at least `ahead` bytes at a time.
+    /// Creates a window over all of `file`, which messages call `path`. It reads at least `ahead` bytes at a
+    /// time.
     pub fn new(file: F, path: String, ahead: u64) -> Result<Self, WalError> {
         let size = file.size().map_err(|error| WalError::io("read the size of", path.clone(), error))?;
         Ok(Window { file, path, size, ahead, start: 0, bytes: Vec::new(), unreadable: Vec::new() })
     }
 
-    /// The file's length in bytes.
+    /// Returns the file's length in bytes.
     pub fn size(&self) -> u64 {
         self.size
     }
@@ -161,7 +164,7 @@ impl<F: DiskFile> Window<F> {
         self.unreadable.iter().any(|sector| sector + SECTOR > offset && *sector < offset.saturating_add(len))
     }
 
-    /// `len` bytes from `offset` on; `None` beyond the end of the file.
+    /// Returns `len` bytes from `offset` on, or `None` beyond the end of the file.
     pub fn get(&mut self, offset: u64, len: u64) -> Result<Option<&[u8]>, WalError> {
         let Some(end) = offset.checked_add(len).filter(|end| *end <= self.size) else { return Ok(None) };
         if offset < self.start || end > self.start + self.bytes.len() as u64 {
@@ -177,7 +180,7 @@ impl<F: DiskFile> Window<F> {
         Ok(self.bytes.get(from..from + len as usize))
     }
 
-    /// Read the window again, sector by sector.
+    /// Reads the window again, sector by sector.
     fn by_sectors(&mut self) -> Result<(), WalError> {
         let mut at = 0;
         while at < self.bytes.len() {

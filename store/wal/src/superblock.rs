@@ -1,9 +1,9 @@
 //! The identity of the log, in two copies that are rewritten in turn.
 //!
-//! A copy is one sector, so a crash leaves it old or new. If one is lost all the same, the other is at most one segment
-//! behind. A copy is first created under a temporary name and renamed once durable, so an unreadable copy is always
-//! damage. Both are unreadable only after two faults, and then the log is not opened. A copy is overwritten only while the
-//! other one is valid.
+//! A copy is one sector, so a crash leaves it old or new. If one is lost all the same, the other is at most
+//! one segment behind. A copy is first created under a temporary name and renamed once durable, so an
+//! unreadable copy is always damage. Both are unreadable only after two faults, and then the log is not
+//! opened. A copy is overwritten only while the other one is valid.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -27,12 +27,12 @@ const MAGIC: [u8; 8] = *b"QUORATE\0";
 const BYTES: usize = 512;
 const PROTOCOL_BYTES: usize = 64;
 
-/// A copy under construction.
+/// The file name of a copy under construction.
 pub const NEXT: &str = "superblock.tmp";
 
 const FILES: [&str; 2] = ["superblock-b", "superblock-a"];
 
-/// The writer of a log. No other node may open it.
+/// Identifies the writer of a log. No other node may open the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: u64,
@@ -42,14 +42,15 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Folded into every frame's checksum, so that another node's segment never fits in.
+    /// Returns the salt that is mixed into every frame's checksum, so that another node's segment is never
+    /// valid.
     pub(crate) fn salt(&self) -> u32 {
         let sum = crc32c::crc32c(&self.cluster.to_le_bytes());
         let sum = crc32c::crc32c_append(sum, &self.node.to_le_bytes());
         crc32c::crc32c_append(sum, self.protocol.as_bytes())
     }
 
-    /// Refuse a log in `dir` whose identity is not `wanted`.
+    /// Refuses a log in `dir` whose identity is not `wanted`.
     fn check(&self, wanted: &Identity, dir: String) -> Result<(), WalError> {
         let foreign = |what, found: String, wanted: String| {
             Err(WalError::Foreign { dir: dir.clone(), what, found, wanted })
@@ -92,7 +93,8 @@ impl Copy {
         bytes
     }
 
-    /// The copy in `bytes`, or `None` if it is invalid. `Err` contains the unknown level of a valid copy.
+    /// Returns the copy in `bytes`, or `None` if it is invalid. `Err` contains the unknown level of a valid
+    /// copy.
     fn decode(bytes: &[u8; BYTES]) -> Result<Option<Copy>, u32> {
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let u64_at = |at: usize| u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32;
@@ -126,7 +128,7 @@ pub struct Superblock<D> {
 }
 
 impl<D: Disk> Superblock<D> {
-    /// The superblock in the directory; `None` if there never was a log.
+    /// Loads the superblock from the directory. Returns `None` if there never was a log.
     pub fn load(disk: &D) -> Result<Option<Self>, WalError> {
         let files = disk.list().map_err(|error| WalError::io("list", disk.path(""), error))?;
         let mut copies = Vec::new();
@@ -158,7 +160,7 @@ impl<D: Disk> Superblock<D> {
         }
     }
 
-    /// Check that the directory belongs to `identity`, or create a superblock if there is none.
+    /// Checks that the directory belongs to `identity`, or creates a superblock if there is none.
     pub fn open(disk: &D, identity: &Identity) -> Result<Self, WalError> {
         if !(1..=PROTOCOL_BYTES).contains(&identity.protocol.len()) {
             return Err(WalError::ProtocolName { protocol: identity.protocol.clone() });
@@ -182,7 +184,7 @@ impl<D: Disk> Superblock<D> {
         self.current.level
     }
 
-    /// The log may hold what has this level.
+    /// Records durably that the log may hold data of this level.
     pub fn raise_level(&mut self, level: u32) -> Result<(), WalError> {
         if level <= self.current.level {
             return Ok(());
@@ -191,12 +193,12 @@ impl<D: Disk> Superblock<D> {
         self.save(self.current.newest)
     }
 
-    /// The newest segment in use; 0 while the log is being created.
+    /// Returns the newest segment in use; 0 while the log is being created.
     pub fn newest(&self) -> u64 {
         self.current.newest
     }
 
-    /// Record durably that segment `newest` is in use. Overwrites the older copy.
+    /// Records durably that segment `newest` is in use. Overwrites the older copy.
     pub fn save(&mut self, newest: u64) -> Result<(), WalError> {
         let next = Copy { counter: self.current.counter + 1, newest, ..self.current.clone() };
         let slot = (next.counter % 2) as usize;
@@ -220,7 +222,7 @@ impl<D: Disk> Superblock<D> {
     }
 }
 
-/// The damage report for the copy that is not `valid`.
+/// Returns the damage report for the copy that is not `valid`.
 fn lost<D: Disk>(disk: &D, valid: &Copy, exists: [bool; 2]) -> Damage {
     let slot = usize::from(valid.counter.is_multiple_of(2));
     let why = if exists[slot] { "it cannot be read or has no valid checksum" } else { "it is missing" };
@@ -228,7 +230,7 @@ fn lost<D: Disk>(disk: &D, valid: &Copy, exists: [bool; 2]) -> Damage {
     Damage { file: disk.path(FILES[slot]), offset: 0, sequence: 0, frames: 0, why }
 }
 
-/// One copy, if it is valid.
+/// Reads one copy, and returns it if it is valid.
 fn read<D: Disk>(disk: &D, file: &str) -> Result<Option<Copy>, WalError> {
     let fail = |error| WalError::io("read", disk.path(file), error);
     let handle = disk.open(file).map_err(fail)?;

@@ -1,8 +1,8 @@
 //! The log itself, held by the host's log thread.
 //!
-//! Invariants: 1. at most one frame is written and not yet synced; 2. `durable` is the state of all groups as of the
-//! last durable frame, `pending` includes what is buffered or in flight; 3. the current segment always has space for
-//! one more seal; 4. after a failed write or sync nothing is ever written again.
+//! Invariants: 1. at most one frame is written and not yet synced; 2. `durable` is the state of all groups as
+//! of the last durable frame, `pending` includes what is buffered or in flight; 3. the current segment always
+//! has space for one more seal; 4. after a failed write or sync nothing is ever written again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -34,7 +34,7 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// Segments of 64 MiB, two spares.
+    /// Returns the defaults: segments of 64 MiB, two spares.
     fn default() -> Self {
         Options { segment_bytes: 64 << 20, spares: 2 }
     }
@@ -44,7 +44,7 @@ impl Default for Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub segment: u64,
-    /// The byte in it where the next frame goes.
+    /// The byte offset of the next frame in the segment.
     pub offset: u64,
     /// The sequence number of the next frame.
     pub sequence: u64,
@@ -57,7 +57,7 @@ pub struct Metrics {
     pub commits: u64,
     /// Bytes written to segments, padding, start frames and seals included; zero-filling is not.
     pub written_bytes: u64,
-    /// Bytes of operations in them.
+    /// The bytes of operations among the written bytes.
     pub payload_bytes: u64,
     pub seals: u64,
     /// Segments created and zero-filled.
@@ -86,13 +86,13 @@ pub struct Wal<D: Disk> {
     superblock: Superblock<D>,
     pool: Preparer<D>,
     pub(crate) segments: VecDeque<Segment>,
-    /// The last of `segments`.
+    /// The file of the last of `segments`.
     file: D::File,
-    /// After the last durable frame.
+    /// The position after the last durable frame.
     pub(crate) tip: Tip,
     sealed: bool,
     pub(crate) pending: GroupLogs,
-    /// As of `pending`.
+    /// The first entry of each ballot by group, as of `pending`.
     pub(crate) ballots: BTreeMap<GroupId, BallotStarts>,
     pub(crate) durable: GroupLogs,
     pub(crate) changes: Vec<(GroupId, Change)>,
@@ -108,12 +108,12 @@ pub struct Wal<D: Disk> {
 }
 
 impl<D: Disk> Wal<D> {
-    /// The identity of the log in `disk`; `None` if there never was one. Writes nothing.
+    /// Returns the identity of the log in `disk`, or `None` if there never was one. Writes nothing.
     pub fn identity(disk: &D) -> Result<Option<Identity>, WalError> {
         Ok(Superblock::load(disk)?.map(|superblock| superblock.identity().clone()))
     }
 
-    /// [`open_at`](Self::open_at) without any known state machine.
+    /// Like [`open_at`](Self::open_at), without any known state machine.
     pub fn open(
         disk: D,
         options: Options,
@@ -122,14 +122,14 @@ impl<D: Disk> Wal<D> {
         Self::open_at(disk, options, identity, &BTreeMap::new())
     }
 
-    /// Open the log, creating it if the directory has none, and return what each group finds in it.
+    /// Opens the log, creating it if the directory has none, and returns each group's recovered state.
     ///
-    /// Damage is read around, see [`damage`](Self::damage) and [`missing`](Self::missing), or the log is refused.
-    /// `applied` gives the durable position of each group's state machine: unreadable entries up to there are not
-    /// missing, and the log then begins after it.
+    /// Damage is read around, see [`damage`](Self::damage) and [`missing`](Self::missing), or the log is
+    /// refused. `applied` gives the durable position of each group's state machine: unreadable entries up to
+    /// there are not missing, and the log then begins after it.
     ///
-    /// [`Recovered::applied`] and [`Recovered::membership`] are left at their defaults. All that is returned is
-    /// durable.
+    /// [`Recovered::applied`] and [`Recovered::membership`] are left at their defaults. All that is returned
+    /// is durable.
     pub fn open_at(
         disk: D,
         options: Options,
@@ -139,7 +139,8 @@ impl<D: Disk> Wal<D> {
         Self::open_copy(disk, options, identity, applied, false)
     }
 
-    /// [`open_at`](Self::open_at), but the only copy of a log is refused if the device fails to read entries that are needed.
+    /// Like [`open_at`](Self::open_at), but refuses the only copy of a log if the device fails to read
+    /// entries that are needed.
     pub fn open_copy(
         disk: D,
         options: Options,
@@ -190,26 +191,26 @@ impl<D: Disk> Wal<D> {
         if fresh {
             wal.start_segment()?;
         }
-        // Of an existing log, the newer copy may have been in the page cache only. Of a new one, the older copy still
-        // says that it is being created.
+        // In an existing log, the newer superblock copy may have been in the page cache only. In a new log,
+        // the older copy still says that the log is being created.
         wal.superblock.save(wal.tip.segment)?;
         wal.retire();
         Ok((wal, found.recovered))
     }
 
-    /// The level of what the log may hold.
+    /// Returns the highest level of data that the log may hold.
     pub fn level(&self) -> u32 {
         self.superblock.level()
     }
 
-    /// Say durably that the log may hold what has this level, so that no earlier release opens it. It never falls.
+    /// Records durably that the log may hold this level, so older releases refuse it. The level never falls.
     pub fn raise_level(&mut self, level: u32) -> Result<(), WalError> {
         self.check_failure()?;
         let raised = self.superblock.raise_level(level);
         self.keep_failure(raised)
     }
 
-    /// Buffer one group's operations for the next frame. Writes nothing.
+    /// Buffers one group's operations for the next frame. Writes nothing.
     ///
     /// [`WalError::Refused`] leaves the log as it was before the call.
     pub fn append(&mut self, group: GroupId, ops: &[WriteOp]) -> Result<(), WalError> {
@@ -237,13 +238,13 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Make everything buffered durable: one frame, one write, one sync. Nothing buffered, nothing done.
+    /// Makes all buffered operations durable with one frame, write and sync. Does nothing if there are none.
     pub fn commit(&mut self) -> Result<(), WalError> {
         self.write()?;
         self.sync()
     }
 
-    /// The first half of [`commit`](Self::commit): write the frame. The operations are durable only after
+    /// Writes the frame: the first half of [`commit`](Self::commit). The operations are durable only after
     /// [`sync`](Self::sync) has returned. Operations appended in between go to the next frame.
     pub fn write(&mut self) -> Result<(), WalError> {
         self.sync()?;
@@ -254,7 +255,7 @@ impl<D: Disk> Wal<D> {
         self.keep_failure(written)
     }
 
-    /// The second half of [`commit`](Self::commit): make the frame durable.
+    /// Makes the frame durable: the second half of [`commit`](Self::commit).
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_failure()?;
         let Some(in_flight) = self.in_flight.take() else { return Ok(()) };
@@ -277,9 +278,9 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Write a seal, which proves that the last commit was durable. Call it when the log has been idle for some
-    /// milliseconds, and before closing it. Writes one sector without waiting for the disk; does nothing if the log is
-    /// sealed already or a frame is in flight.
+    /// Writes a seal, which proves that the last commit was durable. Call it when the log has been idle for
+    /// some milliseconds, and before closing it. Writes one sector without waiting for the disk; does nothing
+    /// if the log is sealed already or a frame is in flight.
     pub fn seal(&mut self) -> Result<(), WalError> {
         self.check_failure()?;
         if self.sealed || self.in_flight.is_some() {
@@ -300,50 +301,51 @@ impl<D: Disk> Wal<D> {
         self.buffer.is_empty() && self.in_flight.is_none()
     }
 
-    /// Prepares the next segment; for a background thread.
+    /// Returns a handle with which a background thread prepares the next segment.
     pub fn preparer(&self) -> Preparer<D> {
         self.pool.clone()
     }
 
-    /// Returns true if [`prepare_next`](Self::prepare_next) has something to do. Cheap enough to call after every
-    /// commit.
+    /// Returns true if [`prepare_next`](Self::prepare_next) has something to do. Cheap enough to call after
+    /// every commit.
     pub fn wants_next(&self) -> bool {
         self.pool.is_due()
     }
 
-    /// [`Preparer::prepare_next`] on the calling thread.
+    /// Runs [`Preparer::prepare_next`] on the calling thread.
     pub fn prepare_next(&self) -> Result<(), WalError> {
         self.pool.prepare_next()
     }
 
-    /// The places that could not be read when the log was opened, and those that [`scrub`](Self::scrub) has found
-    /// since. For a warning: their content has been recovered, or is listed by [`missing`](Self::missing).
+    /// Returns the places that could not be read when the log was opened, and those that
+    /// [`scrub`](Self::scrub) has found since. They deserve only a warning: their content has been recovered,
+    /// or is listed by [`missing`](Self::missing).
     pub fn damage(&self) -> &[Damage] {
         &self.damage
     }
 
-    /// The entries found lost for the first time at this start. The replicas fetch them from their peers;
-    /// [`Recovered::held`] covers them at this start and every later one.
+    /// Returns the entries found lost for the first time at this start. The replicas fetch them from their
+    /// peers; [`Recovered::held`] covers them at this start and every later one.
     pub fn missing(&self) -> &[Missing] {
         &self.missing
     }
 
-    /// Where the log ends.
+    /// Returns where the log ends.
     pub fn position(&self) -> Position {
         Position { segment: self.tip.segment, offset: self.tip.offset, sequence: self.tip.sequence }
     }
 
-    /// The bytes buffered for the next frame.
+    /// Returns the bytes buffered for the next frame.
     pub fn buffered_bytes(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The size of all segments on disk, including spares and the next one.
+    /// Returns the size of all segments on disk, including spares and the next one.
     pub fn size_bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.size).sum::<u64>() + self.pool.held_bytes()
     }
 
-    /// The number of segments in use, including the current one.
+    /// Returns the number of segments in use, including the current one.
     pub fn segment_count(&self) -> usize {
         self.segments.len()
     }
@@ -366,7 +368,7 @@ impl<D: Disk> Wal<D> {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Remember a failure, and return it from every later call.
+    /// Remembers a failure, so that every later call returns it.
     fn keep_failure(&mut self, outcome: Result<(), WalError>) -> Result<(), WalError> {
         if let Err(error) = &outcome {
             self.failure = Some(error.clone());
@@ -392,12 +394,12 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// The summary for the next frame.
+    /// Returns the summary for the next frame.
     fn summary(&self) -> Summary {
         Summary::brief(&self.durable, self.last_frame.as_ref())
     }
 
-    /// The length of the longest summary that the next frame, or the seal after it, may have.
+    /// Returns the length of the longest summary that the next frame, or the seal after it, may have.
     fn summary_bytes(&self) -> u64 {
         let changed: BTreeSet<GroupId> = self.changes.iter().map(|(group, _)| *group).collect();
         let last_frame = self.last_frame.as_ref().map(|(_, groups)| groups);
@@ -411,7 +413,8 @@ impl<D: Disk> Wal<D> {
         offset + bytes + span(self.summary_bytes()) <= size
     }
 
-    /// Write a frame at the tip. Returns the tip for when it is durable. A start frame is written together with a seal.
+    /// Writes a frame at the tip. Returns the tip for when it is durable. A start frame is written together
+    /// with a seal.
     fn write_at_tip(&mut self, kind: Kind, payload: Vec<Bytes>) -> Result<Tip, WalError> {
         let Tip { segment, offset, sequence, .. } = self.tip;
         // A segment must be readable without those before it, so its first summary covers all groups.
@@ -433,7 +436,7 @@ impl<D: Disk> Wal<D> {
         Ok(tip)
     }
 
-    /// Change to the next segment, which must have space for a frame of `bytes`.
+    /// Switches to the next segment, which must have space for a frame of `bytes`.
     fn change_segment(&mut self, bytes: u64) -> Result<(), WalError> {
         let (prepared, waited) = self.pool.take()?;
         self.metrics.segments_waited_for += u64::from(waited);
@@ -455,7 +458,7 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Start the current segment: first the start frame becomes durable, then the superblock that refers to it.
+    /// Starts the current segment: syncs the start frame first, then the superblock that refers to it.
     fn start_segment(&mut self) -> Result<(), WalError> {
         let mut payload = Writer::new();
         payload.u64(self.segments.back().map_or(0, |segment| segment.size));
@@ -468,7 +471,7 @@ impl<D: Disk> Wal<D> {
         self.superblock.save(tip.segment)
     }
 
-    /// Retire the oldest segments that neither a group nor the segment after them needs. Never the current one.
+    /// Retires the oldest segments that no group and no following segment needs, never the current one.
     fn retire(&mut self) {
         while let Some(count) = (1..self.segments.len()).find(|next| !self.segments[*next].needs_previous)
             && self.segments.range(..count).all(|oldest| oldest.needed_by(&self.durable).next().is_none())
@@ -480,7 +483,7 @@ impl<D: Disk> Wal<D> {
     }
 }
 
-/// Create the first segment of a new log, after removing the remains of an unfinished attempt.
+/// Creates the first segment of a new log, after removing the remains of an unfinished attempt.
 fn create_first<D: Disk>(disk: &D, pool: &Preparer<D>) -> Result<RecoveredLog<D>, WalError> {
     remove_unwanted(disk, |_| true)?;
     let (Prepared { number, file, size }, _) = pool.take()?;

@@ -1,11 +1,11 @@
 //! Follows the frames from the oldest segment to the end of the log, around damaged ones.
 //!
 //! 1. [`Walk::read_next`] reads the frame at the tip and applies its summary and its operations.
-//! 2. If that fails, [`Walk::resume`] looks for the place where the log continues: the next start frame, or the
-//!    first readable summary of a later frame. The latter means that frames are lost, since each frame is written only
-//!    after the previous one was durable; the summary makes up for them.
-//! 3. If there is no such place, [`Walk::check_end`] decides whether this is the end of the log or whether more had
-//!    been durable. Then its content is unknown, and the log is refused.
+//! 2. If that fails, [`Walk::resume`] looks for the place where the log continues: the next start frame, or
+//!    the first readable summary of a later frame. The latter means that frames are lost, since each frame is
+//!    written only after the previous one was durable; the summary makes up for them.
+//! 3. If there is no such place, [`Walk::check_end`] decides whether this is the end of the log or whether
+//!    more had been durable. Then its content is unknown, and the log is refused.
 //!
 //! Valid frames that contradict each other are not caused by a disk, and are refused as well.
 
@@ -33,7 +33,7 @@ pub struct FrameParts {
     pub payload: Option<Bytes>,
 }
 
-/// Read the frame at `place`; `None` without a valid header.
+/// Reads the frame at `place`. Returns `None` if there is no valid header.
 pub fn read_frame<F: DiskFile>(
     window: &mut Window<F>,
     place: FrameAddress,
@@ -52,8 +52,8 @@ pub fn read_frame<F: DiskFile>(
 
 enum Step {
     Over,
-    /// The frame cannot be used. `next` is the offset of the following frame and the checksum that it must refer to, if
-    /// known.
+    /// The frame cannot be used. `next` is the offset of the following frame and the checksum that it must
+    /// refer to, if known.
     Stuck {
         why: &'static str,
         next: Option<(u64, u32)>,
@@ -82,7 +82,7 @@ pub struct Walk<'a, D: Disk> {
 }
 
 impl<'a, D: Disk> Walk<'a, D> {
-    /// Start at the oldest segment.
+    /// Starts at the oldest segment.
     pub fn new(disk: &'a D, salt: u32, extent: &'a Extent) -> Result<Self, WalError> {
         let oldest = extent.oldest(disk)?;
         let window = open(disk, oldest)?;
@@ -103,7 +103,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         })
     }
 
-    /// Read to the end of the log.
+    /// Reads to the end of the log.
     pub fn run(&mut self) -> Result<(), WalError> {
         loop {
             if let Step::Stuck { why, next } = self.read_next()?
@@ -114,12 +114,12 @@ impl<'a, D: Disk> Walk<'a, D> {
         }
     }
 
-    /// The first frame of the last gap; without one, the next frame.
+    /// Returns the first frame of the last gap; without one, the next frame.
     pub fn last_gap(&self) -> u64 {
         self.lost.unwrap_or(self.tip.sequence)
     }
 
-    /// The file of the tip's segment.
+    /// Returns the file of the tip's segment.
     pub fn into_file(self) -> D::File {
         self.window.into_file()
     }
@@ -128,7 +128,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         FrameAddress { salt: self.salt, segment, offset }
     }
 
-    /// Read the frame at the tip and advance.
+    /// Reads the frame at the tip, and advances the tip.
     fn read_next(&mut self) -> Result<Step, WalError> {
         self.sealed = false;
         let place = self.place(self.tip.segment, self.tip.offset);
@@ -176,7 +176,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         Ok(Step::Over)
     }
 
-    /// Check that this header may follow the last frame.
+    /// Checks that this header may follow the last frame.
     fn check_header(&self, header: &Header) -> Result<(), WalError> {
         let Tip { offset, sequence, previous, .. } = self.tip;
         if (header.sequence, header.previous) != (sequence, previous) {
@@ -245,7 +245,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         Ok(())
     }
 
-    /// Continue after an unreadable frame at the tip. Returns false at the end of the log.
+    /// Continues after an unreadable frame at the tip. Returns false at the end of the log.
     fn resume(&mut self, why: &'static str, next: Option<(u64, u32)>) -> Result<bool, WalError> {
         let Tip { segment, offset, sequence, previous } = self.tip;
         let since = self.gap.map_or(sequence, |gap| gap.from);
@@ -303,8 +303,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         }
     }
 
-    /// Skip the lost frames between the tip and `to`, including the start frames of `starts` (segment, whether the
-    /// device could not read it). Returns the position of the later frame.
+    /// Skips the lost frames between the tip and `to`, including the start frames of `starts` (segment,
+    /// whether the device could not read it). Returns the position of the later frame.
     fn skip_lost(
         &mut self,
         lost: Unreadable,
@@ -341,7 +341,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         Ok(Tip { segment: place.segment, offset, sequence: header.sequence, previous })
     }
 
-    /// Continue in a later segment.
+    /// Continues in a later segment.
     fn enter_segment(&mut self, window: Window<D::File>, passed: Vec<Segment>, tip: Tip) {
         self.damage.extend(self.short.take());
         for number in self.tip.segment + 1..tip.segment {
@@ -357,7 +357,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         self.last = tip.offset;
     }
 
-    /// Nothing after the tip can be read. Fails if anything there had been durable.
+    /// Checks the end when nothing after the tip can be read. Fails if anything there had been durable.
     fn check_end(&self, lost: Unreadable, witness: Option<Witness>) -> Result<(), WalError> {
         let Tip { segment, offset, sequence, .. } = self.tip;
         let newest = self.extent.newest;
@@ -376,8 +376,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         if let Some(short) = &self.short {
             return Err(self.refuse(short.why.clone()));
         }
-        // Its start frame may be lost. But there is always space for one more seal, and no frame extends beyond the
-        // file.
+        // The segment's start frame may be lost. But there is always space for one more seal, and no frame
+        // extends beyond the file.
         let (size, needed) = (self.window.size(), lost.next.map_or(offset + SECTOR, |(next, _)| next));
         if size < needed {
             return Err(self.refuse(format!("the file has {size} bytes and should have {needed} at least")));
@@ -388,7 +388,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         Ok(())
     }
 
-    /// The error of a valid header that is not the next frame's.
+    /// Returns the error for a valid header that is not the next frame's.
     fn out_of_order(&self, sequence: u64) -> WalError {
         let why = match sequence == self.tip.sequence {
             true => "the frame that comes next follows another frame than the one before it".to_owned(),
@@ -423,7 +423,7 @@ struct Unreadable {
 }
 
 impl Unreadable {
-    /// The description, given a later frame.
+    /// Describes the damage, citing a later frame as proof.
     fn described_by(&self, witness: &Witness) -> String {
         let Witness { place: FrameAddress { segment, offset, .. }, header } = witness;
         let (why, file, sequence) = (self.why, file_name(*segment), header.sequence);
@@ -444,12 +444,12 @@ struct Search {
     sequence: u64,
     /// The summary must cover everything changed since this frame.
     since: u64,
-    /// The first frame without such a summary.
+    /// The first frame found whose summary does not cover enough.
     witness: Option<Witness>,
 }
 
 impl Search {
-    /// The first frame with such a summary in a part of a segment.
+    /// Finds the first frame in a part of a segment whose summary covers enough.
     fn find<F: DiskFile>(
         &mut self,
         window: &mut Window<F>,

@@ -1,5 +1,5 @@
-//! Damage of acknowledged frames is reported, never ignored, and read around wherever the rest of the log contains the
-//! lost information.
+//! Damage of acknowledged frames is reported, never ignored, and read around wherever the rest of the log
+//! contains the lost information.
 
 use crate::common::*;
 use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal, WalError};
@@ -32,7 +32,8 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
                 Completeness::Less => less += 1,
             }
         }
-        // If the last one is lost too, nothing shows its content, nor, within the newest segment, that it existed.
+        // If the last one is lost too, nothing shows its content, nor, within the newest segment, that it
+        // existed.
         let copy = disk.duplicate();
         frames[from..].iter().for_each(|(file, offset)| assert!(copy.flip(file, offset + 16, 1)));
         match open(&copy) {
@@ -44,7 +45,7 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
     assert!(whole > 10 && less > 50, "{whole} {less}");
 }
 
-/// The start of each frame: the sectors with a header of their segment's generation.
+/// Returns the start of each frame: the sectors with a header of their segment's generation.
 fn frames(disk: &MemoryDisk) -> Vec<(String, u64)> {
     let mut frames = Vec::new();
     for (file, content) in contents(disk) {
@@ -66,7 +67,7 @@ fn frames(disk: &MemoryDisk) -> Vec<(String, u64)> {
 #[test]
 fn the_damage_report_names_place_proof_and_missing_entries() {
     let (disk, models) = small_log(3, false);
-    // Frame 1 is the start frame, each other fills a sector.
+    // Frame 1 is the start frame, every other frame fills a sector.
     assert!(disk.flip(FIRST, 512 + 100, 0));
     let (wal, found) = open(&disk).unwrap();
     let damage = &wal.damage()[0];
@@ -87,7 +88,7 @@ fn the_damage_report_names_place_proof_and_missing_entries() {
 #[test]
 fn a_refusal_names_place_proof_and_remedy() {
     let (disk, _) = small_log(3, true);
-    // The last frame, and of the seal after it everything but the header.
+    // Damage the last frame, and all of the seal after it except the header.
     assert!(disk.flip(FIRST, 3 * 512 + 200, 0));
     assert!(disk.flip(FIRST, 4 * 512 + 60, 0));
     let (file, offset, sequence, why) = refused(&disk);
@@ -127,7 +128,7 @@ fn a_torn_later_frame_proves_damage() {
     wal.append(1, &[append(1, 4..=4, 1200)]).unwrap();
     wal.write().unwrap();
     drop(wal);
-    // Of frame 5 only its first sector reached the disk, over the seal.
+    // Only the first sector of frame 5 reached the disk, over the seal.
     let mut first = true;
     disk.crash(|n| match n {
         4 => 2,
@@ -223,7 +224,8 @@ fn a_file_that_ends_where_a_frame_was_is_too_short_even_without_its_start_frame(
     assert_eq!((wal.position().segment, wal.position().offset), (2, 7 * 512));
     drop(wal);
     let file = SECOND;
-    // Before the last frame, in it, and in the one before, which begins at the second sector and fills five.
+    // Truncate before the last frame, in it, and in the one before, which begins at the second sector and
+    // fills five.
     for size in [6 * 512, 6 * 512 + 12, 6 * 512 - 1, 3 * 512] {
         for start in [true, false] {
             let copy = disk.duplicate();
@@ -252,7 +254,7 @@ fn a_torn_or_lost_seal_is_no_damage() {
     assert_eq!(around(&disk, &models[3]), (String::new(), Completeness::Whole));
 }
 
-/// Commit frame 5 of a log with a fault of the disk, then run `after`. Returns the durable content.
+/// Commits frame 5 of a log with a fault of the disk, then runs `after`. Returns the durable content.
 fn with_lying_write(injection: Injection, after: impl FnOnce(&mut Wal<MemoryDisk>)) -> (MemoryDisk, Model) {
     let (disk, mut models) = small_log(3, true);
     let (mut wal, _) = open(&disk).unwrap();
@@ -287,7 +289,7 @@ fn a_misdirected_write_is_detected_in_both_places() {
     let (said, _) = around(&disk, &model);
     assert!(said.contains("at byte 1024 (frame 3)"), "spoilt here: {said}");
     assert!(said.contains("at byte 2048 (frame 5)"), "and missing here: {said}");
-    // With nothing written after it, it looks as if it had never been acknowledged.
+    // With nothing written after it, the frame looks as if it had never been acknowledged.
     let (disk, _) = with_lying_write(Injection::Misdirect(2 * 512), |_| ());
     assert!(found(&disk).is_ok());
 }

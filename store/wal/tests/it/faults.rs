@@ -19,8 +19,9 @@ const OPERATIONS: [Operation; 10] = [
     Operation::Sync,
 ];
 
-/// A node's run: open, write over several segments, purge so that segments are reused and removed, seal, open again.
-/// `durable` has the acknowledged state, `ahead` the one being committed when an operation failed.
+/// Runs one incarnation of a node: open, write over several segments, purge so that segments are reused and
+/// removed, seal, open again. `durable` has the acknowledged state, `ahead` the one being committed when an
+/// operation failed.
 fn life(disk: &MemoryDisk, durable: &mut Model, ahead: &mut Model) -> Result<(), WalError> {
     let (mut wal, found) = open(disk)?;
     assert_eq!(found, *durable);
@@ -57,7 +58,7 @@ fn step(wal: &mut Wal<MemoryDisk>, ops: &[quorate_protocol::WriteOp], index: u64
     Ok(())
 }
 
-/// Every later operation returns the same error and has no effect.
+/// Asserts that every later operation returns the same error and has no effect.
 fn poisoned_for_ever(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, error: &WalError) {
     let operations = Arc::new(AtomicU64::new(0));
     let seen = operations.clone();
@@ -73,12 +74,12 @@ fn poisoned_for_ever(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, error: &WalErr
     assert_eq!(operations.load(Ordering::Relaxed), 0);
 }
 
-/// One run with one fault, then a crash, then a run without. Returns whether the fault occurred.
+/// Runs once with one fault, crashes, and runs again without faults. Returns the error if the fault occurred.
 fn survives(operation: Operation, nth: u64, injection: Injection, pick: fn(u64) -> u64) -> Option<WalError> {
     let disk = MemoryDisk::new();
     let (mut durable, mut ahead) = (Model::new(), Model::new());
     if (operation, injection) == (Operation::Read, Injection::IoError) {
-        // A sector that is readable at the second attempt is no failure.
+        // A sector that is readable at the second attempt is not a failure.
         let mut left = nth;
         disk.set_hook(move |seen, _, _| match (seen, left) {
             (Operation::Read, 0) => Injection::IoError,

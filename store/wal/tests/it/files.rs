@@ -75,7 +75,8 @@ fn another_nodes_segment_is_refused() {
     assert!(why.contains("start frame"), "{why}");
 }
 
-/// Segment 2 is in use, and the power fails before its first frame of operations.
+/// Returns a log whose segment 2 is in use, after a power failure before that segment's first frame of
+/// operations.
 fn just_begun() -> (MemoryDisk, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
@@ -97,7 +98,7 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     let (disk, model) = just_begun();
     let (once, twice) = (disk.duplicate(), disk.duplicate());
     assert_eq!(around(&disk, &model), (String::new(), Completeness::Whole));
-    // The seal written with it has the same summary.
+    // The seal written with the start frame has the same summary.
     assert!(once.flip(SECOND, 20, 1));
     let (said, outcome) = around(&once, &model);
     assert_eq!(outcome, Completeness::Whole);
@@ -110,8 +111,8 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     assert_eq!((file.as_str(), offset), ("memory/wal-0000000000000002.log", 0), "{why}");
 }
 
-/// Raft, seed 615327: the superblock copy that referred to the segment was lost, and the segment was considered unused,
-/// although files are never created empty.
+/// Raft, seed 615327: the superblock copy that referred to the segment was lost, and the segment was
+/// considered unused, although files are never created empty.
 #[test]
 fn an_emptied_segment_is_damage() {
     let (disk, model) = just_begun();
@@ -247,7 +248,7 @@ fn any_bit_of_a_superblock_may_flip_when_all_segments_but_the_newest_are_purged(
     }
 }
 
-/// Every kind of operation, in the log of a node with two groups.
+/// Checks the encoding of every kind of operation, in the log of a node with two groups.
 #[test]
 fn an_encoding_never_changes() {
     const FILES: [&str; 3] = ["superblock-a", "superblock-b", FIRST];

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation};
 
-/// A disk with one file of three sectors, all durable.
+/// Returns a disk with one file of three sectors, all durable.
 fn disk() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let file = disk.create("f").unwrap();

@@ -1,7 +1,7 @@
 //! The log against a simple model, under every kind of crash.
 //!
-//! After a crash, everything committed is there, and all or nothing of the one frame that may have been in flight.
-//! Recovered operations stay: a crash right after recovery loses none.
+//! After a crash, everything committed is there, and all or nothing of the one frame that may have been in
+//! flight. Recovered operations stay: a crash right after recovery loses none.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -36,7 +36,7 @@ impl World {
         world
     }
 
-    /// A random operation that a core could request.
+    /// Returns a random operation that a core could request.
     fn operation(&mut self, group: u32) -> WriteOp {
         let state = self.ahead.entry(group).or_default();
         let base = state.base.index.0;
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// A few slots, old and new, with holes between them.
+    /// Returns a put of a few slots, old and new, with holes between them.
     fn puts(&mut self, base: u64, last: u64) -> WriteOp {
         let first = base + 1 + self.choices.below(last + 4 - base);
         let (step, count) = (1 + self.choices.below(3), 1 + self.choices.below(4));
@@ -119,7 +119,8 @@ impl World {
         self.durable = self.ahead.clone();
     }
 
-    /// Killed, not crashed: nothing is lost, synced or not. But the power may fail during the next recovery.
+    /// Kills the process without a power failure: nothing is lost, synced or not. But the power may fail
+    /// during the next recovery.
     fn kill(&mut self) {
         if self.choices.below(2) == 0 {
             self.wal.as_mut().unwrap().write().unwrap();
@@ -171,7 +172,8 @@ impl World {
         self.judge(found);
     }
 
-    /// The recovered state is the durable one, or includes the complete frame in flight; from now on it is durable.
+    /// Checks that the recovered state is the durable one, or includes the complete frame in flight; from now
+    /// on it is durable.
     fn judge(&mut self, mut found: Model) {
         for model in [&mut found, &mut self.durable, &mut self.ahead] {
             model.retain(|_, state| *state != Default::default());
@@ -185,7 +187,8 @@ impl World {
     }
 }
 
-/// `held` counts only beyond the base: without the entries that a truncation has removed, it may be too great.
+/// Returns the model with `held` cleared where it is not beyond the base. `held` counts only beyond the base:
+/// without the entries that a truncation has removed, it may be too great.
 fn known(model: &Model) -> Model {
     let mut known = model.clone();
     for state in known.values_mut() {
@@ -196,7 +199,7 @@ fn known(model: &Model) -> Model {
     known
 }
 
-/// It was truncated and reset to index 0 in one frame, and what it held before was in another segment.
+/// The log was truncated and reset to index 0 in one frame, and its earlier entries were in another segment.
 #[test]
 fn a_base_covers_what_was_held() {
     let mut world = World::new(10_476_321_710_341_310_262);
@@ -283,7 +286,8 @@ fn a_frame_torn_in_any_way_is_dropped_whole() {
 
 #[test]
 fn two_torn_frames_do_not_make_a_whole_one() {
-    // The same large tail twice: the beginning of the first attempt reached the disk, and the end of the second.
+    // The same large tail twice: the beginning of the first attempt reached the disk, and the end of the
+    // second.
     let frame = append(1, 4..=4, 2700);
     let (disk, models) = small_log(3, true);
     for kept in [0b000001u64, 0b111110] {

@@ -1,10 +1,10 @@
-//! Repeated damage: each time the log reads around it, and the replica fetches its entries again, with crashes, purges,
-//! resets and replaced entries in between.
+//! Repeated damage: each time the log reads around it, and the replica fetches its entries again, with
+//! crashes, purges, resets and replaced entries in between.
 //!
-//! [`World::mine`] models the replica's log: until it has fetched the lost entries, that is a prefix. At every start,
-//! promise and last entry held must be exact, and the entries a prefix of the replica's, all of them where nothing was
-//! damaged. A log of slots must have only entries that were there once, and `held` must cover those that are not up to
-//! date; it increases only by damage, or later because of it.
+//! [`World::mine`] models the replica's log: until it has fetched the lost entries, that is a prefix. At
+//! every start, promise and last entry held must be exact, and the entries a prefix of the replica's, all of
+//! them where nothing was damaged. A log of slots must have only entries that were there once, and `held`
+//! must cover those that are not up to date; it increases only by damage, or later because of it.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -21,7 +21,7 @@ struct World {
     ahead: Model,
     /// The source for lost entries.
     peers: Model,
-    /// Flipped bits: file, byte, bit, and its sector's content since.
+    /// Flipped bits: file, byte, bit, and the content of its sector after the flip.
     scars: Vec<(String, u64, u8, Vec<u8>)>,
     choices: Choices,
     round: u64,
@@ -58,7 +58,7 @@ impl World {
         self.wal.as_mut().unwrap()
     }
 
-    /// An operation that a replica could request: fetch lost entries first, or continue.
+    /// Returns an operation that a replica could request: it fetches lost entries first, or continues.
     fn operation(&mut self, group: u32) -> WriteOp {
         self.round += 1;
         let (choices, round) = (&mut self.choices, self.round);
@@ -130,8 +130,8 @@ impl World {
 
     fn rewrite(&mut self) {
         let group = GROUPS[self.choices.below(GROUPS.len() as u64) as usize];
-        // A slot's newer entry that cannot be read now would reappear once this frame is damaged and the other one
-        // readable again.
+        // A slot's newer entry that cannot be read now would reappear once this frame is damaged and the
+        // other one readable again.
         if is_put(group) && !self.scars.is_empty() {
             return;
         }
@@ -140,7 +140,7 @@ impl World {
         self.mine = self.ahead.clone();
     }
 
-    /// Lose power, sealed or not, with a frame in flight or not.
+    /// Cuts the power, with or without a seal or a frame in flight.
     fn crash(&mut self) {
         match self.choices.below(3) {
             0 => self.wal().write().unwrap(),
@@ -153,7 +153,8 @@ impl World {
         self.reopen(false);
     }
 
-    /// Stop cleanly, then damage the log. Not the last frame together with its seal, since that is undetectable.
+    /// Stops cleanly, then damages the log. It never damages the last frame together with its seal, because
+    /// that is undetectable.
     fn strike(&mut self) {
         self.commit();
         let op = promise(self.round);
@@ -205,7 +206,7 @@ impl World {
     }
 
     fn flip(&mut self, file: &str, byte: u64, bit: u8) {
-        // A second time would repair it.
+        // Flipping the same bit again would repair it.
         if self.scars.iter().any(|scar| (scar.0.as_str(), scar.1, scar.2) == (file, byte, bit)) {
             return;
         }
@@ -220,7 +221,7 @@ impl World {
         Some(content.chunks(512).nth(byte as usize / 512)?.to_vec())
     }
 
-    /// The damage becomes readable again; the results of earlier recoveries stay.
+    /// Makes the damaged places readable again. The results of earlier recoveries stay.
     fn heal(&mut self) {
         self.commit();
         self.wal().seal().unwrap();
@@ -241,7 +242,7 @@ impl World {
         self.reopen(false);
     }
 
-    /// After damage that cannot be read around, replace the disk.
+    /// Replaces the disk after damage that cannot be read around.
     fn replace(&mut self) {
         self.refusals += 1;
         *self = World {
@@ -301,8 +302,9 @@ impl World {
     }
 }
 
-/// Without new damage, `held` stays, unless a log of slots has lost entries before. Then a segment that is retired later may
-/// have had such entries too, as far as the next one tells: `held` grows to cover them.
+/// Returns true if `held` is as expected. Without new damage, `held` stays, unless a log of slots has lost
+/// entries before. Then a segment that is retired later may have had such entries too, as far as the next one
+/// tells: `held` grows to cover them.
 fn same_held(seen: &Recovered, had: &Recovered) -> bool {
     let (now, before) = (seen.held, had.held);
     let grew = now.ballot >= before.ballot && now.index >= before.index;
@@ -334,7 +336,7 @@ proptest! {
     }
 }
 
-/// Damage that an older segment made up for cost entries once that segment was retired.
+/// Regression: damage that an older segment compensated for lost entries once that segment was retired.
 #[test]
 fn a_segment_stays_while_the_next_one_cannot_be_read_without_it() {
     let mut world = World::new(9_374_038_932_031_079_266);

@@ -3,13 +3,13 @@
 use crate::common::*;
 use quorate_wal::{Damage, Injection, MemoryDisk, Operation, Wal};
 
-/// Scrub the whole log, and a little more, in steps of this many bytes.
+/// Scrubs the whole log, and a little more, in steps of `step` bytes.
 fn round(wal: &mut Wal<MemoryDisk>, step: u64) -> Vec<Damage> {
     let calls = 2 + wal.size_bytes() / step + wal.segment_count() as u64;
     (0..calls).flat_map(|_| wal.scrub(step).unwrap()).collect()
 }
 
-/// A log over several segments.
+/// Returns a log over several segments.
 fn running() -> (MemoryDisk, Wal<MemoryDisk>, u64) {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
@@ -76,8 +76,8 @@ fn scrub_and_recovery_report_the_same_damage() {
                 assert_eq!(round(&mut wal, step), [], "told once");
                 drop(wal);
                 let (mut wal, _) = open(&copy).unwrap();
-                // Recovery continues after a summary that it does not need; and it does not know the number of the
-                // oldest start frame.
+                // Recovery continues after a summary that it does not need; and it does not know the number
+                // of the oldest start frame.
                 let sequences = |all: &[Damage]| all.iter().map(|damage| damage.sequence).collect::<Vec<_>>();
                 assert_eq!(
                     sequences(&told),

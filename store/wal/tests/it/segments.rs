@@ -64,8 +64,8 @@ fn a_segment_stays_while_any_group_needs_it() {
     assert_eq!(found(&disk).unwrap(), model);
 }
 
-/// A log of group 1 over several segments, purged except for its end, with entries of two idle groups in the first
-/// segment.
+/// Returns a log of group 1 over several segments, purged except for its end, with entries of two idle groups
+/// in the first segment.
 fn pinned_by_idle_groups() -> (MemoryDisk, Wal<MemoryDisk>, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();

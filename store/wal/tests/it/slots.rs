@@ -6,12 +6,12 @@ use crate::common::*;
 use quorate_protocol::{LogId, Recovered, WriteOp};
 use quorate_wal::{MemoryDisk, Options, Wal, WalError};
 
-/// Round and index of each entry.
+/// Returns the round and index of each entry.
 fn names(state: &Recovered) -> Vec<(u64, u64)> {
     state.entries.iter().map(|entry| (entry.id.ballot.round, entry.id.index.0)).collect()
 }
 
-/// A frame for each of these, in one group.
+/// Returns a log with one frame for each operation, all in one group.
 fn log(frames: &[WriteOp]) -> (MemoryDisk, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
@@ -106,8 +106,8 @@ fn held_covers_lost_puts_permanently() {
         "of entries 1 to 9 of group 1000 some cannot be read, or only as they were before, and must come from its peers"
     );
     drop(wal);
-    // Every later start returns the same value, also after the entries were fetched, with greater entries, over
-    // segments.
+    // Every later start returns the same value, also after the entries were fetched, with greater entries,
+    // over segments.
     let (mut wal, found) = open(&disk).unwrap();
     assert_eq!((&found[&PUT], wal.missing()), (&state, &[][..]));
     for round in 6..40 {
@@ -119,11 +119,11 @@ fn held_covers_lost_puts_permanently() {
     drop(wal);
     let again = crate::common::found(&disk).unwrap();
     assert_eq!((again[&PUT].held, again[&PUT].entries.len()), (id(5, 9), 39));
-    // Even if the sector can be read again.
+    // The value stays even if the sector can be read again.
     assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
     let (mut wal, healed) = open(&disk).unwrap();
     assert_eq!((wal.damage().len(), healed), (0, again));
-    // And when its segment is gone.
+    // It also stays when its segment is gone.
     commit(&mut wal, PUT, &[purge(39, 20)]);
     commit(&mut wal, PUT, &[purge(40, 60)]);
     assert_eq!(wal.segment_count(), 1);
@@ -209,7 +209,8 @@ fn possibly_outdated_applied_entries_are_dropped() {
     }
 }
 
-/// A log over several segments, with two groups of slots and one appended; its content before and after the last frame.
+/// Returns a log over several segments, with two groups of slots and one appended; its content before and
+/// after the last frame.
 fn mixed_log() -> (MemoryDisk, Model, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();

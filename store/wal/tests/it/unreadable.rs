@@ -5,7 +5,7 @@ use quorate_protocol::LogId;
 use quorate_wal::{Injection, MemoryDisk, Operation, Wal, WalError};
 use std::collections::BTreeMap;
 
-/// A log over several segments, and its content.
+/// Returns a log over several segments, and its content.
 fn log(sealed: bool) -> (MemoryDisk, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
@@ -119,7 +119,7 @@ fn entries_in_the_state_machine_are_not_missing() {
     }
 }
 
-/// The number of damaged places.
+/// Returns the number of damaged places.
 fn wal_damage(disk: &MemoryDisk) -> usize {
     open(&disk.duplicate()).unwrap().0.damage().len()
 }

@@ -25,7 +25,7 @@ pub fn id(round: u64, index: u64) -> LogId {
     LogId { ballot: Ballot { round, node: NodeId(1) }, index: Index(index) }
 }
 
-/// The order of [`Recovered::held`].
+/// Returns the key by which [`Recovered::held`] is ordered.
 pub fn rank(id: LogId) -> (u64, Index) {
     (id.ballot.round, id.index)
 }
@@ -41,7 +41,7 @@ pub fn promise(round: u64) -> WriteOp {
     WriteOp::Meta { promised: Ballot { round, node: NodeId(2) }, joined: Default::default() }
 }
 
-/// A promise, and the leader whose history was adopted.
+/// Returns an operation with a promise, and the leader whose history was adopted.
 pub fn joins(round: u64, joined: u64) -> WriteOp {
     let ballot = |round, node| Ballot { round, node: NodeId(node) };
     WriteOp::Meta { promised: ballot(round, 2), joined: ballot(joined, 3) }
@@ -59,12 +59,12 @@ pub fn reset(round: u64, index: u64) -> WriteOp {
     WriteOp::Reset { id: id(round, index) }
 }
 
-/// Entries of `bytes` bytes each, with recognisable content.
+/// Returns an append of entries of `bytes` bytes each, with recognisable content.
 pub fn append(round: u64, indexes: std::ops::RangeInclusive<u64>, bytes: usize) -> WriteOp {
     WriteOp::Append(entries(round, indexes, bytes))
 }
 
-/// The same for a log of slots.
+/// Like `append`, for a log of slots.
 pub fn put(round: u64, slots: impl IntoIterator<Item = u64>, bytes: usize) -> WriteOp {
     WriteOp::Put(entries(round, slots, bytes))
 }
@@ -81,7 +81,7 @@ pub fn open<D: Disk>(disk: &D) -> Result<(Wal<D>, Model), WalError> {
     Wal::open(disk.clone(), OPTIONS, &identity())
 }
 
-/// Open the log and return the recovered state.
+/// Opens the log, and returns the recovered state.
 pub fn found<D: Disk>(disk: &D) -> Result<Model, WalError> {
     open(disk).map(|(_, found)| found)
 }
@@ -92,7 +92,7 @@ pub fn commit<D: Disk>(wal: &mut Wal<D>, group: GroupId, ops: &[WriteOp]) {
     wal.commit().unwrap();
 }
 
-/// Append to a log and to its model.
+/// Appends to a log and to its model.
 #[track_caller]
 pub fn append_both<D: Disk>(wal: &mut Wal<D>, model: &mut Model, group: GroupId, ops: &[WriteOp]) {
     wal.append(group, ops).unwrap();
@@ -105,7 +105,7 @@ pub fn commit_both<D: Disk>(wal: &mut Wal<D>, model: &mut Model, group: GroupId,
     wal.commit().unwrap();
 }
 
-/// A log with `commits` frames of one small entry each in group 1, sealed if `sealed`.
+/// Returns a log with `commits` frames of one small entry each in group 1, sealed if `sealed`.
 pub fn small_log(commits: u64, sealed: bool) -> (MemoryDisk, Vec<Model>) {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
@@ -122,7 +122,7 @@ pub fn small_log(commits: u64, sealed: bool) -> (MemoryDisk, Vec<Model>) {
     (disk, models)
 }
 
-/// Apply an operation to the model.
+/// Applies an operation to the model.
 pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
     let state = model.entry(group).or_default();
     let held_some = state.held != LogId::default();
@@ -183,7 +183,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
     }
 }
 
-/// A short description, without the entries' content.
+/// Returns a short description of a model, without the entries' content.
 pub fn brief(model: &Model) -> String {
     let group = |(group, state): (&GroupId, &Recovered)| {
         let Recovered { promised, joined, base, held, .. } = state;
@@ -214,12 +214,12 @@ pub fn contents(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Completeness {
     Whole,
-    /// Promises, `held`, and a prefix of the entries.
+    /// Only the promises, `held`, and a prefix of the entries were recovered.
     Less,
 }
 
-/// Check a recovery around damage: the same promises, the same last entry held, and a prefix of the entries. Exactly
-/// the missing entries must be reported as missing.
+/// Checks a recovery around damage: the same promises, the same last entry held, and a prefix of the entries.
+/// Exactly the missing entries must be reported as missing.
 pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) -> Completeness {
     let mut outcome = Completeness::Whole;
     assert!(found.keys().eq(durable.keys()), "{at}");
@@ -248,7 +248,8 @@ pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) ->
     outcome
 }
 
-/// For a log of slots: every recovered entry was there once, and `held` covers those that are not up to date.
+/// Checks a log of slots: every recovered entry was there once, and `held` covers those that are not up to
+/// date.
 pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Completeness {
     let slot =
         |state: &Recovered, index: Index| state.entries.iter().find(|entry| entry.id.index == index).cloned();
@@ -267,7 +268,7 @@ pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Completenes
     if seen.entries == state.entries { Completeness::Whole } else { Completeness::Less }
 }
 
-/// Append missing entries, a few at a time, like a replica that fetches them from its peers.
+/// Appends missing entries, a few at a time, like a replica that fetches them from its peers.
 pub fn refill(wal: &mut Wal<MemoryDisk>, found: &Model, durable: &Model) {
     for (group, state) in durable {
         if is_put(*group) {
@@ -280,7 +281,7 @@ pub fn refill(wal: &mut Wal<MemoryDisk>, found: &Model, durable: &Model) {
     }
 }
 
-/// The log must be refused, and opening must have changed nothing.
+/// Asserts that the log is refused, and that opening has changed nothing.
 pub fn refused(disk: &MemoryDisk) -> (String, u64, u64, String) {
     let before = contents(disk);
     match open(disk).map(|(_, found)| found) {
@@ -292,7 +293,8 @@ pub fn refused(disk: &MemoryDisk) -> (String, u64, u64, String) {
     }
 }
 
-/// Check a recovery with [`judge`]. After missing entries are appended again, the next start must find everything.
+/// Checks a recovery with [`judge`]. After missing entries are appended again, the next start must find
+/// everything.
 pub fn repair(
     disk: &MemoryDisk,
     (mut wal, found): (Wal<MemoryDisk>, Model),
@@ -311,7 +313,8 @@ pub fn repair(
     outcome
 }
 
-/// Check that recovery reads around the damage. Returns the reports, and how much of `durable` was recovered.
+/// Checks that recovery reads around the damage. Returns the reports, and how much of `durable` was
+/// recovered.
 pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Completeness) {
     let (wal, found) = open(disk).unwrap();
     let said = wal.damage().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
@@ -319,8 +322,8 @@ pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Completeness) {
     (said, outcome)
 }
 
-/// Flip a bit of each byte in turn, and [`repair`] the log. Returns how many flips were reported, and how many passed for a torn
-/// last frame.
+/// Flips a bit of each byte in turn, and calls [`repair`] on the log. Returns how many flips were reported,
+/// and how many passed for a torn last frame.
 pub fn flip_every_byte((disk, before, model): (MemoryDisk, Model, Model), sealed: bool) -> (usize, usize) {
     if sealed {
         open(&disk).unwrap().0.seal().unwrap();
@@ -348,8 +351,8 @@ pub fn flip_every_byte((disk, before, model): (MemoryDisk, Model, Model), sealed
     (noticed, torn)
 }
 
-/// A log over several segments with two groups, a purge, a reset and replaced entries; its content before and after the
-/// last frame.
+/// Returns a log over several segments with two groups, a purge, a reset and replaced entries; its content
+/// before and after the last frame.
 pub fn long_log() -> (MemoryDisk, Model, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
