@@ -27,7 +27,7 @@ use crate::tally::{Kind, Tally};
 pub struct Checkpoint {
     pub(crate) db: Arc<Db>,
     pub(crate) layer: Arc<Layer>,
-    /// The file's content before.
+    /// The tally of the file before this checkpoint.
     pub(crate) tally: Tally,
 }
 
@@ -50,8 +50,8 @@ impl Checkpoint {
         &self.layer.meta
     }
 
-    /// Write it atomically. A durable commit also makes earlier ones durable; one that is not durable is lost in a
-    /// crash.
+    /// Writes the checkpoint atomically. A durable commit also makes earlier ones durable; one that is not
+    /// durable is lost in a crash.
     ///
     /// # Errors
     /// A disk error. The file still has the last durable checkpoint, but this process must end.
@@ -65,8 +65,8 @@ impl Checkpoint {
         self.db.portion.adapt(self.layer.bytes);
         let mut txn = self.db.engine.begin_write()?;
         txn.set_durability(if durable { Durability::Immediate } else { Durability::None })?;
-        // One more fsync, so that the engine never mistakes a damaged commit for one interrupted by a crash and returns
-        // to the previous one: the log may no longer have the entries in between.
+        // One more fsync, so that the engine never mistakes a damaged commit for one interrupted by a crash
+        // and returns to the previous one: the log may no longer have the entries in between.
         txn.set_two_phase_commit(durable);
         let mut tally = self.tally;
         self.write_records(&txn, &mut tally)?;
@@ -78,7 +78,7 @@ impl Checkpoint {
 
     fn write_records(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
         let mut table = txn.open_table(database::RECORDS)?;
-        // Those of a discarded load may have been replaced by others of the same revision.
+        // Records of a discarded load may have been replaced by others of the same revision.
         let last = table.last()?.map(|(key, _)| layout::revision(key.value()));
         let is_stale = |(revision, record): &(&Revision, &Option<Record>)| {
             record.is_none() || last.is_some_and(|last| **revision <= last)
@@ -132,7 +132,8 @@ impl Committed {
         &self.layer.meta
     }
 
-    /// It survives a crash. Only then may the log below its applied index be removed.
+    /// Returns true if the checkpoint survives a crash. Only then may the log below its applied index be
+    /// removed.
     pub fn durable(&self) -> bool {
         self.durable
     }

@@ -6,12 +6,12 @@
 //! | `leases` | id → sealed granted seconds |
 //! | `facts` | `format`, `meta`, [`tally`](crate::tally) → sealed bytes |
 //!
-//! The engine (redb) is a copy-on-write B-tree: a commit is atomic, and a reader keeps the version it started with
-//! until it is dropped. Reading through a handle takes no lock that a commit holds. The engine verifies its page
-//! checksums when a file is opened, not when a page is read, so everything stored has a checksum of its own, and the
-//! tally shows whether anything is missing. The engine is designed not to panic on a damaged file, and has not been
-//! seen to. Opening is guarded nevertheless, so that a panic there is reported as damage and does not end the process:
-//! a panic hook that would end it asks [`is_panic_expected`] first.
+//! The engine (redb) is a copy-on-write B-tree: a commit is atomic, and a reader keeps the version it started
+//! with until it is dropped. Reading through a handle takes no lock that a commit holds. The engine verifies
+//! its page checksums when a file is opened, not when a page is read, so everything stored has a checksum of
+//! its own, and the tally shows whether anything is missing. The engine is designed not to panic on a damaged
+//! file, and has not been seen to. Opening is guarded nevertheless, so that a panic there is reported as
+//! damage and does not end the process: a panic hook that would end it asks [`is_panic_expected`] first.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -45,11 +45,11 @@ const TALLY: u128 = 3;
 pub struct Options {
     /// The cache for pages of the file in bytes, both read and not yet written.
     pub cache_bytes: usize,
-    /// Verify everything at opening: the checksums of all pages and records, and that none is missing. The file is read
-    /// twice more; damage is then an error at opening and not later.
+    /// Verify everything at opening: the checksums of all pages and records, and that none is missing. The
+    /// file is read twice more; damage is then an error at opening and not later.
     pub verify: bool,
-    /// Called when a record that must exist cannot be read. The state machine cannot continue, so this must end the
-    /// process (a test may panic).
+    /// Called when a record that must exist cannot be read. The state machine cannot continue, so this must
+    /// end the process (a test may panic).
     pub fatal: fn(StorageError) -> !,
 }
 
@@ -63,12 +63,12 @@ impl Default for Options {
 pub(crate) struct Db {
     pub(crate) engine: Database,
     pub(crate) path: PathBuf,
-    /// Of the file, if it is one.
+    /// The number of bytes between two syncs, if the backend is a file.
     pub(crate) portion: Portion,
 }
 
 impl Db {
-    /// Create a file with an empty state. The path must not exist.
+    /// Creates a file with an empty state. The path must not exist.
     pub(crate) fn create(path: &Path, options: &Options) -> Result<Db, StorageError> {
         let file = crate::private::file().read(true).create_new(true).open(path);
         let portion = Portion::default();
@@ -76,7 +76,7 @@ impl Db {
         Ok(Db { portion, ..Db::with_backend(path, file, options)? })
     }
 
-    /// Open an existing file.
+    /// Opens an existing file.
     pub(crate) fn open(path: &Path, options: &Options) -> Result<Db, StorageError> {
         let portion = Portion::default();
         let file = paced(path, "open", File::options().read(true).write(true).open(path), &portion)?;
@@ -92,7 +92,7 @@ impl Db {
         Ok(db)
     }
 
-    /// Open a state on any kind of disk, or create one if there are no bytes yet.
+    /// Opens a state on any kind of disk, or creates one if the disk is empty.
     pub(crate) fn with_backend(
         path: &Path,
         backend: impl StorageBackend,
@@ -113,7 +113,7 @@ impl Db {
         Ok(db)
     }
 
-    /// Close it, and return the errors that dropping it would hide.
+    /// Closes the database, and returns the errors that dropping it would hide.
     pub(crate) fn close(self) -> Result<(), StorageError> {
         self.engine.close().map_err(|error| StorageError::engine("close", &self.path, error))
     }
@@ -174,7 +174,7 @@ impl Db {
         StorageError::engine(action, &self.path, error)
     }
 
-    /// A handle on the last committed state.
+    /// Returns a handle on the last committed state.
     pub(crate) fn reading(&self) -> Result<Reading, StorageError> {
         let txn = self.engine.begin_read().map_err(|error| self.failed("read", error))?;
         let open = || -> Result<_, redb::Error> {
@@ -210,7 +210,7 @@ pub fn is_panic_expected() -> bool {
     IS_GUARDED.get()
 }
 
-/// Run an operation on a possibly damaged file, and convert a panic of the engine into an error.
+/// Runs an operation on a possibly damaged file, and converts a panic of the engine into an error.
 pub(crate) fn guarded<T>(
     path: &Path,
     work: impl FnOnce() -> Result<T, StorageError>,
@@ -239,7 +239,7 @@ fn put_item(txn: &WriteTransaction, name: u128, body: &[u8]) -> Result<(), redb:
     Ok(())
 }
 
-/// Write the metadata of a checkpoint.
+/// Writes the metadata of a checkpoint.
 pub(crate) fn put_metadata(txn: &WriteTransaction, meta: &Meta, tally: &Tally) -> Result<(), redb::Error> {
     put_item(txn, META, &layout::encode_meta(meta))?;
     put_item(txn, TALLY, &tally.encode())
@@ -252,7 +252,7 @@ pub(crate) struct Reading {
     pub(crate) meta: Meta,
     /// The expected content.
     pub(crate) tally: Tally,
-    /// The file's length at that time.
+    /// The file's length at that commit.
     pub(crate) total: u64,
 }
 
@@ -271,7 +271,7 @@ impl Reading {
         Ok(last.map(|(key, _)| layout::revision(key.value())))
     }
 
-    /// The records from `from` on, ascending.
+    /// Returns the records from `from` on, ascending.
     pub(crate) fn range(
         &self,
         path: &Path,
@@ -298,7 +298,7 @@ impl Reading {
         Ok(all)
     }
 
-    /// Read and verify everything.
+    /// Reads and verifies everything.
     pub(crate) fn verify(&self, path: &Path) -> Result<(), StorageError> {
         let failed = |error: redb::StorageError| StorageError::engine("read", path, error);
         let mut found = Tally::default();

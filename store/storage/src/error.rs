@@ -1,8 +1,8 @@
 //! Errors of the state on disk.
 //!
-//! Errors at opening leave the disk unchanged. An error of a commit is final for the process: the engine refuses
-//! everything after a failed write, and the host must end, since a failed fsync has dropped pages that cannot be
-//! written again. A restart is then safe: the last durable checkpoint is intact.
+//! Errors at opening leave the disk unchanged. An error of a commit is final for the process: the engine
+//! refuses everything after a failed write, and the host must end, since a failed fsync has dropped pages
+//! that cannot be written again. A restart is then safe: the last durable checkpoint is intact.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ pub enum StorageError {
     /// The file system is full. No durable data is lost.
     #[error("no space left for {path}: free some on its file system, then start again")]
     Full { path: PathBuf },
-    /// Another process has it open.
+    /// Another process has the file open.
     #[error("{path} is in use by another process: stop that one first, or use another data directory")]
     InUse { path: PathBuf },
     /// An error of the operating system.
@@ -28,7 +28,7 @@ pub enum StorageError {
          members, see docs/operating.md, \"A lost disk\""
     )]
     Damaged { path: PathBuf, what: String },
-    /// Written by another release.
+    /// The file was written by another release.
     #[error(
         "{path} has state format {found}, this release reads format {expected}: run a release that reads it"
     )]
@@ -36,7 +36,7 @@ pub enum StorageError {
         path: PathBuf,
         /// The format's number, as found.
         found: u32,
-        /// The one this release reads.
+        /// The format that this release reads.
         expected: u32,
     },
     /// `CURRENT` names a file that is not there.

@@ -6,17 +6,18 @@
 //! state-<n>.staging     one being built
 //! ```
 //!
-//! A generation is built under its staging name, made durable, renamed, and only then named in `CURRENT`, which is
-//! itself replaced by a rename. Each step is followed by an fsync of the directory. A crash between any two steps
-//! leaves the old generation current and at most some files that the next open deletes.
+//! A generation is built under its staging name, made durable, renamed, and only then named in `CURRENT`,
+//! which is itself replaced by a rename. Each step is followed by an fsync of the directory. A crash between
+//! any two steps leaves the old generation current and at most some files that the next open deletes.
 //!
-//! The checksum prevents a flipped bit from naming another generation. A line without one, as an operator would write
-//! it, is accepted too.
+//! The checksum prevents a flipped bit from naming another generation. A line without one, as an operator
+//! would write it, is accepted too.
 //!
 //! A damaged directory is [set aside](set_aside) as a whole, and a new one is created.
 //!
-//! A generation is deleted only after the current one has been opened and checked, and a directory that was set aside only after a
-//! newer one is durable in its place. An I/O error never counts as a missing or damaged file. All files are private.
+//! A generation is deleted only after the current one has been opened and checked, and a directory that was
+//! set aside only after a newer one is durable in its place. An I/O error never counts as a missing or
+//! damaged file. All files are private.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -30,12 +31,12 @@ const STAGING: &str = "staging";
 const COMPLETE: &str = "redb";
 const ASIDE: &str = "damaged";
 
-/// The file of a complete generation.
+/// Returns the file of a complete generation.
 pub fn path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("state-{generation}.{COMPLETE}"))
 }
 
-/// The file of a generation under construction.
+/// Returns the file of a generation under construction.
 pub(crate) fn staging_path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("state-{generation}.{STAGING}"))
 }
@@ -44,7 +45,7 @@ pub(crate) fn current_path(dir: &Path) -> PathBuf {
     dir.join(CURRENT)
 }
 
-/// `state-<n>.<suffix>` as (n, suffix); numbers have one spelling only.
+/// Parses `state-<n>.<suffix>` into (n, suffix). Each number has only one valid spelling.
 fn parse(name: &str) -> Option<(u64, &str)> {
     let (digits, suffix) = name.strip_prefix("state-")?.split_once('.')?;
     let number: u64 = digits.parse().ok()?;
@@ -52,7 +53,7 @@ fn parse(name: &str) -> Option<(u64, &str)> {
         .then_some((number, suffix))
 }
 
-/// The current generation, or `None` if the pointer file does not exist.
+/// Returns the current generation, or `None` if the pointer file does not exist.
 ///
 /// # Errors
 /// The pointer file cannot be read or does not name a generation.
@@ -78,7 +79,7 @@ fn checksum(name: &str) -> String {
     format!("{:08x}", crc32c::crc32c(name.as_bytes()))
 }
 
-/// All files named like a generation: (number, complete, file).
+/// Returns all files named like a generation: (number, complete, file).
 fn list(dir: &Path) -> Result<Vec<(u64, bool, PathBuf)>, StorageError> {
     let failed = |error| StorageError::io("list", dir, error);
     let mut found = Vec::new();
@@ -92,23 +93,23 @@ fn list(dir: &Path) -> Result<Vec<(u64, bool, PathBuf)>, StorageError> {
     Ok(found)
 }
 
-/// The complete generations, ascending.
+/// Returns the complete generations, ascending.
 pub(crate) fn complete(dir: &Path) -> Result<Vec<u64>, StorageError> {
     Ok(list(dir)?.into_iter().filter(|(_, complete, _)| *complete).map(|(number, ..)| number).collect())
 }
 
-/// A number greater than any generation's in the directory.
+/// Returns a number greater than any generation's in the directory.
 pub(crate) fn next(dir: &Path) -> Result<u64, StorageError> {
     let greatest = list(dir)?.last().map_or(0, |(number, ..)| *number);
     Ok(greatest.max(current(dir)?.unwrap_or(0)) + 1)
 }
 
-/// Make a complete generation the current one, durably. The previous one stays until the next
+/// Makes a complete generation the current one, durably. The previous one stays until the next
 /// [`Store::open`](crate::Store::open), which may follow at once.
 ///
 /// # Errors
-/// There is no such generation, or a disk error. The previous one is still current (or, if only the last fsync failed,
-/// either may be: both are complete).
+/// There is no such generation, or a disk error. The previous one is still current (or, if only the last
+/// fsync failed, either may be: both are complete).
 pub fn activate(dir: &Path, generation: u64) -> Result<(), StorageError> {
     let (current, file) = (current_path(dir), path(dir, generation));
     if !file.try_exists().map_err(|error| StorageError::io("open", &file, error))? {
@@ -126,7 +127,7 @@ pub fn activate(dir: &Path, generation: u64) -> Result<(), StorageError> {
     sync(dir)
 }
 
-/// Give a staged generation, durable itself, its complete name.
+/// Renames a staged generation, which must be durable already, to its final name.
 pub(crate) fn complete_staged(dir: &Path, generation: u64) -> Result<PathBuf, StorageError> {
     let (from, to) = (staging_path(dir, generation), path(dir, generation));
     fs::rename(&from, &to).map_err(|error| StorageError::io("rename", &from, error))?;
@@ -134,12 +135,12 @@ pub(crate) fn complete_staged(dir: &Path, generation: u64) -> Result<PathBuf, St
     Ok(to)
 }
 
-/// Delete everything but the current generation. Only to be called once that one has been opened.
+/// Deletes everything but the current generation. Call it only after that generation has been opened.
 pub(crate) fn remove_others(dir: &Path, current: u64) -> Result<(), StorageError> {
     remove_if(dir, |number, complete| number != current || !complete)
 }
 
-/// Delete everything older than the current generation. Only to be called once that one has been opened.
+/// Deletes everything older than the current generation. Call it only after that generation has been opened.
 pub(crate) fn remove_older(dir: &Path, current: u64) -> Result<(), StorageError> {
     remove_if(dir, |number, _| number < current)
 }
@@ -153,8 +154,9 @@ fn remove_if(dir: &Path, is_unwanted: impl Fn(u64, bool) -> bool) -> Result<(), 
     remove(&dir.join(format!("{CURRENT}.tmp")))
 }
 
-/// Move a damaged directory out of the way, for examination, to `<dir>.damaged-<n>` beside it. Returns the new path, or
-/// `None` if there was no directory. Only the newest is kept: older ones are deleted once this one is safe.
+/// Moves a damaged directory out of the way, for examination, to `<dir>.damaged-<n>` beside it. Returns the
+/// new path, or `None` if there was no directory. Only the newest is kept: older ones are deleted once this
+/// one is safe.
 ///
 /// The next [`Store::open`](crate::Store::open) then creates an empty state at index 0.
 ///
@@ -168,7 +170,7 @@ pub fn set_aside(dir: &Path) -> Result<Option<PathBuf>, StorageError> {
     Ok(Some(place))
 }
 
-/// Move any directory out of the way, durably, to `<dir>.<what>-<n>` beside it. All of them are kept.
+/// Moves any directory out of the way, durably, to `<dir>.<what>-<n>` beside it. All of them are kept.
 ///
 /// # Errors
 /// The directory cannot be moved. A retry is safe.
@@ -179,7 +181,8 @@ pub fn move_aside(dir: &Path, what: &str) -> Result<Option<PathBuf>, StorageErro
 /// Directories with their numbers.
 type Numbered = Vec<(u64, PathBuf)>;
 
-/// The new path of a moved directory, and those moved before; `None` if there was no directory.
+/// Moves a directory aside. Returns its new path and the directories moved before, or `None` if there was no
+/// directory.
 fn rename(dir: &Path, what: &str) -> Result<Option<(PathBuf, Numbered)>, StorageError> {
     let failed = |error| StorageError::io("set aside", dir, error);
     let (Some(name), Some(parent)) = (dir.file_name().and_then(|name| name.to_str()), dir.parent()) else {
@@ -197,7 +200,7 @@ fn rename(dir: &Path, what: &str) -> Result<Option<(PathBuf, Numbered)>, Storage
     Ok(Some((place, older)))
 }
 
-/// Directories moved before: those named `prefix` and a number.
+/// Returns the directories that were moved aside before: those named `prefix` and a number.
 fn aside(parent: &Path, prefix: &str) -> io::Result<Numbered> {
     let mut found = Vec::new();
     for entry in fs::read_dir(parent)? {
@@ -213,7 +216,7 @@ fn aside(parent: &Path, prefix: &str) -> io::Result<Numbered> {
     Ok(found)
 }
 
-/// Delete a file if it exists.
+/// Deletes a file if it exists.
 pub(crate) fn remove(file: &Path) -> Result<(), StorageError> {
     match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StorageError::io("delete", file, error)),

@@ -14,13 +14,13 @@
 //! | 3 leases | repeated: id (8), granted seconds (8) |
 //! | 4 end | the number of records (8) and of leases (8), crc32c of all blocks' checksums (4) |
 //!
-//! The begin block comes first, then records in ascending order, leases in ascending order, and the end block. A block
-//! has about [`BLOCK_BYTES`], or a single larger record. Sequence numbers and the counts at the end detect lost,
-//! duplicated and reordered blocks.
+//! The begin block comes first, then records in ascending order, leases in ascending order, and the end
+//! block. A block has about [`BLOCK_BYTES`], or a single larger record. Sequence numbers and the counts at
+//! the end detect lost, duplicated and reordered blocks.
 //!
-//! [`encode`] and [`decode`] work on any [`Storage`], completely in memory: for simulated nodes and tests. Nodes with
-//! files stream with [`ImageReader`](crate::ImageReader) and [`ImageWriter`](crate::ImageWriter); the encoding is the
-//! same.
+//! [`encode`] and [`decode`] work on any [`Storage`], completely in memory: for simulated nodes and tests.
+//! Nodes with files stream with [`ImageReader`](crate::ImageReader) and [`ImageWriter`](crate::ImageWriter);
+//! the encoding is the same.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_kv::{LeaseId, Meta, Record, Revision, Storage};
@@ -110,7 +110,7 @@ impl Encoder {
         !self.payload.is_empty() && self.payload.len() + more > BLOCK_BYTES
     }
 
-    /// Add a record. Returns the previous block if that is full.
+    /// Adds a record. Returns the previous block if that is full.
     pub(crate) fn record(&mut self, revision: Revision, body: &[u8]) -> Option<Bytes> {
         let full = self.is_full(20 + body.len()).then(|| self.block(RECORDS));
         self.payload.extend_from_slice(&revision.main.to_le_bytes());
@@ -122,7 +122,7 @@ impl Encoder {
         full
     }
 
-    /// Close the last block of records; leases follow.
+    /// Closes the last block of records; leases follow.
     pub(crate) fn records_done(&mut self) -> Option<Bytes> {
         (!self.payload.is_empty()).then(|| self.block(RECORDS))
     }
@@ -135,7 +135,7 @@ impl Encoder {
         full
     }
 
-    /// Close the last block of leases; the end follows.
+    /// Closes the last block of leases; the end follows.
     pub(crate) fn leases_done(&mut self) -> Option<Bytes> {
         (!self.payload.is_empty()).then(|| self.block(LEASES))
     }
@@ -166,7 +166,7 @@ impl Decoder {
         self.buffer.put_slice(bytes);
     }
 
-    /// The next complete block, or `None` until more bytes arrive.
+    /// Returns the next complete block, or `None` until more bytes arrive.
     pub(crate) fn next_block(&mut self) -> Result<Option<Block>, ImageError> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
         let word = |at: usize| u32::from_le_bytes(core::array::from_fn(|i| header[at + i]));
@@ -244,7 +244,7 @@ impl Decoder {
         }
     }
 
-    /// Check that the end block was the last.
+    /// Checks that the end block was the last.
     pub(crate) fn finish(&self) -> Result<(), ImageError> {
         match self.ended && self.buffer.is_empty() {
             true => Ok(()),
@@ -253,7 +253,7 @@ impl Decoder {
     }
 }
 
-/// The complete image of any storage.
+/// Returns the complete image of any storage.
 pub fn encode(storage: &dyn Storage) -> Vec<Bytes> {
     let mut encoder = Encoder::default();
     let mut blocks = vec![encoder.begin(&storage.meta())];
@@ -273,10 +273,11 @@ pub fn encode(storage: &dyn Storage) -> Vec<Bytes> {
     blocks
 }
 
-/// Fill an empty storage from a complete image, in pieces of any size. Returns the metadata, which is set last.
+/// Fills an empty storage from a complete image, in pieces of any size. Returns the metadata, which is set
+/// last.
 ///
 /// # Errors
-/// The pieces are not an image. The storage has the content before the error: discard it.
+/// The pieces are not an image. The storage holds whatever was decoded before the error: discard it.
 pub fn decode<'a>(
     pieces: impl IntoIterator<Item = &'a Bytes>,
     storage: &mut dyn Storage,
@@ -302,7 +303,7 @@ pub fn decode<'a>(
 
 fn insert(storage: &mut dyn Storage, records: Vec<(Revision, Bytes)>) -> Result<(), ImageError> {
     for (revision, body) in records {
-        // Copied: a slice would keep the whole block in memory.
+        // Copy the body: a slice would keep the whole block in memory.
         let record: Record = layout::take_body(Bytes::copy_from_slice(&body))?;
         storage.insert(revision, record);
     }

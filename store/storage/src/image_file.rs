@@ -1,6 +1,6 @@
 //! Reads images from files and writes them to files, a block at a time.
 //!
-//! It deletes only a file that it has written itself, and that was never installed.
+//! This module deletes only a file that it has written itself, and that was never installed.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -45,12 +45,12 @@ impl ImageReader {
         Ok(ImageReader { db, meta, reading, encoder, stage: Stage::Begin, seen })
     }
 
-    /// The image's metadata, including the index of its log entry.
+    /// Returns the image's metadata, including the index of its log entry.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
 
-    /// The next part of the stream, or `None` after the last.
+    /// Returns the next part of the stream, or `None` after the last.
     ///
     /// # Errors
     /// The file cannot be read, or its content is damaged or incomplete. The image then has no end block.
@@ -103,7 +103,7 @@ impl ImageReader {
     }
 }
 
-/// Add records until a block is full, or there are no more.
+/// Adds records until a block is full, or there are no more.
 fn next_records(
     db: &Db,
     range: &mut Range<'static, u128, &'static [u8]>,
@@ -128,24 +128,24 @@ fn next_records(
 /// A generation built from an image: complete and durable, not yet current.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// For [`activate`](crate::activate).
+    /// The generation's number, for [`activate`](crate::activate).
     pub generation: u64,
     pub path: PathBuf,
     pub meta: Meta,
 }
 
 impl Image {
-    /// Delete an image that nobody installs.
+    /// Deletes an image that will not be installed.
     ///
     /// # Errors
-    /// The disk's; the next [`Store::open`](crate::Store::open) deletes it.
+    /// A disk error; the next [`Store::open`](crate::Store::open) deletes the image.
     pub fn discard(self) -> Result<(), StorageError> {
         generation::remove(&self.path)
     }
 }
 
-/// Builds the next generation from the parts of an image. If it is dropped before [`finish`](Self::finish), it deletes
-/// its file.
+/// Builds the next generation from the parts of an image. If it is dropped before [`finish`](Self::finish),
+/// it deletes its file.
 pub struct ImageWriter {
     dir: PathBuf,
     generation: u64,
@@ -157,7 +157,8 @@ pub struct ImageWriter {
 }
 
 impl ImageWriter {
-    /// Start a generation beside the current one. Others may be under construction, but only one may be started at a time.
+    /// Starts a generation beside the current one. Others may be under construction, but only one may be
+    /// started at a time.
     ///
     /// # Errors
     /// The file cannot be created.
@@ -169,12 +170,12 @@ impl ImageWriter {
         Ok(ImageWriter { dir, generation, staging, db, decoder, meta: None, tally: Tally::default() })
     }
 
-    /// The metadata, once the first block has arrived.
+    /// Returns the metadata, once the first block has arrived.
     pub fn meta(&self) -> Option<&Meta> {
         self.meta.as_ref()
     }
 
-    /// Add the next part of the stream, of any size.
+    /// Adds the next part of the stream, of any size.
     ///
     /// # Errors
     /// [`StorageError::Image`] if the stream is invalid, others for disk errors. Drop the writer.
@@ -191,7 +192,7 @@ impl ImageWriter {
         Ok(())
     }
 
-    /// Make the generation complete and durable.
+    /// Makes the generation complete and durable.
     ///
     /// # Errors
     /// [`StorageError::Image`] if the stream is incomplete, others for disk errors.
@@ -245,7 +246,8 @@ impl ImageWriter {
         Ok(())
     }
 
-    /// A transaction on the staged file. Only the last is durable: before that, the file has no name.
+    /// Runs a transaction on the staged file. Only the last transaction is durable: until then, the file does
+    /// not have its final name.
     fn transact(
         &self,
         durability: Durability,

@@ -6,7 +6,7 @@ use quorate_kv::{LeaseId, Meta, Record, Revision};
 
 use crate::layout;
 
-/// Changes since a checkpoint, by key; the last one counts.
+/// Changes since a checkpoint, by key; the last change of a key wins.
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
     /// Records added (`Some`) and removed (`None`).
@@ -27,7 +27,7 @@ impl Layer {
         }
     }
 
-    /// `below`: an older layer or the file may have the record too.
+    /// Removes a record. `below` means that an older layer or the file may have the record too.
     pub(crate) fn remove(&mut self, revision: Revision, below: bool) {
         let before = match below {
             true => self.records.insert(revision, None),

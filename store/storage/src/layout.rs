@@ -8,8 +8,8 @@
 //!           2 · key                                                                               a deletion
 //! ```
 //!
-//! Everything is little-endian. The checksum covers the revision, so that a record found under another revision is
-//! detected, too.
+//! Everything is little-endian. The checksum covers the revision, so that a record found under another
+//! revision is detected, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,19 +29,19 @@ pub(crate) const RECORD_OVERHEAD: u64 = 16 + 4;
 /// The size of a lease.
 pub(crate) const LEASE_BYTES: u64 = 8 + 4 + 8;
 
-/// The key of a revision; keys have the order of revisions.
+/// Returns the key of a revision. Keys sort in the same order as revisions.
 pub(crate) fn key(revision: Revision) -> u128 {
     let half = |part: i64| u128::from((part as u64) ^ (1 << 63));
     half(revision.main) << 64 | half(revision.sub)
 }
 
-/// The revision of a key.
+/// Returns the revision of a key.
 pub(crate) fn revision(key: u128) -> Revision {
     let half = |part: u64| (part ^ (1 << 63)) as i64;
     Revision { main: half((key >> 64) as u64), sub: half(key as u64) }
 }
 
-/// The length of a record's body.
+/// Returns the length of a record's body.
 pub(crate) fn body_len(record: &Record) -> usize {
     match record {
         Record::Put(kv) => 1 + 4 * 8 + 4 + kv.key.len() + kv.value.len(),
@@ -49,12 +49,12 @@ pub(crate) fn body_len(record: &Record) -> usize {
     }
 }
 
-/// The size of a record in [`Size::in_use`](quorate_kv::Size).
+/// Returns the size of a record in [`Size::in_use`](quorate_kv::Size).
 pub(crate) fn record_bytes(record: &Record) -> u64 {
     RECORD_OVERHEAD + body_len(record) as u64
 }
 
-/// Append a record's body.
+/// Appends a record's body.
 pub(crate) fn put_body(out: &mut Vec<u8>, record: &Record) {
     out.reserve(body_len(record));
     match record {
@@ -75,7 +75,7 @@ pub(crate) fn put_body(out: &mut Vec<u8>, record: &Record) {
     }
 }
 
-/// Decode a record. Key and value are slices of `body`.
+/// Decodes a record. Key and value are slices of `body`.
 pub(crate) fn take_body(body: Bytes) -> Result<Record, Malformed> {
     let mut input = Reader::new(body.clone());
     match input.u8()? {
@@ -95,7 +95,7 @@ fn checksum(key: u128, body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&key.to_le_bytes()), body)
 }
 
-/// Write the stored value for `key` to `out` (cleared first): a checksum and the body that `fill` appends.
+/// Writes the stored value for `key` to `out` (cleared first): a checksum and the body that `fill` appends.
 pub(crate) fn seal(out: &mut Vec<u8>, key: u128, fill: impl FnOnce(&mut Vec<u8>)) {
     out.clear();
     out.extend_from_slice(&[0; 4]);
@@ -104,7 +104,7 @@ pub(crate) fn seal(out: &mut Vec<u8>, key: u128, fill: impl FnOnce(&mut Vec<u8>)
     out[..4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The body of a stored value, if its checksum matches.
+/// Returns the body of a stored value, if its checksum matches.
 pub(crate) fn unseal(key: u128, value: &[u8]) -> Result<&[u8], Malformed> {
     let (crc, body) = value.split_first_chunk::<4>().ok_or(Malformed("value: too short"))?;
     match u32::from_le_bytes(*crc) == checksum(key, body) {
@@ -113,12 +113,12 @@ pub(crate) fn unseal(key: u128, value: &[u8]) -> Result<&[u8], Malformed> {
     }
 }
 
-/// The checksum of a stored value; 0 if it has none.
+/// Returns the checksum of a stored value; 0 if it has none.
 pub(crate) fn seal_of(value: &[u8]) -> u32 {
     value.first_chunk::<4>().map_or(0, |crc| u32::from_le_bytes(*crc))
 }
 
-/// The key of a lease in its checksum.
+/// Returns the key that a lease's checksum covers.
 pub(crate) fn lease_key(id: LeaseId) -> u128 {
     u128::from(id as u64)
 }
@@ -127,7 +127,7 @@ pub(crate) fn seal_lease(out: &mut Vec<u8>, id: LeaseId, ttl: i64) {
     seal(out, lease_key(id), |out| out.extend_from_slice(&ttl.to_le_bytes()));
 }
 
-/// The granted seconds in a lease's stored value.
+/// Returns the granted seconds in a lease's stored value.
 pub(crate) fn take_lease(id: LeaseId, value: &[u8]) -> Result<i64, Malformed> {
     let body = unseal(lease_key(id), value)?;
     body.try_into().map(i64::from_le_bytes).map_err(|_| Malformed("lease: not eight bytes"))
@@ -137,8 +137,8 @@ pub(crate) fn take_record(key: u128, value: &[u8]) -> Result<Record, Malformed> 
     take_body(Bytes::copy_from_slice(unseal(key, value)?))
 }
 
-/// The optional parts of the metadata, after the members: a tag and its content, in ascending order of tags. A part
-/// not in use is left out, so that earlier releases can read the file.
+/// The optional parts of the metadata, after the members: a tag and its content, in ascending order of tags.
+/// A part not in use is left out, so that earlier releases can read the file.
 const MAINTENANCE: u8 = 1;
 const AUTH: u8 = 2;
 const DIRECTORY: u8 = 3;
@@ -223,7 +223,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
     Ok(meta)
 }
 
-/// An option in the metadata: a flag, and a value even if there is none.
+/// Returns an option as the metadata encodes it: a flag, and a value even if the option is `None`.
 fn padded<T: Clone + Default>(value: &Option<T>) -> (bool, T) {
     (value.is_some(), value.clone().unwrap_or_default())
 }
@@ -267,7 +267,7 @@ fn take_directory(input: &mut Reader) -> Result<Directory, Malformed> {
         .ok_or(Malformed("keyspaces: an id is there twice"))
 }
 
-/// One for each keyspace of the directory, in its order.
+/// Reads one generation for each keyspace of the directory, in the directory's order.
 fn take_generations(input: &mut Reader, meta: &mut Meta) -> Result<(), Malformed> {
     let generations: Vec<u64> = input.list()?;
     let directory = meta.directory.as_mut().filter(|directory| directory.len() == generations.len());
@@ -331,7 +331,7 @@ mod tests {
         (!all.is_empty()).then_some(all)
     }
 
-    /// Releases that know no alarms have written this, and read it.
+    /// Releases without alarms wrote this layout, and can read it.
     #[test]
     fn metadata_without_maintenance_keeps_its_layout() {
         let meta = Meta { applied_index: 7, ..Meta::default() };
@@ -440,7 +440,7 @@ mod tests {
             prop_assert_ne!(decode_meta(cut), Ok(meta));
         }
 
-        /// Users and roles come last, so a cut before them is a state without any.
+        /// Users and roles come last, so metadata truncated before them is a state without any.
         #[test]
         fn users_and_roles_are_read_back(auth in auth(), at: prop::sample::Index) {
             let meta = Meta { auth: Arc::new(auth), ..Meta::default() };

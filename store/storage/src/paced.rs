@@ -1,8 +1,9 @@
 //! The engine's file, made durable in small portions.
 //!
-//! A checkpoint writes many megabytes. If they are left to the fsync at its end, they fill the device's queue, and the log's
-//! fdatasync, for which clients wait, waits behind them. But a checkpoint that has much to write must not take longer than the
-//! next one needs to gather, or the changes kept in memory would grow without end. So the portions grow with it.
+//! A checkpoint writes many megabytes. If they are left to the fsync at its end, they fill the device's
+//! queue, and the log's fdatasync, for which clients wait, waits behind them. But a checkpoint that has much
+//! to write must not take longer than the next one takes to accumulate, or the changes kept in memory would
+//! grow without bound. So the portions grow with the checkpoint.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +16,7 @@ use redb::{BackendError, DatabaseError, StorageBackend};
 
 const MIN_PORTION_BYTES: u64 = 128 << 10;
 
-/// Portions of a checkpoint, about.
+/// The approximate number of portions in a checkpoint.
 const PORTIONS: u64 = 64;
 
 /// Bytes written between two fdatasyncs.
@@ -29,7 +30,7 @@ impl Default for Portion {
 }
 
 impl Portion {
-    /// A checkpoint begins, with so many bytes of changes.
+    /// Adapts the portion size to a new checkpoint with `changed_bytes` of changes.
     pub fn adapt(&self, changed_bytes: u64) {
         self.0.store(MIN_PORTION_BYTES.max(changed_bytes / PORTIONS), Ordering::Relaxed);
     }
@@ -44,8 +45,10 @@ pub struct PacedFile {
 }
 
 impl PacedFile {
+    /// Wraps a file for the engine.
+    ///
     /// # Errors
-    /// The engine cannot use it.
+    /// The engine cannot use the file.
     pub fn new(file: File, portion: Portion) -> Result<Self, DatabaseError> {
         Ok(PacedFile { file: FileBackend::new(file)?, portion, unsynced: AtomicU64::new(0) })
     }

@@ -1,4 +1,5 @@
-//! Files and directories that only their owner can read, whatever the umask. This crate is also built for browsers, which have no modes.
+//! Files and directories that only their owner can read, whatever the umask. This crate is also built for
+//! browsers, which have no modes.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
@@ -12,7 +13,7 @@ pub(crate) fn file() -> OpenOptions {
     options
 }
 
-/// With its parents.
+/// Creates a private directory, with its parents.
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     #[cfg(unix)]

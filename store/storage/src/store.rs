@@ -20,7 +20,7 @@ use crate::layer::Layer;
 /// Records, leases and metadata: changes in memory over a file. See the crate's documentation.
 pub struct Store {
     pending: Layer,
-    /// Frozen by an unfinished checkpoint.
+    /// The changes that an unfinished checkpoint has frozen.
     frozen: Option<Arc<Layer>>,
     reading: Reading,
     db: Arc<Db>,
@@ -41,7 +41,7 @@ impl View {
         &self.reading.meta
     }
 
-    /// All records, ascending. Those of an unfinished load are not among them.
+    /// Returns all records in ascending order, except those of an unfinished load.
     ///
     /// # Errors
     /// The file cannot be read, or a record is damaged.
@@ -53,7 +53,7 @@ impl View {
         Ok(all.filter(move |item| item.as_ref().map_or(true, |(at, _)| at.main <= revision)))
     }
 
-    /// All leases with their granted seconds, ascending by id.
+    /// Returns all leases with their granted seconds, ascending by id.
     ///
     /// # Errors
     /// The file cannot be read, or a lease is damaged.
@@ -63,8 +63,8 @@ impl View {
 }
 
 impl Store {
-    /// Open the current generation of a directory, or create the first one. Deletes the remains of an interrupted
-    /// snapshot, so no [`ImageWriter`](crate::ImageWriter) may be active.
+    /// Opens the current generation of a directory, or creates the first one. Deletes the remains of an
+    /// interrupted snapshot, so no [`ImageWriter`](crate::ImageWriter) may be active.
     ///
     /// # Errors
     /// Any [`StorageError`]; nothing has been deleted then.
@@ -80,7 +80,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Make an image the current generation, and open it. Deletes older generations only: another image may be arriving.
+    /// Makes an image the current generation, and opens it. Deletes older generations only: another image may
+    /// be arriving.
     ///
     /// # Errors
     /// Any [`StorageError`]. If it is [`StorageError::Missing`], nothing has changed.
@@ -99,7 +100,7 @@ impl Store {
         database::guarded(&path, || Store::over(Db::open(&path, options)?, options))
     }
 
-    /// The generation to use without a pointer file: a new one, or the only one there is.
+    /// Returns the generation to use if there is no pointer file: a new one, or the only existing one.
     fn without_current(dir: &Path, options: &Options) -> Result<u64, StorageError> {
         let generation = match generation::complete(dir)?[..] {
             [] => {
@@ -120,8 +121,8 @@ impl Store {
         Ok(generation)
     }
 
-    /// Open a store on any kind of disk, such as a simulated one, or create an empty one if there are no bytes. Errors
-    /// call it `name`.
+    /// Opens a store on any kind of disk, such as a simulated one, or creates an empty store if the disk is
+    /// empty. Errors call the disk `name`.
     ///
     /// # Errors
     /// As [`Store::open`].
@@ -149,17 +150,19 @@ impl Store {
         &self.db.path
     }
 
-    /// The size of records since the last `begin_checkpoint`; indicates that a checkpoint is due.
+    /// Returns the size of the records added since the last `begin_checkpoint`, which indicates when a
+    /// checkpoint is due.
     pub fn pending_bytes(&self) -> u64 {
         self.pending.bytes
     }
 
-    /// The size of records that are not in the file yet, also those that are being written.
+    /// Returns the size of the records that are not in the file yet, including those being written.
     pub fn unsaved_bytes(&self) -> u64 {
         self.layers().map(|layer| layer.bytes).sum()
     }
 
-    /// Freeze the changes so far, to be committed. They remain readable; later changes are collected separately.
+    /// Freezes the changes so far, to be committed. They remain readable; later changes are collected
+    /// separately.
     ///
     /// # Panics
     /// The previous checkpoint is not finished.
@@ -175,11 +178,11 @@ impl Store {
         Checkpoint { db: Arc::clone(&self.db), layer, tally: self.reading.tally }
     }
 
-    /// Read a committed checkpoint's changes from the file from now on. Free the returned value after the lock is
-    /// released: it may have many records.
+    /// Finishes a committed checkpoint: its changes are read from the file from now on. Free the returned
+    /// value after the lock is released: it may have many records.
     ///
     /// # Panics
-    /// It is not the last checkpoint.
+    /// `done` is not the last checkpoint.
     pub fn finish_checkpoint(&mut self, done: Committed) -> Retired {
         let ours = self.frozen.as_ref().is_some_and(|layer| Arc::ptr_eq(layer, &done.layer));
         assert!(ours, "a checkpoint is finished on the store it was begun on, once");
@@ -187,7 +190,7 @@ impl Store {
         Retired { _layer: self.frozen.take(), _reading: reading }
     }
 
-    /// All three steps at once, for callers without a lock.
+    /// Runs all three steps of a checkpoint, for callers without a lock.
     ///
     /// # Errors
     /// As [`Checkpoint::commit`].
@@ -197,13 +200,15 @@ impl Store {
         Ok(())
     }
 
-    /// Give the file's unused space back to the file system. Takes several fsyncs, and reads all that is in use. Does nothing while
-    /// a checkpoint, an image or a view is open. A disk error is [fatal](Options::fatal).
+    /// Gives the file's unused space back to the file system. Takes several fsyncs, and reads all that is in
+    /// use. Does nothing while a checkpoint, an image or a view is open. A disk error is
+    /// [fatal](Options::fatal).
     pub fn shrink(&mut self) {
         let Some(db) = Arc::get_mut(&mut self.db) else { return };
         let (options, reading) = (&self.options, &mut self.reading);
         let mut shrink = || {
-            // The engine moves pages only while nobody reads, so the handle is one on an empty state meanwhile.
+            // The engine moves pages only while there are no readers, so the read handle points to an empty
+            // state meanwhile.
             let empty = Db::with_backend(&db.path, InMemoryBackend::new(), options)?;
             *reading = empty.reading()?;
             match db.engine.compact() {
@@ -217,8 +222,8 @@ impl Store {
         self.or_fatal(result);
     }
 
-    /// A reader of the last committed checkpoint. It never changes and needs no lock; while it exists, the file cannot
-    /// reuse the pages it reads.
+    /// Returns a reader of the last committed checkpoint. It never changes and needs no lock; while it
+    /// exists, the file cannot reuse the pages it reads.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -226,8 +231,8 @@ impl Store {
         ImageReader::new(Arc::clone(&self.db))
     }
 
-    /// The state as of the last committed checkpoint, to be read as often as needed. It never changes and needs no lock;
-    /// while it exists, the file cannot reuse the pages it reads.
+    /// Returns the state as of the last committed checkpoint, to be read as often as needed. It never changes
+    /// and needs no lock; while it exists, the file cannot reuse the pages it reads.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -310,7 +315,7 @@ impl Storage for Store {
     }
 }
 
-/// Merge two ascending sequences; if both have a key, the upper one's item counts.
+/// Merges two ascending sequences. If both have a key, the upper one's item wins.
 fn overlay<K: Ord, V>(
     upper: impl Iterator<Item = (K, V)>,
     lower: impl Iterator<Item = (K, V)>,

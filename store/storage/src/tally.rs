@@ -1,11 +1,12 @@
 //! The expected content of the file: counts and a sum over everything stored.
 //!
-//! A checksum verifies an existing record, but cannot show that one is missing. So the metadata of a checkpoint has a
-//! [`Tally`], updated with every change: the number of records and leases, and an order-independent sum over all their
-//! checksums. A reader of the whole content compares it: a store at opening, and an image before it is complete.
+//! A checksum verifies an existing record, but cannot show that one is missing. So the metadata of a
+//! checkpoint has a [`Tally`], updated with every change: the number of records and leases, and an
+//! order-independent sum over all their checksums. A reader of the whole content compares it: a store at
+//! opening, and an image before it is complete.
 //!
-//! The sum is over mixed 64-bit numbers, one for each stored value, so values can be removed from it again. It detects
-//! accidents, not an adversary, who could construct a matching one.
+//! The sum is over mixed 64-bit numbers, one for each stored value, so values can be removed from it again.
+//! It detects accidents, not an adversary, who could construct a matching one.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Malformed, Reader, Writer};
@@ -44,15 +45,15 @@ impl Tally {
         }
     }
 
-    /// Add a stored value.
+    /// Adds a stored value.
     pub(crate) fn add(&mut self, kind: Kind, key: u128, seal: u32, bytes: u64) {
         *self.count(kind) += 1;
         self.in_use += bytes;
         self.sum = self.sum.wrapping_add(mixed(kind, key, seal));
     }
 
-    /// Remove a stored value. The count cannot underflow, since the value was added once; if the file is damaged in
-    /// that very place, the sum no longer matches and the next check reports it.
+    /// Removes a stored value. The count cannot underflow, since the value was added once; if the file is
+    /// damaged in that very place, the sum no longer matches and the next check reports it.
     pub(crate) fn remove(&mut self, kind: Kind, key: u128, seal: u32, bytes: u64) {
         let count = self.count(kind);
         *count = count.saturating_sub(1);
@@ -68,7 +69,7 @@ impl Tally {
         Reader::whole(body).map_err(|_| Malformed("tally: wrong length"))
     }
 
-    /// The difference between this tally, of the content found, and the expected one.
+    /// Compares this tally of the content found with the expected one. The error describes the difference.
     pub(crate) fn compare(&self, expected: &Tally) -> Result<(), String> {
         if self == expected {
             return Ok(());
@@ -88,7 +89,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Whatever was added and removed, in any order, what remains counts; and anything else is told apart.
+        /// A tally depends only on the remaining values, whatever the order of changes, and differs for any
+        /// other values.
         #[test]
         fn a_tally_covers_the_remaining_values(
             stored in proptest::collection::btree_map((any::<bool>(), any::<u128>()), any::<u32>(), 1..20),

@@ -1,5 +1,5 @@
-//! Damage of a stopped node's state files: after any flipped bit, misplaced page or missing file, an opened store has
-//! exactly the data that was written, or reports damage.
+//! Damage of a stopped node's state files: after any flipped bit, misplaced page or missing file, an opened
+//! store has exactly the data that was written, or reports damage.
 
 use std::fs;
 use std::io::Error;
@@ -29,7 +29,7 @@ fn fill(storage: &mut dyn Storage, from: i64, to: i64) {
     });
 }
 
-/// A small store with a history: several checkpoints, records removed again, closed in good order.
+/// Returns a small store with a history: several checkpoints, removed records, and a graceful close.
 fn stopped() -> (Vec<u8>, Model) {
     let disk = Disk::default();
     let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
@@ -71,7 +71,7 @@ impl DamageCounts {
     }
 }
 
-/// Every bit of the file's header, and a bit of every 23rd byte of the rest.
+/// Flips every bit of the file's header, and a bit of every 23rd byte of the rest.
 #[test]
 fn a_flipped_bit_is_detected_or_in_unused_space() {
     let (good, expected) = stopped();
@@ -126,7 +126,7 @@ fn a_truncated_or_extended_file_is_detected_or_complete() {
     }
 }
 
-/// The same through real files, the pointer among them.
+/// Repeats the checks with real files, including the pointer file.
 #[test]
 fn damage_of_real_files_is_detected() {
     let home = tempfile::tempdir().unwrap();
@@ -165,8 +165,8 @@ fn damage_of_real_files_is_detected() {
     assert!(Store::open(&dir, &options()).err().is_some_and(|error| error.is_damage()), "missing");
 }
 
-/// A crash between naming a new generation and deleting the old one leaves both. No flipped bit of the pointer
-/// brings the old one back.
+/// A crash between naming a new generation and deleting the old one leaves both. No flipped bit of the
+/// pointer brings the old one back.
 #[test]
 fn a_flipped_bit_does_not_select_another_generation() {
     let home = tempfile::tempdir().unwrap();
@@ -193,7 +193,7 @@ fn a_flipped_bit_does_not_select_another_generation() {
     }
 }
 
-/// Something that a good checksum cannot show: a record, or a lease, that is simply not there.
+/// A valid checksum cannot show that a record or a lease is missing.
 #[test]
 fn missing_records_are_detected() {
     let (good, _) = stopped();
@@ -224,7 +224,7 @@ fn missing_records_are_detected() {
     }
 }
 
-/// A disk on which the engine stumbles.
+/// A disk that makes the engine panic.
 #[derive(Debug)]
 struct Trap(Disk);
 
@@ -263,7 +263,7 @@ fn a_damaged_store_is_set_aside_and_replaced() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("state");
     assert_eq!(set_aside(&dir).unwrap(), None, "there is nothing yet");
-    // What only looks alike is left alone.
+    // A directory with a merely similar name is left alone.
     fs::create_dir(home.path().join("state.damaged-x")).unwrap();
     fs::write(home.path().join("state.damaged-9"), "a file").unwrap();
     for number in 1..4 {

@@ -42,7 +42,7 @@ fn open_changed(change: impl FnOnce(&WriteTransaction), options: &Options) -> Re
     Store::with_backend("disk", disk, options)
 }
 
-/// The error of a store with one item of its metadata replaced, or gone.
+/// Returns the error of a store with one item of its metadata replaced or removed.
 fn with_item(name: u128, value: Option<&[u8]>) -> StorageError {
     let change = |txn: &WriteTransaction| {
         let mut table = txn.open_table(METADATA).unwrap();
@@ -93,7 +93,7 @@ fn a_missing_table_is_detected() {
     }
 }
 
-/// A lease whose checksum is wrong, or is right for a value that is no lease.
+/// A lease whose checksum is wrong, or is right for a value that is not a lease.
 #[test]
 fn a_damaged_lease_is_never_returned() {
     for value in [sealed(8, &60i64.to_le_bytes()), sealed(7, &[60]), vec![]] {
@@ -119,7 +119,7 @@ fn lease(id: i64) -> Vec<u8> {
     [id.to_le_bytes(), 60i64.to_le_bytes()].concat()
 }
 
-/// Images from a faulty sender: each block arrives as it was sent, and the image is none.
+/// Images from a faulty sender: each block arrives as it was sent, but the whole is not a valid image.
 #[test]
 fn an_invalid_image_is_refused() {
     let begin = image::encode(&Model::default()).remove(0);
@@ -154,7 +154,7 @@ fn an_invalid_image_is_refused() {
     assert_eq!(error, ImageError::Checksum { sequence: 0 }, "a length nobody sends is not waited for");
 }
 
-/// An entry of the directory that is in the way is named, with what was tried.
+/// The error names the directory entry that is in the way, and the action that failed.
 #[test]
 fn an_obstructing_file_is_reported() {
     let refusal = |prepare: &dyn Fn(&std::path::Path), what: &str| {

@@ -13,7 +13,7 @@ fn open(dir: &Path) -> Result<Store, StorageError> {
     Store::open(dir, &options())
 }
 
-/// A store with some records, made durable.
+/// Returns a store with some records, made durable.
 fn filled(mut store: Store) -> Store {
     fill(&mut store, 2, 400);
     store.checkpoint(true).unwrap();
@@ -50,8 +50,9 @@ fn a_state_is_locked() {
     assert!(error.to_string().contains("state-1.redb"), "{error}");
 }
 
-/// A flipped bit after a crash (`tests/it/damage.rs` has those after a stop), where the engine must tell a commit that was cut short from one that was damaged:
-/// going back to the checkpoint before would lose what the log has already forgotten.
+/// A flipped bit after a crash (`tests/it/damage.rs` has those after a stop), where the engine must tell a
+/// commit that was cut short from one that was damaged: returning to the previous checkpoint would lose
+/// entries that the log has already purged.
 #[test]
 fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
     let disk = Disk::default();
@@ -72,9 +73,9 @@ fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
         let mut bytes = good.clone();
         bytes[at] ^= 1 << bit;
         match Store::with_backend("disk", Disk::with_bytes(bytes), &options()) {
-            // The one bit that says which of the two commits counts has no checksum of its own. Its flip does
-            // bring the past back, the whole of one checkpoint before; should the log have forgotten what came
-            // after it, the host finds the log to begin later than the state.
+            // The one bit that says which of the two commits counts has no checksum of its own. Flipping it
+            // does restore the whole previous checkpoint. If the log has purged the entries after that
+            // checkpoint, the host finds that the log begins later than the state.
             Ok(store) if (at, bit) == (9, 0) => assert!(past.contains(&contents(&store))),
             Ok(store) => assert_eq!(contents(&store), expected, "byte {at}, bit {bit}"),
             Err(_) => noticed += 1,
@@ -170,7 +171,7 @@ fn a_failed_checkpoint_loses_no_durable_data() {
     }
 }
 
-/// A store of which a compaction has left the last records only.
+/// Returns a store in which a compaction has left only the last records.
 fn nearly_emptied(disk: &Disk) -> Store {
     let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
     fill(&mut store, 2, 10_000);

@@ -1,4 +1,4 @@
-//! Images: whole, cut, damaged, and read while the store goes on.
+//! Images: whole, truncated, damaged, and read while the store keeps changing.
 
 use crate::common::{Disk, Model, block, chunks, contents, options, put, rev};
 use bytes::Bytes;
@@ -36,7 +36,7 @@ fn store_of(model: &Model) -> Store {
     store
 }
 
-/// Cut a stream into pieces of these sizes, over and over.
+/// Splits a stream into pieces, cycling through these sizes.
 fn cut(blocks: &[Bytes], sizes: &[usize]) -> Vec<Bytes> {
     let mut stream = Bytes::from(blocks.concat());
     let mut sizes = sizes.iter().cycle();
@@ -90,14 +90,14 @@ proptest! {
     fn arbitrary_bytes_never_panic(data in vec(any::<u8>(), 0..100), kind in 0u8..6) {
         let mut copy = Model::default();
         prop_assert!(image::decode(&[data.clone().into()], &mut copy).is_err());
-        // The same as a block's payload, so that what is behind the checksum is reached.
+        // Also use the bytes as a block's payload, to reach the code behind the checksum.
         let begin = image::encode(&Model::default()).remove(0);
         prop_assert!(image::decode(&[block(kind, 0, &data)], &mut copy).is_err());
         prop_assert!(image::decode(&[begin, block(kind, 1, &data)], &mut copy).is_err());
     }
 }
 
-/// Enough for several blocks.
+/// Returns a state that is large enough for several blocks.
 fn large() -> Model {
     let mut model = Model::default();
     for main in 2..5000 {
@@ -217,7 +217,7 @@ fn installing_an_image_leaves_another_that_arrives_meanwhile() {
     assert!(!first.path.exists(), "the older generation is deleted");
 }
 
-/// A state with everything that one can hold.
+/// Returns a state that uses every feature.
 fn full_state(level: u32) -> Model {
     let member =
         Member { id: 7, name: "m7".into(), peer_urls: vec!["http://m7:2380".into()], ..Member::default() };

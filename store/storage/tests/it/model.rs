@@ -9,7 +9,7 @@ use quorate_storage::{Checkpoint, Committed, Store};
 /// One thing a host does.
 #[derive(Clone, Debug)]
 enum Step {
-    /// A transaction: records with these values; none is a tombstone.
+    /// A transaction: records with these values; `None` is a tombstone.
     Apply(Vec<Option<Vec<u8>>>),
     /// Compaction removes those records whose place, counted by this number, is not a multiple of it.
     Remove(usize),
@@ -21,11 +21,11 @@ enum Step {
         durable: bool,
     },
     Finish,
-    /// Stop and start again in good order.
+    /// A graceful stop and a restart.
     Reopen,
-    /// The power goes; the bits say which unsynced writes had reached the disk.
+    /// The power fails; the bits say which unsynced writes had reached the disk.
     PowerCut(u64),
-    /// Begin at this place of what there is, and stop after so many.
+    /// A scan that begins at this position among the records, and stops after this many.
     Scan(usize, usize),
 }
 
@@ -50,18 +50,18 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The store, its twin, and what the twin was at each checkpoint.
+/// The store, its model, and the model's state at each checkpoint.
 struct World {
     disk: Disk,
     store: Option<Store>,
     model: Model,
     begun: Option<Checkpoint>,
     committed: Option<Committed>,
-    /// The twin at the checkpoint under way.
+    /// The model at the checkpoint under way.
     frozen: Model,
-    /// The twin at the last durable checkpoint.
+    /// The model at the last durable checkpoint.
     durable: Model,
-    /// The twin at checkpoints committed after it.
+    /// The model at checkpoints committed after it.
     since: Vec<Model>,
 }
 
@@ -182,7 +182,7 @@ impl World {
         assert_eq!(take(self.store.as_ref().unwrap()), take(&self.model));
     }
 
-    /// After a finished checkpoint, when nothing is pending, the count is exact.
+    /// Checks the size, which is exact after a finished checkpoint when nothing is pending.
     fn check_size(&mut self) {
         if self.frozen == self.model {
             assert_eq!(self.store().size().in_use, in_use(&self.model));
@@ -192,7 +192,7 @@ impl World {
     fn check(&self) {
         let store = self.store.as_ref().unwrap();
         assert_eq!(contents(store), self.model);
-        // Every revision there ever was, the removed ones too.
+        // Check every revision that ever existed, including removed ones.
         for main in 2..=self.model.meta.revision {
             for revision in (0..4).map(|sub| rev(main, sub)) {
                 assert_eq!(store.get(revision), self.model.get(revision));
@@ -200,7 +200,7 @@ impl World {
         }
     }
 
-    /// Start again on what `disk` holds; the state must be one of those `allowed`.
+    /// Restarts from the content of `disk`. The state must be one of `allowed`.
     fn restart(&mut self, disk: Disk, allowed: &[Model]) {
         self.store = None;
         let store = Store::with_backend("disk", disk.clone(), &options()).unwrap();

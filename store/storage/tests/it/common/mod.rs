@@ -1,4 +1,4 @@
-//! Shared by the tests of the store: a naive twin, and a disk in memory that loses power and runs full.
+//! Shared by the tests of the store: a naive model, and a disk in memory that loses power and runs full.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_kv::{KeyValue, LeaseId, Meta, Record, Revision, Size, Storage};
 use quorate_storage::{ImageReader, Options, StorageBackend, StorageError};
 
-/// Options for small files.
+/// Returns options for small files.
 pub fn options() -> Options {
     Options { cache_bytes: 1 << 20, ..Options::default() }
 }
@@ -82,7 +82,7 @@ pub fn put(main: i64, value: impl Into<Bytes>) -> Record {
     })
 }
 
-/// Everything a storage holds, as a model.
+/// Returns the whole content of a storage as a model.
 pub fn contents(storage: &dyn Storage) -> Model {
     let mut model = Model { meta: storage.meta(), ..Model::default() };
     storage.scan(rev(i64::MIN, i64::MIN), &mut |revision, record| {
@@ -95,7 +95,7 @@ pub fn contents(storage: &dyn Storage) -> Model {
     model
 }
 
-/// Bytes that a state's records and leases count for.
+/// Returns the size that a state's records and leases account for.
 pub fn in_use(model: &Model) -> u64 {
     let body = |record: &Record| match record {
         Record::Put(kv) => 37 + kv.key.len() + kv.value.len(),
@@ -112,7 +112,7 @@ struct Inner {
     seen: Vec<u8>,
     /// Changes that a crash may or may not keep, in the order written.
     unsynced: Vec<Change>,
-    /// Writes that still succeed, and what the ones after them say.
+    /// The number of writes that still succeed, and the error of the later ones.
     fault: Option<(u64, ErrorKind)>,
 }
 
@@ -146,11 +146,11 @@ impl Disk {
         self.0.lock().unwrap()
     }
 
-    /// The disk after a power cut now: of what was not synced, `keep` says what had reached it.
+    /// Returns the disk after a power failure now. `keep` decides which unsynced writes had reached it.
     pub fn after_power_cut(&self, mut keep: impl FnMut() -> bool) -> Disk {
         let inner = self.inner();
         let mut bytes = inner.synced.clone();
-        // The length is the file system's own affair, journalled in order; pages are not.
+        // The file system journals changes of the length in order, but not pages.
         for change in &inner.unsynced {
             if matches!(change, Change::Length(_)) || keep() {
                 apply(&mut bytes, change);
@@ -159,7 +159,7 @@ impl Disk {
         Disk::with_bytes(bytes)
     }
 
-    /// From the `after`-th write on, writes fail.
+    /// Makes writes fail from the `after`-th write on.
     pub fn fail_after(&self, after: u64, kind: ErrorKind) {
         self.inner().fault = Some((after, kind));
     }
@@ -220,7 +220,7 @@ pub fn names(dir: &Path) -> Vec<String> {
     names
 }
 
-/// A block with a good checksum.
+/// Returns a block with a good checksum.
 pub fn block(kind: u8, sequence: u32, payload: &[u8]) -> Bytes {
     let mut out = b"Qi\x02".to_vec();
     out.push(kind);
@@ -231,7 +231,7 @@ pub fn block(kind: u8, sequence: u32, payload: &[u8]) -> Bytes {
     [&out[..], payload].concat().into()
 }
 
-/// The blocks of an image, up to its end.
+/// Returns the blocks of an image, up to its end.
 pub fn chunks(mut reader: ImageReader) -> Result<Vec<Bytes>, StorageError> {
     std::iter::from_fn(|| reader.next_chunk().transpose()).collect()
 }
