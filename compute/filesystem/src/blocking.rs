@@ -1,21 +1,23 @@
-//! Waiting, for one file or for many.
+//! Blocking waits, for one file or for many.
 
 use std::panic::resume_unwind;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
-/// So many files are waited for at a time.
+/// The number of files that are processed concurrently.
 const CONCURRENT_FILES: usize = 16;
 
-/// If this thread is a worker of a runtime, its other tasks move to another: a slow server must not cost a process its lease.
+/// Runs a blocking call. If this thread is a worker of a runtime, its other tasks move to another worker: a
+/// slow server must not cost a process its lease.
 pub fn blocking<T>(wait: impl FnOnce() -> T) -> T {
     let has_workers =
         Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     if has_workers { block_in_place(wait) } else { wait() }
 }
 
-/// Does something with each of many files, so that their round trips overlap. Returns the results in order, or the first error.
+/// Runs a function on many files concurrently, so that their round trips overlap. Returns the results in
+/// order, or the first error.
 pub fn concurrently<F: Sync, T: Send, E: Send>(
     files: &[F],
     each: impl Fn(&F) -> Result<T, E> + Sync,

@@ -10,7 +10,8 @@ use glob::{Pattern, glob_with};
 use crate::matches::{Match, Matches};
 use crate::names::{COMPLETE, exists_already, is_hidden, match_options};
 
-/// What exists under the very name of a pattern is meant, whatever characters it has.
+/// Returns the files that match a pattern. If a path with exactly that name exists, the pattern is taken
+/// literally.
 pub fn matching(pattern: &str) -> io::Result<Matches> {
     let mut found = Matches::default();
     let literal = Path::new(pattern).exists().then(|| Pattern::escape(pattern));
@@ -25,7 +26,8 @@ pub fn matching(pattern: &str) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// Links to folders are not followed: one such as `latest` would double rows.
+/// Adds the files of a folder, recursively. Links to folders are not followed: one such as `latest` would
+/// duplicate rows.
 fn add_folder(found: &mut Matches, folder: &Path, depth: usize) -> io::Result<()> {
     let entries = match folder.read_dir() {
         Err(error) if error.kind() == ErrorKind::PermissionDenied && depth > 0 => {
@@ -53,7 +55,7 @@ pub fn publish_file(file: &Path, output: &Path) -> io::Result<()> {
     let identity = |path: &Path| path.symlink_metadata().map(|file| (file.dev(), file.ino()));
     if let Err(error) = fs::hard_link(file, output) {
         match (identity(file), identity(output)) {
-            // An earlier attempt has done it.
+            // An earlier attempt has created the link.
             (Ok(file), Ok(output)) if file == output => {}
             (Err(gone), Ok(_)) if gone.kind() == ErrorKind::NotFound => {}
             (_, Ok(_)) => return Err(exists_already()),
@@ -69,12 +71,12 @@ fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Gives the files their final names, and then their folder that of the output.
+/// Gives the files their final names, and then renames their folder to the output.
 pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
     publish_with(partial, names, output, |path| File::open(path)?.sync_all())
 }
 
-/// `sync` makes a file or the names in a folder durable.
+/// Like `publish`, with `sync` as the function that makes a file or the names in a folder durable.
 fn publish_with(
     partial: &Path,
     names: &[(String, String)],
@@ -85,14 +87,14 @@ fn publish_with(
     let complete = partial.join(COMPLETE);
     let is_left = |(name, _): &(String, String)| partial.join(name).exists();
     if output.exists() && !complete.exists() && !names.iter().any(is_left) {
-        // An earlier attempt may have ended between the rename and this.
+        // An earlier attempt may have ended between the rename and this sync.
         return sync(parent);
     }
     fs::create_dir_all(&complete)?;
     for (from, to) in names {
         let to = complete.join(to);
         match fs::rename(partial.join(from), &to) {
-            // It has been renamed before.
+            // The file has been renamed before.
             Err(error) if error.kind() == ErrorKind::NotFound && to.exists() => {}
             renamed => renamed?,
         }

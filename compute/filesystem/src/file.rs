@@ -20,7 +20,7 @@ impl File {
         Self::open_range(path, 0..u64::MAX)
     }
 
-    /// Some bytes of a file. The range may reach beyond its end.
+    /// Opens a byte range of a file. The range may extend beyond the file's end.
     pub fn open_range(path: &Path, range: Range<u64>) -> io::Result<Self> {
         if let Some(location) = Location::of(path)? {
             return Ok(File(Box::new(Download::open(location, range)?)));
@@ -39,8 +39,8 @@ impl Read for File {
     }
 }
 
-/// A file that is being written, under a name that no other has. Unless it is [kept](NewFile::keep), nothing stays of it. Clones
-/// write to the same file.
+/// A file that is being written, under a unique name. It is removed unless it is [kept](NewFile::keep).
+/// Clones write to the same file.
 #[derive(Clone)]
 pub struct NewFile(Arc<Mutex<Option<Target>>>);
 
@@ -59,7 +59,7 @@ enum Target {
 }
 
 impl NewFile {
-    /// In an existing folder, with a name that begins with `prefix`.
+    /// Creates a file in an existing folder, with a name that begins with `prefix`.
     pub fn create(folder: &Path, prefix: &str, purpose: Purpose) -> io::Result<Self> {
         let target = match Location::of(folder)? {
             Some(folder) => {
@@ -94,7 +94,7 @@ impl NewFile {
 }
 
 impl Write for NewFile {
-    /// An error closes the file, so that it cannot be kept with a gap.
+    /// Appends bytes. An error closes the file, so that it cannot be kept with a gap.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut target = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let written = match target.as_mut().ok_or_else(closed)? {

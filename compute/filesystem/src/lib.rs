@@ -1,7 +1,8 @@
 //! Files and folders, on a disk or in a bucket of S3.
 //!
-//! A path that begins with `s3://` names an object, or the objects below a prefix. All functions block, and may be called from
-//! any thread. Only the errors of [`find`] and [`matching`] name the path: the others leave that to the caller, as those of [`std::fs`] do.
+//! A path that begins with `s3://` names an object, or the objects below a prefix. All functions block, and
+//! may be called from any thread. Only the errors of [`find`] and [`matching`] name the path: the others
+//! leave that to the caller, as those of [`std::fs`] do.
 //!
 //! | module | what |
 //! |---|---|
@@ -31,11 +32,11 @@ pub use s3::{is_in_bucket, store};
 use crate::names::{exists_already, is_hidden};
 use crate::s3::Location;
 
-/// The files that match a pattern. A folder means the files in it, to any depth, without those whose names begin with `.` or `_`:
-/// outputs that are not complete, and notes of other tools.
+/// Returns the files that match a pattern. A folder means the files in it, to any depth, without those whose
+/// names begin with `.` or `_`: outputs that are not complete, and notes of other tools.
 ///
 /// # Errors
-/// Also if there is no such file.
+/// An I/O error, or no file matches.
 pub fn find(pattern: &str) -> io::Result<Matches> {
     let found = Location::of(Path::new(pattern)).and_then(|location| match location {
         Some(location) => s3::matching(&location, pattern.ends_with('/')),
@@ -51,12 +52,12 @@ pub fn find(pattern: &str) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// The paths of the files that [`find`] finds.
+/// Returns the paths of the files that [`find`] finds.
 pub fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
     Ok(find(pattern)?.files.into_iter().map(|file| file.path).collect())
 }
 
-/// The names of all files and folders in a folder.
+/// Returns the names of all files and folders in a folder.
 pub fn names_in(folder: &Path) -> io::Result<Vec<String>> {
     if let Some(location) = Location::of(folder)? {
         let listing = location.list()?;
@@ -66,10 +67,10 @@ pub fn names_in(folder: &Path) -> io::Result<Vec<String>> {
     entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-/// The files of a folder, in order, without those whose names begin with `.` or `_`.
+/// Returns the files of a folder, in order, without those whose names begin with `.` or `_`.
 ///
 /// # Errors
-/// Also if there is no such folder. In a bucket, none is empty.
+/// An I/O error, or there is no such folder. In a bucket, an empty folder does not exist.
 pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files: Vec<PathBuf> = match Location::of(folder)? {
         Some(location) => match &location.list()?.files[..] {
@@ -83,12 +84,12 @@ pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// A path or a pattern that means the same in every process.
+/// Returns a path or a pattern in a form that means the same in every process.
 pub fn absolute(path: &Path) -> io::Result<PathBuf> {
     if is_in_bucket(path) { Ok(path.to_owned()) } else { std::path::absolute(path) }
 }
 
-/// A URL of a file. Brackets and percent signs in its name are escaped, so it is no pattern.
+/// Returns the URL of a file. Brackets and percent signs in its name are escaped, so it is not a pattern.
 pub fn url(path: &Path) -> io::Result<String> {
     if let Some(location) = Location::of(path)? {
         return Ok(location.url());
@@ -97,7 +98,7 @@ pub fn url(path: &Path) -> io::Result<String> {
     url.map(String::from).map_err(|()| io::Error::other("its name makes no URL"))
 }
 
-/// The bytes of a file.
+/// Returns the size of a file in bytes.
 pub fn size(path: &Path) -> io::Result<u64> {
     match Location::of(path)? {
         Some(location) => Ok(location.head()?.size),
@@ -105,7 +106,7 @@ pub fn size(path: &Path) -> io::Result<u64> {
     }
 }
 
-/// Writes a small file, in place of one that has the name. Nobody sees a part of it.
+/// Writes a small file atomically, replacing any file of that name.
 pub fn write(folder: &Path, name: &str, bytes: Vec<u8>) -> io::Result<()> {
     if let Some(folder) = Location::of(folder)? {
         return folder.join(name)?.put(bytes);
@@ -136,7 +137,7 @@ pub fn remove_folder(folder: &Path) -> io::Result<()> {
 /// Checks that an output can have this name.
 ///
 /// # Errors
-/// [`ErrorKind::AlreadyExists`] if a file or a folder has it.
+/// [`ErrorKind::AlreadyExists`] if a file or a folder has the name.
 pub fn check_free(output: &Path) -> io::Result<()> {
     let exists = match Location::of(output)? {
         Some(location) if location.is_root() => {
@@ -148,25 +149,26 @@ pub fn check_free(output: &Path) -> io::Result<()> {
     if exists { Err(exists_already()) } else { Ok(()) }
 }
 
-/// The name `.OUTPUT.SUFFIX` beside an output. Patterns do not find it, and a rename leads from there to the output.
+/// Returns the name `.OUTPUT.SUFFIX` beside an output. Patterns do not match it, and it can be renamed to the
+/// output.
 pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
     let name = output.file_name().ok_or_else(|| io::Error::other("it has no name"))?;
     Ok(output.with_file_name(format!(".{}.{suffix}", name.to_string_lossy())))
 }
 
-/// Makes some files of the folder `partial` the new folder `output`, and removes `partial`. `names` has the present and the final
-/// name of each file. May be repeated, by any process, until it succeeds.
+/// Makes some files of the folder `partial` the new folder `output`, and removes `partial`. `names` has the
+/// present and the final name of each file. May be repeated, by any process, until it succeeds.
 ///
-/// What else is in `partial` is lost: tasks that failed have left it there, or are still writing.
+/// Anything else in `partial` is lost: tasks that failed have left it there, or are still writing.
 ///
 /// # Errors
-/// [`ErrorKind::AlreadyExists`] if something else has the name of the output. After other errors in a bucket a request may still
-/// take effect, so `partial` must stay as it is.
+/// [`ErrorKind::AlreadyExists`] if something else has the name of the output. After other errors in a bucket
+/// a request may still take effect, so `partial` must stay as it is.
 pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
     match (Location::of(partial)?, Location::of(output)?) {
         (Some(partial), Some(output)) => {
             s3::publish(&partial, names, &output)?;
-            // The output is there, so the job has not failed. What stays is hidden.
+            // The output exists, so the job has not failed. Any leftovers are hidden.
             let _ = partial.remove_all();
             Ok(())
         }

@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::names::{has_wildcard, is_bookkeeping, is_mark};
 
-/// A file of a pattern.
+/// A file that matches a pattern.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Match {
     pub path: PathBuf,
@@ -12,10 +12,10 @@ pub struct Match {
     pub depth: usize,
 }
 
-/// What a pattern has found.
+/// The result of matching a pattern.
 #[derive(Clone, Debug, Default)]
 pub struct Matches {
-    /// In order, each once.
+    /// The files, sorted and without duplicates.
     pub files: Vec<Match>,
     /// Files and folders that are left out, and might have been meant.
     pub skipped: Vec<PathBuf>,
@@ -24,7 +24,7 @@ pub struct Matches {
 }
 
 impl Matches {
-    /// Puts what was found in order, and leaves out the bookkeeping of other programs unless the pattern names it.
+    /// Sorts the matches, and drops the bookkeeping files of other programs unless the pattern names them.
     pub(crate) fn tidied(mut self, pattern: &Path) -> Self {
         let is_literal = self.files.iter().all(|file| below(&file.path, pattern).is_some());
         let is_fixed = |part: &Component| is_literal || !has_wildcard(&part.as_os_str().to_string_lossy());
@@ -47,7 +47,7 @@ impl Matches {
     }
 }
 
-/// The names that lead from a folder to a path. None if the path is not in that folder.
+/// Returns the components that lead from a folder to a path, or `None` if the path is not in that folder.
 pub fn below(path: &Path, folder: &Path) -> Option<Vec<String>> {
     let names = |path: &Path| -> Vec<String> {
         let parts = path.components().filter(|part| *part != Component::CurDir);

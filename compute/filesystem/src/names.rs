@@ -8,23 +8,25 @@ use glob::MatchOptions;
 /// The folder, within that of a partial output, in which the files get their final names. No task knows it.
 pub const COMPLETE: &str = "complete";
 
-/// As in a shell, `*` matches no leading dot.
+/// Returns the options for matching. As in a shell, `*` does not match a leading dot.
 pub fn match_options() -> MatchOptions {
     MatchOptions { require_literal_leading_dot: true, ..MatchOptions::default() }
 }
 
-/// Whether a file is left out when its folder is an input.
+/// Returns true if a file is left out when its folder is an input.
 pub fn is_hidden(name: &[u8]) -> bool {
     name.starts_with(b".") || name.starts_with(b"_")
 }
 
-/// Whether Hadoop, Spark or a table format has given this name to something that holds no rows of the table.
+/// Returns true if Hadoop, Spark or a table format has given this name to something that holds no rows of the
+/// table.
 pub fn is_bookkeeping(name: &str) -> bool {
     const NAMES: [&str; 5] = ["_metadata", "_common_metadata", "_temporary", "_spark_metadata", "_delta_log"];
     is_mark(name) || NAMES.contains(&name) || name.starts_with("_committed_") || name.starts_with("_started_")
 }
 
-/// Whether a name is that of a mark, a checksum or an unfinished output, so that leaving it out needs no warning.
+/// Returns true if a name is that of a marker, a checksum or an unfinished output, so that skipping it needs
+/// no warning.
 pub fn is_mark(name: &str) -> bool {
     let is_ours = name == ".started" || name.contains(".partial-") || name.contains(".scratch-");
     name == "_SUCCESS"
@@ -36,7 +38,7 @@ pub fn has_wildcard(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 
-/// 128 random bits as text.
+/// Returns 128 random bits as text.
 pub fn unique_name() -> String {
     let random = RandomState::new();
     format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))

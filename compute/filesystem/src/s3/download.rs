@@ -1,8 +1,8 @@
 //! Reads an object in pieces.
 //!
-//! Each piece is a request with a range and `If-Match`, so a reader gets one version or an error, and a slow reader holds no
-//! connection. Pieces grow: many readers want only a file's first bytes. Once they have their full size, the next one is fetched
-//! while the last is read.
+//! Each piece is a request with a range and `If-Match`, so a reader gets one version or an error, and a slow
+//! reader holds no connection. Pieces grow: many readers want only a file's first bytes. Once they have their
+//! full size, the next one is fetched while the last is read.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -19,10 +19,10 @@ const FULL_PIECE_BYTES: u64 = 8 << 20;
 pub struct Download {
     location: Location,
     e_tag: Option<String>,
-    /// What has not been fetched.
+    /// The byte range that has not been fetched yet.
     rest: Range<u64>,
     piece_bytes: u64,
-    /// What has been fetched, and not read.
+    /// The bytes that have been fetched but not read yet.
     piece: Bytes,
     next: Option<Pending<Bytes>>,
 }
@@ -41,7 +41,7 @@ impl Download {
         })
     }
 
-    /// Asks for the beginning of the rest.
+    /// Requests the next piece of the remaining range.
     fn request(&self) -> io::Result<Pending<Bytes>> {
         let range = self.rest.start..self.rest.end.min(self.rest.start.saturating_add(self.piece_bytes));
         let options =

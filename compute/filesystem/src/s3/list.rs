@@ -1,6 +1,7 @@
-//! What is in a folder: ListObjectsV2.
+//! Lists a folder with ListObjectsV2.
 //!
-//! `object_store` fails a whole listing for one key that is no path, such as `in//b.log`. Here such keys are set aside.
+//! `object_store` fails a whole listing for one key that is not a valid path, such as `in//b.log`. Here such
+//! keys are set aside.
 
 use std::collections::HashSet;
 use std::io;
@@ -13,12 +14,12 @@ use serde::Deserialize;
 use crate::s3::location::Location;
 use crate::s3::request::run;
 
-/// What is directly in a folder.
+/// The direct children of a folder.
 #[derive(Default)]
 pub struct Listing {
     pub files: Vec<Location>,
     pub folders: Vec<Location>,
-    /// Names that cannot be part of a path. That of a folder ends with a slash.
+    /// Names that cannot be part of a path. A folder's name ends with a slash.
     pub unusable: Vec<String>,
 }
 
@@ -74,7 +75,7 @@ impl Location {
         }
     }
 
-    /// Whether an object is in this folder, at any depth.
+    /// Returns true if this folder contains an object, at any depth.
     pub fn is_folder(&self) -> io::Result<bool> {
         Ok(!self.page("max-keys=1")?.contents.is_empty())
     }

@@ -15,14 +15,14 @@ use crate::s3::server::Server;
 
 const SCHEME: &str = "s3://";
 
-/// What Signature Version 4 escapes in a path.
+/// The characters that Signature Version 4 escapes in a path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 pub fn is_in_bucket(path: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().starts_with(SCHEME.as_bytes())
 }
 
-/// A bucket, for those who send their own requests.
+/// Returns a client of a bucket, for callers that send their own requests.
 pub fn store(bucket: &str) -> io::Result<Arc<dyn ObjectStore>> {
     Ok(Location::parse(bucket)?.store)
 }
@@ -36,7 +36,7 @@ pub struct Location {
 }
 
 impl Location {
-    /// None for a path on a disk.
+    /// Parses a path in a bucket. Returns `None` for a path on a disk.
     pub fn of(path: &Path) -> io::Result<Option<Self>> {
         if !is_in_bucket(path) {
             return Ok(None);
@@ -45,7 +45,7 @@ impl Location {
         Self::parse(text.ok_or_else(|| io::Error::other("the name is no valid UTF-8"))?).map(Some)
     }
 
-    /// Reads `BUCKET/KEY`.
+    /// Parses `BUCKET/KEY`.
     fn parse(text: &str) -> io::Result<Self> {
         let (bucket, key) = text.split_once('/').unwrap_or((text, ""));
         let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
@@ -83,7 +83,7 @@ impl Location {
         format!("s3:/{}", self.target())
     }
 
-    /// `/BUCKET/KEY`, escaped.
+    /// Returns `/BUCKET/KEY`, escaped.
     pub fn target(&self) -> String {
         format!("/{}/{}", self.bucket, utf8_percent_encode(self.key.as_ref(), ESCAPED))
     }
@@ -113,7 +113,8 @@ impl Location {
         }
     }
 
-    /// Whether this is an object or a folder. The listing comes first: the answer to a HEAD has no text that tells a cause.
+    /// Returns true if an object or a folder exists here. The listing comes first, because the answer to a
+    /// HEAD has no body that explains an error.
     pub fn exists(&self) -> io::Result<bool> {
         Ok(self.is_folder()? || self.is_object()?)
     }

@@ -1,4 +1,4 @@
-//! Which objects a pattern means: those that it would mean if they were files on a disk.
+//! Matches a pattern against objects, as it would match them if they were files on a disk.
 //!
 //! Only the folders that a pattern can lead through are listed, each with a request of its own.
 
@@ -15,14 +15,15 @@ use crate::s3::list::Listing;
 use crate::s3::location::Location;
 use crate::s3::publish::{STARTED, SUCCESS};
 
-/// Any number of folders.
+/// The wildcard for any number of folders.
 const RECURSIVE: &str = "**";
 
-/// What exists under the very name of a pattern is meant, whatever characters it has. `is_folder` says that the pattern ends with a
-/// slash, and so matches no file itself.
+/// Returns the objects that match a pattern. If something with exactly that name exists, the pattern is taken
+/// literally. `is_folder` says that the pattern ends with a slash, and so matches no file itself.
 pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     let mut found = Matches::default();
-    // The listing comes first, since the answer to a HEAD tells no cause. But one object needs no right to list.
+    // The listing comes first, because the answer to a HEAD explains no error. But reading one object needs
+    // no permission to list.
     let listing = match pattern.list() {
         Err(error) if error.kind() != ErrorKind::PermissionDenied || pattern.head().is_err() => {
             return Err(error);
@@ -42,7 +43,7 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     let mut parts: Vec<&str> = pattern.key.as_ref().split('/').collect();
     let is_folder = is_folder || parts.last() == Some(&RECURSIVE);
     if parts.last() == Some(&RECURSIVE) {
-        // At the end it means all folders below.
+        // At the end of a pattern, `**` means all folders below.
         parts.push("*");
     }
     let mut open = vec![(pattern.with_key(Key::ROOT), &parts[..])];
@@ -73,7 +74,7 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// The path of a name that no path can have, for a message.
+/// Returns a printable path for a name that is not valid in a path, for a message.
 fn shown(folder: &Location, name: &str) -> PathBuf {
     format!("{}/{}", folder.path().display(), name.escape_debug()).into()
 }

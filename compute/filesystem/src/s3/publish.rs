@@ -5,11 +5,12 @@
 //! | renames folders, as Quorate does | each file is renamed into one folder, and that to the output with `If-None-Match: *` | as soon as any of it is visible |
 //! | does not | [`STARTED`] is created with `If-None-Match: *`, the files are copied, [`SUCCESS`] is written | when it has [`SUCCESS`] |
 //!
-//! Every step may be repeated, also by two processes at a time: a scheduler that has lost its leadership may not know it yet. For
-//! the same reason a copy that has failed is not undone. The other process might be about to declare it complete.
+//! Every step may be repeated, also by two processes at a time: a scheduler that has lost its leadership may
+//! not know it yet. For the same reason a copy that has failed is not undone. The other process might be
+//! about to declare it complete.
 //!
-//! A server that does not know RenameObject may take the request for a PUT of an empty object, and answer 200. So no status is
-//! proof: a rename is tried with a folder that does not matter.
+//! A server that does not know RenameObject may take the request for a PUT of an empty object, and
+//! answer 200. So no status is proof: a rename is tried with a throwaway folder.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -23,7 +24,7 @@ use crate::s3::location::Location;
 use crate::s3::request::run;
 use crate::s3::upload::Upload;
 
-/// Reserves an output for one attempt, whose partial folder it names.
+/// The object that reserves an output for one attempt. It names that attempt's partial folder.
 pub const STARTED: &str = ".started";
 
 /// Hadoop's mark of a complete output.
@@ -32,7 +33,8 @@ pub const SUCCESS: &str = "_SUCCESS";
 /// The most objects that one rename moves.
 const RENAMED_OBJECTS: usize = 10_000;
 
-/// Larger objects are copied through this process: the server would not answer in time, and S3 copies at most 5 GiB.
+/// Larger objects are copied through this process: the server would not answer in time, and S3 copies at most
+/// 5 GiB.
 const SERVER_COPY_BYTES: u64 = 1 << 30;
 
 /// The present and the final name of a file.
@@ -46,7 +48,8 @@ pub fn publish(partial: &Location, names: &[Names], output: &Location) -> io::Re
     }
 }
 
-/// Makes one file the output. A server that cannot rename is asked whether the name is free, just before the copy.
+/// Makes one file the output. A server that cannot rename is asked whether the name is free, just before the
+/// copy.
 pub fn publish_file(partial: &Location, name: &str, output: &Location) -> io::Result<()> {
     let file = partial.join(name)?;
     let done_before = || match file.head() {
@@ -77,14 +80,15 @@ fn can_rename_folders(partial: &Location) -> io::Result<bool> {
     let (status, _) = rename(&from, &to, "/")?;
     let has_moved = to.join("file")?.is_object()?;
     if status.is_success() && !has_moved {
-        // It has made an object whose key ends with a slash, which the library cannot name.
+        // The server has created an object whose key ends with a slash, which the library cannot name.
         let (server, target) = (to.server, to.target() + "/");
         run(async move { server.send(Method::DELETE, &target, &[]).await })?;
     }
     Ok(has_moved)
 }
 
-/// RenameObject, if nothing has the new name. `suffix` is a slash for folders, and otherwise empty.
+/// Sends RenameObject, on condition that the new name is free. `suffix` is a slash for folders, and otherwise
+/// empty.
 fn rename(from: &Location, to: &Location, suffix: &str) -> io::Result<(StatusCode, String)> {
     let (server, source) = (from.server, from.target() + suffix);
     let target = format!("{}{suffix}?renameObject", to.target());
@@ -98,7 +102,7 @@ fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Re
     let renamed = concurrently(names, |(from, to)| {
         let to = complete.join(to)?;
         let (status, text) = rename(&partial.join(from)?, &to, "")?;
-        // It may have been renamed before.
+        // The file may have been renamed before.
         if status.is_success() || to.is_object()? { Ok(()) } else { Err(to.server.refusal(status, &text)) }
     })
     .and_then(|_| match rename(&complete, output, "/")? {
@@ -112,8 +116,8 @@ fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Re
     }
 }
 
-/// Whether the files have become the output already: an answer was lost, or another process was faster. The folders are looked
-/// at in the order in which the files pass them.
+/// Returns true if the files have become the output already: an answer was lost, or another process was
+/// faster. The folders are checked in the order in which the files pass through them.
 fn was_renamed(partial: &Location, names: &[Names], output: &Location) -> io::Result<bool> {
     let is_left = |file: &Location| names.iter().any(|(name, _)| name == file.name());
     Ok(!partial.list()?.files.iter().any(is_left) && !partial.join(COMPLETE)?.exists()? && output.exists()?)
@@ -124,13 +128,13 @@ fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Res
     let success = output.join(SUCCESS)?;
     match concurrently(names, |(from, to)| copy(&partial.join(from)?, &output.join(to)?)) {
         Ok(_) => success.put(vec![]),
-        // Another process has completed it, and removed the files.
+        // Another process has completed the output, and removed the files.
         Err(_) if success.is_object()? => Ok(()),
         Err(error) => Err(io::Error::other(format!("{error}. It has no {SUCCESS}: remove what is there"))),
     }
 }
 
-/// Succeeds for one attempt only, however often that asks.
+/// Reserves an output. This succeeds for only one attempt, which may repeat the call.
 fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
     let started = output.join(STARTED)?;
     if !output.exists()? {

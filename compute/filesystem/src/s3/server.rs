@@ -1,7 +1,7 @@
 //! The S3 server that the `AWS_*` variables name.
 //!
-//! Keys come from these variables alone. `object_store` would ask the machine's metadata service if it had none, so it is always
-//! given some, and never reads the environment itself.
+//! Keys come from these variables alone. `object_store` would ask the machine's metadata service if it had no
+//! keys, so it is always given some, and never reads the environment itself.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -17,10 +17,10 @@ use url::Url;
 
 use crate::s3::request::runtime;
 
-/// For one request with its body. No request carries more than a piece of an object.
+/// The timeout for one request with its body. No request carries more than a piece of an object.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A request that fails for a reason that may pass is repeated for so long.
+/// How long a request that fails with a transient error is retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -32,7 +32,7 @@ static SERVER: LazyLock<io::Result<Server>> =
 
 #[derive(Debug)]
 struct Settings {
-    /// Without a slash at its end.
+    /// The server's URL, without a trailing slash.
     endpoint: String,
     region: String,
     credential: AwsCredential,
@@ -40,7 +40,7 @@ struct Settings {
 
 impl Settings {
     fn read(variable: impl Fn(&str) -> Option<String>) -> io::Result<Self> {
-        // The values become headers, and the library panics at what a header cannot hold.
+        // The values become headers, and the library panics on values that a header cannot hold.
         let first = |names: &[&str]| {
             let is_set = |value: &String| !value.is_empty();
             match names.iter().find_map(|name| Some((name, variable(name).filter(is_set)?))) {
@@ -92,7 +92,7 @@ impl HttpConnector for Shared {
 }
 
 impl Server {
-    /// The server of this process.
+    /// Returns the server of this process.
     pub fn get() -> io::Result<&'static Server> {
         SERVER.as_ref().map_err(|error| io::Error::other(error.to_string()))
     }
@@ -104,7 +104,7 @@ impl Server {
         Ok(Server { settings, client, has_answered: AtomicBool::new(false) })
     }
 
-    /// Sends no request.
+    /// Returns a client of a bucket, without sending a request.
     pub fn bucket(&self, name: &str) -> io::Result<AmazonS3> {
         let Settings { endpoint, region, credential: AwsCredential { key_id, secret_key, token } } =
             &self.settings;
@@ -122,8 +122,9 @@ impl Server {
         Ok(builder.build()?)
     }
 
-    /// Sends a request without a body that `object_store` has no function for, and returns the status and the text of the answer.
-    /// `target` is `/BUCKET/KEY?QUERY`, escaped. The request may take effect and be repeated, if an answer is lost.
+    /// Sends a request without a body that `object_store` has no function for, and returns the status and the
+    /// text of the answer. `target` is `/BUCKET/KEY?QUERY`, escaped. The request may take effect and be
+    /// repeated, if an answer is lost.
     pub async fn send(
         &self,
         method: Method,
@@ -161,8 +162,8 @@ impl Server {
         }
     }
 
-    /// The cause of an error, without the library's account of its attempts. [`ErrorKind::NotFound`] means a missing object, never
-    /// a missing bucket.
+    /// Converts an error to its cause, without the library's account of its attempts. [`ErrorKind::NotFound`]
+    /// means a missing object, never a missing bucket.
     pub fn explain(&self, error: object_store::Error) -> io::Error {
         let first: &(dyn Error + 'static) = &error;
         let mut causes = std::iter::successors(Some(first), |error| (*error).source());
@@ -181,7 +182,7 @@ impl Server {
         }
     }
 
-    /// The error for an answer to [`Server::send`].
+    /// Returns the error for an answer to [`Server::send`].
     pub fn refusal(&self, status: StatusCode, text: &str) -> io::Error {
         io::Error::new(
             if status == StatusCode::FORBIDDEN { ErrorKind::PermissionDenied } else { ErrorKind::Other },
@@ -217,7 +218,7 @@ fn is_transient(status: StatusCode) -> bool {
     is_busy || status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED
 }
 
-/// The text of the first XML element with this name.
+/// Returns the text of the first XML element with this name.
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }

@@ -1,6 +1,7 @@
 //! Writes an object: a small one with one request, a large one in parts.
 //!
-//! One part is sent while the next is filled, so memory holds two. The object exists only after [`Upload::finish`].
+//! One part is sent while the next is filled, so memory holds two. The object exists only after
+//! [`Upload::finish`].
 
 use std::io::{self, Write};
 
@@ -15,7 +16,7 @@ const PART_BYTES: usize = 8 << 20;
 pub struct Upload {
     location: Location,
     buffer: Vec<u8>,
-    /// Of the multipart upload, while it is neither complete nor aborted.
+    /// The id of the multipart upload, while it is neither complete nor aborted.
     id: Option<String>,
     sent: Vec<PartId>,
     sending: Option<Pending<PartId>>,
@@ -26,7 +27,7 @@ impl Upload {
         Upload { location, buffer: vec![], id: None, sent: vec![], sending: None }
     }
 
-    /// Returns the name of the object.
+    /// Completes the upload, and returns the name of the object.
     pub fn finish(mut self) -> io::Result<String> {
         if self.id.is_none() {
             self.location.put(std::mem::take(&mut self.buffer))?;
@@ -68,7 +69,7 @@ impl Upload {
 }
 
 impl Write for Upload {
-    /// A full buffer is sent only when more comes, so the last part is never empty.
+    /// Appends bytes. A full buffer is sent only when more data arrives, so the last part is never empty.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.buffer.len() == self.part_bytes() && !bytes.is_empty() {
             self.send_part()?;
