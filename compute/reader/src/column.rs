@@ -1,4 +1,4 @@
-//! Columns under construction, of values that must fit what was seen of the column.
+//! Column builders, whose values must fit the type inferred for the column.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::seen::{Seen, is_boolean};
 use crate::time::{self, Clock};
 
 enum Builder {
-    /// For a column in which no value was seen.
+    /// The builder for a column in which no value was seen.
     Nothing(StringBuilder),
     Boolean(BooleanBuilder),
     Int64(Int64Builder),
@@ -35,7 +35,7 @@ enum Builder {
     Microseconds(TimestampMicrosecondBuilder, Clock),
     Nanoseconds(TimestampNanosecondBuilder, Clock),
     Text(StringBuilder),
-    /// Text, but no time with another offset than this clock's.
+    /// Text that must not contain a time whose offset differs from this clock's.
     QuotedTime(StringBuilder, Clock),
     /// Text that Arrow parses at the end.
     Given(StringBuilder, DataType),
@@ -126,14 +126,14 @@ impl Column {
         }
     }
 
-    /// A line of text. An empty one is a value, too.
+    /// Appends a line of text. An empty line is a value, too.
     pub fn push_text(&mut self, line: &str) {
         if let Builder::Text(values) = &mut self.builder {
             values.append_value(line);
         }
     }
 
-    /// A value of a CSV file. Returns false if it does not fit; then nothing was appended.
+    /// Appends a value of a CSV file. Returns false if it does not fit; then nothing was appended.
     #[inline]
     pub fn push(&mut self, text: &str) -> bool {
         if text.is_empty() {
@@ -216,7 +216,7 @@ impl Column {
         true
     }
 
-    /// A value of a JSON file. If it does not fit, the column is of no use any more.
+    /// Appends a value of a JSON file. If it does not fit, the column is unusable afterwards.
     pub fn push_json(&mut self, json: &str) -> bool {
         let token = Token::of(json);
         if let Token::Null = token {
@@ -270,7 +270,7 @@ impl Column {
         true
     }
 
-    /// Hands over the values, and is empty afterwards.
+    /// Returns the values, and leaves the builder empty.
     pub fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
         Ok(match &mut self.builder {
             Builder::Nothing(values) | Builder::Text(values) | Builder::QuotedTime(values, _) => {

@@ -1,4 +1,4 @@
-//! Values in the type of their table's column. A value that would change is an error.
+//! Converts values to the type of their table's column. A value that would change is an error.
 
 use std::sync::Arc;
 
@@ -69,7 +69,8 @@ pub fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError>
     })
 }
 
-/// Whether a cast can succeed and yet lose something. A fraction may become the nearest floating-point number.
+/// Returns true if a cast can succeed and yet lose something. A fraction may become the nearest
+/// floating-point number.
 fn may_round(from: &DataType, to: &DataType) -> bool {
     let is_whole =
         from.is_integer() || matches!(from, DataType::Decimal128(_, 0) | DataType::Decimal256(_, 0));

@@ -1,9 +1,10 @@
 //! Divides files among readers.
 //!
-//! A file can be cut between two records only. Where that is near an offset cannot be known without reading all that comes before:
-//! the offset may lie within quotes. So both cases are tried, and what follows must look like records in only one of them. This
-//! is a guess (Ge et al., "Speculative Distributed CSV Data Parsing for Big Data Analytics", SIGMOD 2019), but a proven one: who
-//! reads up to a wrong cut finds a quote that is never closed, and fails.
+//! A file can be split only between two records. The record boundary near an offset cannot be known without
+//! reading all that comes before: the offset may lie within quotes. So both cases are tried, and what follows
+//! must look like records in only one of them. This is a guess (Ge et al., "Speculative Distributed CSV Data
+//! Parsing for Big Data Analytics", SIGMOD 2019), but it is verified: a reader that reads up to a wrong split
+//! point finds a quote that is never closed, and fails.
 
 use std::io::{self, Read};
 
@@ -13,10 +14,10 @@ use crate::json::Arrangement;
 use crate::layout::{FileLayout, Form, Layout};
 use crate::records::{Dialect, Fields};
 
-/// Smaller parts are not worth a reader.
+/// The minimum size of a part: smaller parts are not worth a reader.
 pub const PART_BYTES: u64 = 256 << 10;
 
-/// What is read behind an offset to find a record's beginning.
+/// The number of bytes that are read after an offset to find the beginning of a record.
 const WINDOW_BYTES: u64 = 64 << 10;
 
 /// A part of a file. In a Parquet file it is one row group, whose number is `from`.
@@ -24,7 +25,7 @@ const WINDOW_BYTES: u64 = 64 << 10;
 pub struct Split {
     pub file: usize,
     pub from: u64,
-    /// None for the end of the file.
+    /// The end of the part; `None` for the end of the file.
     pub to: Option<u64>,
 }
 
@@ -33,7 +34,8 @@ pub fn splits(layout: &Layout, partitions: usize) -> io::Result<Vec<Vec<Split>>>
     splits_of(layout, partitions, |_, _| true)
 }
 
-/// Like [`splits`], for some files and row groups only. `is_wanted` gets the numbers of both; a file of text has the one group 0.
+/// Like [`splits`], for some files and row groups only. `is_wanted` gets the numbers of both; a text file has
+/// only group 0.
 pub fn splits_of(
     layout: &Layout,
     partitions: usize,
@@ -75,7 +77,8 @@ pub fn splits_of(
     Ok(splits)
 }
 
-/// The first place behind an offset at which a record begins. None if that is unclear, or the file cannot be cut.
+/// Returns the first position after an offset at which a record begins, or `None` if that is ambiguous or the
+/// file cannot be split.
 fn boundary(file: &FileLayout, offset: u64) -> io::Result<Option<u64>> {
     if !file.coding.is_plain() || file.form == Form::Json(Arrangement::Values) {
         return Ok(None);
@@ -95,10 +98,10 @@ fn boundary(file: &FileLayout, offset: u64) -> io::Result<Option<u64>> {
     Ok(boundary.filter(|boundary| *boundary < file.bytes))
 }
 
-/// Where the first whole record of a window begins.
+/// Returns where the first whole record of a window begins.
 fn record(window: &[u8], dialect: Dialect, width: usize) -> Option<usize> {
     let mut fields = Fields::default();
-    // The end of the record that a place outside of quotes is in.
+    // Finds the end of the record that contains a position outside of quotes.
     let mut end =
         |from: usize| dialect.parse(&window[from..], false, &mut fields).ok()?.map(|length| from + length);
     let candidates = [end(0), closing_quote(window, dialect).and_then(end)];
@@ -108,7 +111,7 @@ fn record(window: &[u8], dialect: Dialect, width: usize) -> Option<usize> {
     records.all(|other| other == first).then_some(first)
 }
 
-/// Where quotes end that were opened before the window.
+/// Returns where quotes end that were opened before the window.
 fn closing_quote(window: &[u8], dialect: Dialect) -> Option<usize> {
     let mut at = 0;
     loop {
@@ -122,7 +125,8 @@ fn closing_quote(window: &[u8], dialect: Dialect) -> Option<usize> {
     }
 }
 
-/// Whether all records of a window have the right number of fields, and no quote in the middle of one.
+/// Returns true if all records of a window have the right number of fields, and no quote in the middle of
+/// one.
 fn are_records(mut data: &[u8], dialect: Dialect, width: usize) -> bool {
     let (mut fields, mut count) = (Fields::default(), 0);
     loop {

@@ -9,14 +9,14 @@ use crate::options::{Notation, Options};
 use crate::seen::Seen;
 use crate::{number, time};
 
-/// The declared column with a name, in any case.
+/// Returns the index of the declared column with a name, ignoring case.
 pub fn by_name(declared: &[(String, Seen)], name: &str) -> Option<usize> {
     let exact = declared.iter().position(|(known, _)| known == name);
     exact.or_else(|| declared.iter().position(|(known, _)| known.eq_ignore_ascii_case(name)))
 }
 
-/// For each field of a CSV file, its declared column: by name if the header has all names, and otherwise in order. Columns that
-/// `folders` give are not expected in the file.
+/// Maps each field of a CSV file to its declared column: by name if the header has all names, and otherwise
+/// in order. Columns that `folders` give are not expected in the file.
 pub fn places(
     declared: &[(String, Seen)],
     names: &[&str],
@@ -47,12 +47,12 @@ pub fn places(
     }
 }
 
-/// The type that is chosen or declared for the column with a name.
+/// Returns the type that is chosen or declared for the column with a name.
 pub fn type_of<'a>(options: &'a Options, name: &str) -> Option<&'a Seen> {
     options.types.get(name).or_else(|| Some(&options.columns[by_name(&options.columns, name)?].1))
 }
 
-/// A value as Arrow parses it for a type. None if Arrow would cut something off.
+/// Returns a value in the form that Arrow parses for a type, or `None` if Arrow would truncate it.
 pub fn for_cast<'a>(text: &'a str, data_type: &DataType, notation: Notation) -> Option<Cow<'a, str>> {
     let digits = |fraction: &str| fraction.trim_end_matches('0').len();
     match data_type {

@@ -1,4 +1,4 @@
-//! Finds out how a CSV file is written, from its beginning.
+//! Infers the dialect of a CSV file from its beginning.
 
 use std::collections::BTreeMap;
 
@@ -6,21 +6,22 @@ use crate::heading::{Heading, Lines, Record};
 use crate::options::Options;
 use crate::records::{Dialect, Fault, Fields};
 
-/// Separators in the order in which they are tried. Commas come last: they are in the numbers and texts of many other files.
+/// Separators in the order in which they are tried. Commas come last: they are in the numbers and texts of
+/// many other files.
 const SEPARATORS: &[u8] = b"\t;|,";
 
-/// Records of a sample that are looked at.
+/// The number of records of a sample that are examined.
 const RECORDS: usize = 1000;
 
 /// How a file is written, and where its records begin.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Found {
     pub dialect: Dialect,
-    /// The names in its header.
+    /// The column names in its header.
     pub names: Option<Vec<String>>,
-    /// Fields of a record.
+    /// The number of fields in a record.
     pub width: usize,
-    /// The first byte and the first line behind the header.
+    /// The first byte and the first line after the header.
     pub start: usize,
     pub line: u64,
     pub heading: Heading,
@@ -29,16 +30,16 @@ pub struct Found {
 /// A sample, read in one dialect.
 struct Reading {
     dialect: Dialect,
-    /// Without empty ones.
+    /// The records, without empty ones.
     records: Vec<Record>,
     fault: Option<Fault>,
     /// The most frequent number of fields, not counting a title.
     width: usize,
-    /// The first record that has it, not counting empty fields at its end.
+    /// The first record that has `width` fields, not counting empty fields at its end.
     first: usize,
-    /// Whether all behind it have it, too.
+    /// Whether all later records have `width` fields, too.
     is_regular: bool,
-    /// Whether the spaces behind separators are those of the dialect.
+    /// Whether the spaces after separators match the dialect.
     are_spaced: bool,
 }
 
@@ -72,14 +73,14 @@ impl Reading {
         Reading { dialect, records, fault, width, first, is_regular, are_spaced }
     }
 
-    /// How well the dialect explains the sample.
+    /// Returns how well the dialect explains the sample.
     fn score(&self) -> u32 {
         match self {
             _ if self.dialect.has_spaces && (!self.are_spaced || self.width == 1) => 0,
             _ if self.fault.is_some() && (self.width == 1 || self.first > 0) => 0,
             _ if self.width > 1 && self.is_regular && self.first == 0 && self.fault.is_none() => 6,
             _ if self.width > 1 && self.is_regular && self.lines().has_title() => 5,
-            // A record has a field too many or too few. Whoever reads it will say which.
+            // A record has a field too many or too few. The reader will report which.
             _ if self.width > 1
                 && (self.first == 0
                     || self.lines().has_title() && self.lines().is_surely_header(self.first)) =>
@@ -97,7 +98,7 @@ impl Reading {
     }
 }
 
-/// The first record of the table, and the number of fields that most of its records have.
+/// Returns the first record of the table, and the number of fields that most of its records have.
 fn table_in(records: &[Record]) -> (usize, usize) {
     // A title can have more lines than a short table.
     let notes = records.iter().take_while(|record| record.is_note()).count();
@@ -117,7 +118,8 @@ fn table_in(records: &[Record]) -> (usize, usize) {
     (first.map_or(0, |first| regular_from(&records[..=first])), width)
 }
 
-/// The first record from which on all have the same number of fields, if empty ones at their ends do not count.
+/// Returns the first record from which on all have the same number of fields, if empty ones at their ends do
+/// not count.
 fn regular_from(records: &[Record]) -> usize {
     let (mut needed, mut width) = (0, usize::MAX);
     let is_irregular = |record: &Record| {
@@ -131,12 +133,12 @@ fn lines(text: &[u8]) -> u64 {
     memchr::memchr_iter(b'\n', text).count() as u64
 }
 
-/// Spreadsheets end records with separators that nobody needs.
+/// Returns true if a record has `width` fields, ignoring the trailing empty fields that spreadsheets add.
 pub fn has_width<T: AsRef<str>>(values: &[T], width: usize) -> bool {
     values.len() >= width && values[width..].iter().all(|value| value.as_ref().is_empty())
 }
 
-/// Looks at the beginning of a file. `is_last` if there is no more of it.
+/// Infers the dialect from the beginning of a file. `is_last` means that the sample is the whole file.
 pub fn detect(sample: &[u8], is_last: bool, options: &Options) -> Found {
     let (from, named) = after_preface(sample, options);
     let separators = options.separator.or(named);
@@ -186,7 +188,7 @@ fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
         [s, e, p, b'=', separator] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") => {
             (from + end, Some(*separator))
         }
-        // A tab is a space, too.
+        // A tab counts as white space, too.
         [s, e, p, b'='] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") && rest.get(4) == Some(&b'\t') => {
             (from + end, Some(b'\t'))
         }
@@ -215,7 +217,7 @@ fn found(reading: Reading, length: usize, options: &Options) -> Found {
     Found { dialect: reading.dialect, names, width: values.len(), start, line, heading }
 }
 
-/// Names as they stand in the file, except that none is empty or there twice.
+/// Returns the column names as written in the file, except that empty and duplicate names are replaced.
 fn names(values: &[String]) -> Vec<String> {
     let mut names: Vec<String> = vec![];
     for (at, value) in values.iter().enumerate() {
@@ -231,7 +233,7 @@ fn names(values: &[String]) -> Vec<String> {
     names
 }
 
-/// The name of a column that has none.
+/// Returns the name for a column that has none.
 pub fn unnamed(at: usize) -> String {
     format!("column_{}", at + 1)
 }

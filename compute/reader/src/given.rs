@@ -1,4 +1,5 @@
-//! Types of Arrow that files store, and the type that holds two of them. The rule is that of [`Seen::merge`](crate::Seen::merge).
+//! Types of Arrow that files store, and the type that holds two of them. The rule is that of
+//! [`Seen::merge`](crate::Seen::merge).
 
 use std::cmp::max;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ impl<'de> Deserialize<'de> for Given {
     }
 }
 
-/// A type for the values of both. None if there is none, as for a list and a number, or for times with and without a zone.
+/// Returns a type that holds the values of both types, or `None` if there is none, as for a list and a
+/// number, or for times with and without a zone.
 ///
 /// A value that it cannot hold after all, such as a long id among fractions, is an error when it is read.
 pub fn unite(a: &DataType, b: &DataType) -> Option<DataType> {
@@ -77,7 +79,7 @@ pub fn unite(a: &DataType, b: &DataType) -> Option<DataType> {
     })
 }
 
-/// The items of any kind of list.
+/// Returns the item field of any kind of list.
 pub fn item(data_type: &DataType) -> Option<&FieldRef> {
     match data_type {
         DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => Some(item),
@@ -86,7 +88,7 @@ pub fn item(data_type: &DataType) -> Option<&FieldRef> {
 }
 
 fn numbers(a: &DataType, b: &DataType) -> DataType {
-    // Digits before and behind the point. None for floating-point numbers.
+    // The digits before and after the point; `None` for floating-point numbers.
     let digits = |number: &DataType| match *number {
         DataType::Decimal32(digits, scale)
         | DataType::Decimal64(digits, scale)
@@ -108,7 +110,7 @@ fn numbers(a: &DataType, b: &DataType) -> DataType {
     }
 }
 
-/// The fields of both, by name.
+/// Merges the fields of two structs by name.
 fn fields(a: &Fields, b: &Fields) -> Option<Fields> {
     let mut all: Vec<Field> = vec![];
     for field in a.iter().chain(b) {

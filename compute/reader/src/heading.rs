@@ -1,6 +1,7 @@
-//! What stands above the rows of a CSV file: titles, comments and the header.
+//! The lines above the rows of a CSV file: titles, comments and the header.
 //!
-//! Lines are left out only if they are clearly no rows, and then with a warning. If that is unclear, the file is refused.
+//! Lines are left out only if they are clearly not rows, and then with a warning. If that is unclear, the
+//! file is refused.
 
 use crate::declared::by_name;
 use crate::layout::quoted;
@@ -21,7 +22,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Its fields without the empty ones at the end.
+    /// Returns the number of fields, without the empty ones at the end.
     pub fn needed(&self) -> usize {
         self.values.iter().rposition(|value| !value.is_empty()).map_or(0, |at| at + 1)
     }
@@ -30,7 +31,7 @@ impl Record {
         self.values.first().is_some_and(|first| first.starts_with('#'))
     }
 
-    /// Whether it has the form of a title or a comment.
+    /// Returns true if the record has the form of a title or a comment.
     pub fn is_note(&self) -> bool {
         self.needed() == 1 || self.is_comment()
     }
@@ -44,22 +45,22 @@ pub struct Heading {
     /// Whether the header begins with `# `, as NumPy writes it.
     pub is_commented: bool,
     pub warnings: Vec<String>,
-    /// For an error about the number of fields: the option that would leave out what may be a title.
+    /// The option that would skip a possible title, to be suggested in an error about the number of fields.
     pub hint: Option<String>,
-    /// A line that may be a title as well as the header.
+    /// A line that could be either a title or the header.
     pub doubt: Option<(u64, String)>,
 }
 
 /// The records of a sample.
 pub struct Lines<'a> {
     pub records: &'a [Record],
-    /// The first that has as many fields as most.
+    /// The first record that has the most frequent number of fields.
     pub first: usize,
     pub has_separators: bool,
 }
 
 impl Lines<'_> {
-    /// Whether the records with another number of fields than most are a title.
+    /// Returns true if the records with an unusual number of fields are a title.
     pub fn has_title(&self) -> bool {
         self.first > 0 && self.heading(&Options::default()).title >= self.first
     }
@@ -97,7 +98,7 @@ impl Lines<'_> {
         heading
     }
 
-    /// Says so if the first line was taken for one thing, and may well be the other.
+    /// Returns a warning if the first line was taken for a header but may be data, or the reverse.
     fn doubt_of_header(&self, heading: &Heading, options: &Options) -> Option<String> {
         let Record { line, values, .. } = self.records.get(heading.title)?;
         if heading.has_header {
@@ -121,7 +122,7 @@ impl Lines<'_> {
     }
 
     fn find_title(&self, heading: &mut Heading, options: &Options) {
-        // Spreadsheets fill titles up with separators. Without a header, such lines could be values.
+        // Spreadsheets pad titles with separators. Without a header, such lines could be values.
         let is_padded = |record: &&Record| {
             options.has_header != Some(false) && (record.needed() == 1 || record.values[0].starts_with("# "))
         };
@@ -148,7 +149,7 @@ impl Lines<'_> {
         }
     }
 
-    /// Whether the records before `end` are clearly no rows of the table.
+    /// Returns true if the records before `end` are clearly not rows of the table.
     fn is_title(&self, end: usize) -> bool {
         let Some((above, [next, ..])) = self.records.split_at_checked(end) else { return end == 0 };
         let Some(last) = above.last() else { return true };
@@ -156,7 +157,7 @@ impl Lines<'_> {
         let titles = above.iter().filter(|record| !record.is_comment()).count();
         let is_padded = end > self.first;
         if !above.iter().all(Record::is_note) {
-            // Such as `Account;123` above the statement of a bank.
+            // For example `Account;123` above a bank statement.
             let has_rows = above.iter().any(|record| is_typed(&record.values[0]));
             return is_apart
                 && !has_rows
@@ -170,7 +171,7 @@ impl Lines<'_> {
             || titles == 1 && !is_padded && next.values.len() > 2 && self.has_names(end)
     }
 
-    /// Whether a line such as `# name,town` names the columns of the rows directly below it.
+    /// Returns true if a line such as `# name,town` names the columns of the rows directly below it.
     fn is_commented_header(&self, at: usize) -> bool {
         let Some([comment, next]) = self.records.get(at..at + 2) else { return false };
         let is_sentence = comment.is_spaced && !next.is_spaced && self.has_names(at + 1);
@@ -178,7 +179,7 @@ impl Lines<'_> {
         comment.is_comment() && has_all_names && !is_sentence && !self.is_surely_header(at + 1)
     }
 
-    /// Whether a record has names, and numbers or dates stand below one of them.
+    /// Returns true if a record has names, and there are numbers or dates below one of them.
     pub fn is_surely_header(&self, at: usize) -> bool {
         let is_number = |value: &String| is_typed(value) || looks_like_number(value);
         let Some([header, rows @ ..]) = self.records.get(at..) else { return false };
@@ -191,7 +192,8 @@ impl Lines<'_> {
         self.has_names(at) && header.values.iter().enumerate().any(is_above_numbers)
     }
 
-    /// Names are no numbers and no dates, except years or numbers in a row: `name,2024,2025` or `name,1,2,3`.
+    /// Returns true if a record consists of names. Numbers and dates are not names, except years or
+    /// consecutive numbers: `name,2024,2025` or `name,1,2,3`.
     fn has_names(&self, at: usize) -> bool {
         let Some([Record { values: first, .. }, others @ ..]) = self.records.get(at..) else { return false };
         let typed: Vec<&String> = first.iter().filter(|value| is_typed(value)).collect();
@@ -215,7 +217,8 @@ fn is_full(record: &Record) -> bool {
     record.values.iter().all(|value| !value.is_empty())
 }
 
-/// A column can be named `inf`.
+/// Returns true if a value has a type other than text. NaN and infinity do not count: a column can be named
+/// `inf`.
 fn is_typed(value: &str) -> bool {
     !is_not_finite(value) && !matches!(Seen::of(value, Notation::default()), Seen::Nothing | Seen::Text)
 }

@@ -1,6 +1,7 @@
 //! INT96, in which Spark, Hive and Impala write times: a day, and the nanoseconds within it.
 //!
-//! No unit of Arrow holds all of them, and the library wraps around or cuts off without an error. So the values are checked.
+//! No unit of Arrow holds all of them, and the library wraps around or truncates without an error. So the
+//! values are checked.
 
 use std::sync::Arc;
 
@@ -14,12 +15,12 @@ use parquet::file::reader::ChunkReader;
 use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::schema::types::SchemaDescriptor;
 
-/// The leaf columns that have this type.
+/// Returns the leaf columns that have this type.
 pub fn leaves(schema: &SchemaDescriptor) -> impl Iterator<Item = usize> {
     (0..schema.num_columns()).filter(|leaf| schema.column(*leaf).physical_type() == Type::INT96)
 }
 
-/// Whether all times of a leaf column keep their value in nanoseconds, or else in microseconds.
+/// Returns true if all times of a leaf column keep their value in nanoseconds, or else in microseconds.
 pub fn fits(
     file: impl ChunkReader + 'static,
     group: &RowGroupMetaData,
@@ -42,7 +43,8 @@ pub fn fits(
     }
 }
 
-/// A field with microseconds in place of nanoseconds in some leaf columns. `leaf` counts the leaves that have been passed.
+/// Returns a field with microseconds in place of nanoseconds in some leaf columns. `leaf` counts the leaves
+/// that have been passed.
 pub fn in_microseconds(field: &FieldRef, leaves: &[usize], leaf: &mut usize) -> FieldRef {
     let mut inner = |field: &FieldRef| in_microseconds(field, leaves, leaf);
     let data_type = match field.data_type() {

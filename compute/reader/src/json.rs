@@ -1,4 +1,5 @@
-//! JSON: where a value ends, and what it is made of. `serde_json` parses; numbers stay the text that they are.
+//! JSON: where a value ends, and what it is made of. `serde_json` parses; numbers stay the text that they
+//! are.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -21,7 +22,7 @@ pub enum Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    /// `json` is a valid value.
+    /// Returns the token of `json`, which must be a valid value.
     pub fn of(json: &'a str) -> Self {
         match json.as_bytes().first() {
             Some(b'"') => {
@@ -40,7 +41,8 @@ impl<'a> Token<'a> {
     }
 }
 
-/// The text of a valid string. Half a surrogate pair, as a program leaves it that cuts text, becomes U+FFFD.
+/// Returns the text of a valid string. A lone surrogate, as left by a program that truncates text, becomes
+/// U+FFFD.
 fn unescaped(json: &str) -> String {
     struct Lossy;
 
@@ -51,7 +53,7 @@ fn unescaped(json: &str) -> String {
             f.write_str("a string")
         }
 
-        /// A surrogate has three bytes that are no UTF-8, of which the first is this one.
+        /// Replaces each surrogate, which is three bytes of invalid UTF-8 beginning with 0xED.
         fn visit_bytes<E>(self, bytes: &[u8]) -> Result<String, E> {
             let replacement = |invalid: &[u8]| if invalid.starts_with(&[0xED]) { "\u{fffd}" } else { "" };
             Ok(bytes.utf8_chunks().flat_map(|chunk| [chunk.valid(), replacement(chunk.invalid())]).collect())
@@ -61,7 +63,7 @@ fn unescaped(json: &str) -> String {
     serde_json::Deserializer::from_str(json).deserialize_bytes(Lossy).unwrap_or_else(|_| json.to_owned())
 }
 
-/// What a value is. Text stays text, even if it looks like a number.
+/// Infers the type of a value. A string stays text, even if it looks like a number.
 pub fn seen(json: &str) -> Result<Seen, serde_json::Error> {
     Ok(match Token::of(json) {
         Token::Null => Seen::Nothing,
@@ -98,7 +100,7 @@ pub fn items(json: &str) -> Result<Vec<&str>, serde_json::Error> {
 
 pub type Members<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
-/// The members of an object in their order.
+/// Returns the members of an object in their order.
 pub fn members(json: &str) -> Result<Members<'_>, serde_json::Error> {
     serde_json::from_str::<Object>(json).map(|object| object.0).or_else(|error| {
         let masked = masked(json).ok_or(error)?;
@@ -107,8 +109,8 @@ pub fn members(json: &str) -> Result<Members<'_>, serde_json::Error> {
     })
 }
 
-/// The text with a number of the same length for each `NaN` and `Infinity`, which Python writes and JSON does not have. None if
-/// there is none.
+/// Replaces each `NaN` and `Infinity`, which Python writes and JSON lacks, by a number of the same length.
+/// Returns `None` if there are none.
 fn masked(json: &str) -> Option<String> {
     const MASKS: [(&str, &str); 2] = [("NaN", "0e0"), ("Infinity", "0e000000")];
     let (bytes, mut masked, mut at) = (json.as_bytes(), json.to_owned(), 0);
@@ -129,7 +131,7 @@ fn masked(json: &str) -> Option<String> {
     (masked != json).then_some(masked)
 }
 
-/// What stands in `json` where `part` stands in `masked`.
+/// Returns the slice of `json` at the position that `part` has in `masked`.
 fn original<'a>(json: &'a str, masked: &str, part: &str) -> &'a str {
     let from = part.as_ptr().addr() - masked.as_ptr().addr();
     &json[from..from + part.len()]
@@ -165,31 +167,31 @@ impl<'de> Deserialize<'de> for Object<'de> {
     }
 }
 
-/// What is wrong, without the place: that is one within the value.
+/// Returns an error's message without its position, which is only relative to the value.
 pub fn cause(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.split(" at line ").next().unwrap_or_default().to_owned()
 }
 
-/// Where the objects of a file are.
+/// How the objects of a file are arranged.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Deserialize, serde::Serialize)]
 pub enum Arrangement {
-    /// One on each line, so that a file can be cut at any of them.
+    /// One object per line, so that the file can be split at any line.
     Lines,
-    /// In an array, or one after the other with line breaks within.
+    /// Objects in an array, or concatenated with line breaks inside them.
     Values,
 }
 
 /// What comes next in a file.
 pub enum Next {
-    /// A value, from and to these bytes.
+    /// A value, with its start and end offsets.
     Value(usize, usize),
     /// More bytes are needed.
     Incomplete,
     End,
 }
 
-/// Finds the next value behind spaces and, between the values of an array, its punctuation.
+/// Finds the next value, skipping white space and the punctuation between the values of an array.
 pub fn next(data: &[u8], is_last: bool, arrangement: Arrangement) -> Next {
     let is_between = |byte: &u8| {
         byte.is_ascii_whitespace() || arrangement == Arrangement::Values && matches!(byte, b'[' | b',' | b']')
@@ -214,7 +216,7 @@ pub fn next(data: &[u8], is_last: bool, arrangement: Arrangement) -> Next {
 pub struct Brackets(usize);
 
 impl Brackets {
-    /// Takes note of what [`next`] has passed over. `is_end` if the file ends there.
+    /// Records the brackets that [`next`] has skipped. `is_end` means that the file ends there.
     pub fn pass(&mut self, between: &[u8], is_end: bool) -> Result<(), &'static str> {
         for byte in between {
             match byte {
@@ -231,7 +233,8 @@ impl Brackets {
     }
 }
 
-/// The length of an object, or of anything else up to the next punctuation: then the parser says what is wrong.
+/// Returns the length of an object. Any other value extends to the next punctuation, and the parser then
+/// reports what is wrong.
 fn value_length(data: &[u8]) -> Option<usize> {
     let (mut depth, mut at) = (0usize, 0);
     while let Some(byte) = data.get(at) {
@@ -248,7 +251,7 @@ fn value_length(data: &[u8]) -> Option<usize> {
     None
 }
 
-/// Where the closing quote is.
+/// Returns the position of the closing quote.
 fn string_end(data: &[u8], mut at: usize) -> Option<usize> {
     loop {
         at += memchr2(b'"', b'\\', data.get(at..)?)?;

@@ -1,4 +1,5 @@
-//! What is known of a table before it is read: how each of its files is written, and the columns of all of them together.
+//! What is known of a table before it is read: how each of its files is written, and the columns of all of
+//! them together.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -45,20 +46,21 @@ pub enum Form {
     Csv {
         dialect: Dialect,
         has_header: bool,
-        /// Where the first record is.
+        /// The offset of the first record.
         start: u64,
         /// For each field, its column in the table. Fields without a column must be empty.
         columns: Vec<Option<usize>>,
     },
     Json(Arrangement),
-    /// The only column has the lines.
+    /// A single column that holds the lines.
     Lines,
     Parquet {
-        /// The bytes of each row group.
+        /// The size of each row group in bytes.
         groups: Vec<u64>,
         /// For each column of the file, its column in the table.
         columns: Vec<Option<usize>>,
-        /// The leaf columns of the type INT96 that need nanoseconds. The others are read in microseconds, which reach further.
+        /// The leaf columns of the type INT96 that need nanoseconds. The others are read in microseconds,
+        /// which reach further.
         nanoseconds: Vec<usize>,
     },
 }
@@ -69,15 +71,15 @@ pub struct FileLayout {
     pub bytes: u64,
     pub coding: Coding,
     pub form: Form,
-    /// Places between two records, if all of them were looked at.
+    /// Offsets between two records, if all records were examined.
     pub cuts: Option<Vec<u64>>,
-    /// Columns of the table whose value stands in the name of a folder.
+    /// Columns of the table whose value is in the name of a folder.
     pub constants: Vec<(usize, String)>,
     /// Members of JSON objects whose column has the name in another case.
     pub aliases: Vec<(String, usize)>,
-    /// What is left out or guessed, in sentences for the user.
+    /// Warnings for the user about what is skipped or guessed.
     pub warnings: Vec<String>,
-    /// Whether it is known to have rows without any value.
+    /// Whether the file is known to have rows without any value.
     pub has_empty_rows: bool,
 }
 
@@ -97,18 +99,18 @@ impl FileLayout {
         }
     }
 
-    /// The value of a column in all rows, if a folder gives it.
+    /// Returns the value of a column in all rows, if a folder gives it.
     pub fn constant(&self, column: usize) -> Option<&str> {
         self.constants.iter().find(|(at, _)| *at == column).map(|(_, value)| value.as_str())
     }
 }
 
-/// The value that made a column what it is.
+/// The value that determined a column's type.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Witness {
     pub value: String,
     pub path: PathBuf,
-    /// None if it was found in the middle of a long file.
+    /// The line number; `None` if the value was found in the middle of a long file.
     pub line: Option<u64>,
 }
 
@@ -119,7 +121,7 @@ impl fmt::Display for Witness {
     }
 }
 
-/// The beginning of a text, for a message.
+/// Returns the beginning of a text, for a message.
 pub fn quoted(text: &str) -> String {
     const CHARS: usize = 40;
     let end = text.char_indices().nth(CHARS).map_or(text.len(), |(end, _)| end);
@@ -130,9 +132,9 @@ pub fn quoted(text: &str) -> String {
 pub struct ColumnLayout {
     pub name: String,
     pub seen: Seen,
-    /// None if the user chose the type, or no value was seen.
+    /// The value that determined the type; `None` if the user chose the type, or no value was seen.
     pub witness: Option<Witness>,
-    /// Whether it is text, although most of its values look like numbers or times.
+    /// Whether the column is text, although most of its values look like numbers or times.
     pub has_numbers_as_text: bool,
 }
 
@@ -141,7 +143,8 @@ pub struct Layout {
     pub files: Vec<FileLayout>,
     pub columns: Vec<ColumnLayout>,
     pub notation: Notation,
-    /// Whether all values were looked at. Otherwise files are also cut where that is only probably between two records.
+    /// Whether all values were examined. Otherwise files are also split at offsets that are only probably
+    /// between two records.
     pub is_complete: bool,
     /// Whether the columns are declared, so that others in the files do not count.
     pub is_declared: bool,
@@ -152,7 +155,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// What is left out of the files or guessed about them, each with its file.
+    /// Returns the warnings about what is skipped or guessed, each with its file.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         self.files
             .iter()

@@ -1,8 +1,10 @@
-//! Reads tables from files as people write them: the result is what a careful person would get, or an error names the cause.
+//! Reads tables from files as people write them: the result is what a careful person would get, or an error
+//! names the cause.
 //!
-//! [`look`] finds out how each file of a table is written, and which types hold all values of its columns. [`splits`] divides the
-//! files among readers, and a [`Reader`] makes record batches of its part. A look at a sample is quick; what it has missed makes a
-//! reader fail, and a look at [everything](Depth::All) finds a layout that holds, or says what is wrong in which line.
+//! [`look`] infers how each file of a table is written, and which types hold all values of its columns.
+//! [`splits`] divides the files among readers, and a [`Reader`] makes record batches of its part. Inference
+//! from a sample is quick. A value that the sample has missed makes a reader fail; inference from
+//! [everything](Depth::All) then finds a layout that holds, or says what is wrong in which line.
 //!
 //! | module | what |
 //! |---|---|

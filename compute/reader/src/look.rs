@@ -1,4 +1,4 @@
-//! Looks at every file of a table before it is read.
+//! Infers the layout of every file of a table before it is read.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -20,23 +20,25 @@ use crate::seen::Seen;
 use crate::tally::looks_like_number;
 use crate::{declared, parquet, partition};
 
-/// How much is looked at.
+/// How much of the files is examined.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Depth {
-    /// The beginning of each file, and some places of large ones. What comes later may contradict it: readers then fail.
+    /// The beginning of each file, and some places of large ones. What comes later may contradict it: readers
+    /// then fail.
     Sample,
     All,
 }
 
-/// Bytes of all files together that a sample has, and of one file.
+/// The size of a sample over all files together, and its bounds for one file.
 const SAMPLE_BYTES: u64 = 8 << 20;
 const FILE_BYTES: std::ops::RangeInclusive<u64> = (16 << 10)..=(1 << 20);
 
-/// Places within a long file that are looked at, too, and how much of each.
+/// The number of places within a long file that are also sampled, and the size of each.
 const SPOTS: u64 = 15;
 const SPOT_BYTES: u64 = 32 << 10;
 
-/// Looks at files, several at a time. If a sample cannot be understood, the rest may explain it, so all is looked at.
+/// Infers the layout of files, several at a time. If a sample cannot be understood, the rest may explain it,
+/// so the whole file is examined.
 ///
 /// # Errors
 /// Names the file, the line and the cause.
@@ -66,7 +68,7 @@ pub fn look(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) 
 
 fn look_at(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Vec<Look>, Error> {
     if format == Format::Parquet {
-        // These looks wait for a disk or a server, not for a processor.
+        // This inference waits for a disk or a server, not for a processor.
         return concurrently(paths, |path| {
             let bytes = quorate_filesystem::size(path).map_err(|error| Error::new(path, None, error))?;
             parquet::decoding(path, || parquet::look(path, bytes, options, depth))
@@ -93,7 +95,7 @@ struct Looking<'a> {
     path: &'a Path,
     options: &'a Options,
     depth: Depth,
-    /// Bytes of the sample.
+    /// The size of the sample in bytes.
     sample: u64,
 }
 
@@ -127,7 +129,7 @@ impl Looking<'_> {
         }
         let found = dialect::detect(&head, is_last, self.options);
         let csv = self.csv(&file, &found, &head, is_last);
-        // A backslash before a quote can come late.
+        // A backslash before a quote may first appear late in the file.
         let may_escape = self.depth == Depth::All && self.options.has_backslashes.is_none();
         match csv {
             Err(error) if may_escape && !found.dialect.has_backslashes => {
@@ -139,7 +141,7 @@ impl Looking<'_> {
         }
     }
 
-    /// Finds the line that is no text.
+    /// Checks that all lines are text, and reports the first one that is not.
     fn lines(&self, text: impl Read) -> Result<(), Error> {
         let (mut text, mut line) = (BufReader::new(text), vec![]);
         for number in 1.. {
@@ -200,27 +202,29 @@ impl Looking<'_> {
         Ok(Look { file, columns: rows.columns, nameless })
     }
 
-    /// Looks at some places of a long file. With quotes near them it is not certain what is a record, so these are left out.
+    /// Samples some places of a long file. Places near quotes are skipped, because the record boundaries
+    /// there are uncertain.
     fn spots(&self, file: &FileLayout, found: &Found, rows: &mut Rows) -> io::Result<()> {
         for spot in 1..=SPOTS {
             let (from, mut text) = (file.bytes / (SPOTS + 1) * spot, vec![]);
             file.coding.open_part(self.path, from, from + SPOT_BYTES)?.read_to_end(&mut text)?;
             let begin = memchr::memchr(b'\n', &text).map_or(text.len(), |end| end + 1);
             if from >= found.start as u64 && memchr::memchr(found.dialect.quote, &text).is_none() {
-                // What is wrong there, readers will find.
+                // Errors there are left for the readers to find.
                 let _ = self.records(Buffer::new(&text[begin..]), found, None, rows, false);
             }
         }
         Ok(())
     }
 
-    /// What checks values against a type that the user chose. For a sample, readers do that, without a line number.
+    /// Returns the checker of values against a type that the user chose. After a sample, the readers check
+    /// instead, without a line number.
     fn chosen(&self, seen: Option<&Seen>) -> Option<Chosen> {
         let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;
         Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })
     }
 
-    /// The same for each field of a CSV file.
+    /// Like `chosen`, for each field of a CSV file.
     fn chosen_fields(&self, columns: &Columns) -> Vec<Option<Chosen>> {
         let names: Vec<&str> = columns.all.iter().map(|column| column.name.as_str()).collect();
         let folders = partition::values(self.path, self.options.root.as_deref());
@@ -233,7 +237,7 @@ impl Looking<'_> {
         }
     }
 
-    /// Looks at all records of a text, and returns places between them at which it can be cut.
+    /// Examines all records of a text, and returns offsets between them at which it can be split.
     fn records<R: Read>(
         &self,
         mut text: Buffer<R>,
@@ -295,7 +299,7 @@ impl Looking<'_> {
         let text = || file.coding.open(self.path).map_err(|error| self.error(None, error));
         let mut looked = self.objects(Buffer::new(text()?), arrangement, &mut columns, true);
         if looked.is_err() && arrangement == Arrangement::Lines {
-            // Line breaks within objects can come late.
+            // Line breaks within objects may first appear late in the file.
             columns = Columns::default();
             let again = self.objects(Buffer::new(text()?), Arrangement::Values, &mut columns, true);
             if again.is_ok() {
@@ -363,7 +367,7 @@ impl Looking<'_> {
 #[derive(Default)]
 struct Rows {
     columns: Columns,
-    /// Whether one has no value.
+    /// Whether some row has no value.
     has_empty: bool,
     first_empty: Option<u64>,
 }
@@ -381,7 +385,7 @@ impl Chosen {
     }
 }
 
-/// Objects that end with their line can be divided among readers.
+/// Infers how the objects are arranged. A file with one object per line can be divided among readers.
 fn arrangement(head: &[u8], is_last: bool) -> Arrangement {
     match json::next(head, is_last, Arrangement::Lines) {
         Next::Value(from, to) if head[from] == b'{' => {
@@ -393,7 +397,7 @@ fn arrangement(head: &[u8], is_last: bool) -> Arrangement {
     }
 }
 
-/// The text of a record.
+/// Returns the text of a record, which must be UTF-8.
 pub fn utf8(bytes: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(bytes).map_err(|error| {
         let byte = bytes[error.valid_up_to()];
@@ -401,7 +405,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str, String> {
     })
 }
 
-/// All records of a file have as many fields, not counting empty ones at the end.
+/// Checks that a record has `width` fields, not counting empty ones at the end.
 pub fn check_width(fields: &Fields, record: &str, width: usize) -> Result<(), String> {
     if fields.len() == width {
         return Ok(());

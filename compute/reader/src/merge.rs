@@ -10,18 +10,18 @@ use crate::seen::Seen;
 use crate::tally::Tally;
 use crate::{declared, given, partition};
 
-/// Names, types and the values that made them so.
+/// The names and types of columns, and the values that determined the types.
 #[derive(Default)]
 pub struct Columns {
     pub all: Vec<ColumnLayout>,
-    /// One for each column.
+    /// A tally for each column.
     pub tallies: Vec<Tally>,
-    /// Where a column is, by its name.
+    /// The position of each column, by name.
     known: HashMap<String, usize>,
 }
 
 impl Columns {
-    /// The column with a name, which may be new.
+    /// Returns the position of the column with a name, adding the column if it is new.
     pub fn position(&mut self, name: &str) -> usize {
         if let Some(at) = self.known.get(name) {
             return *at;
@@ -37,7 +37,7 @@ impl Columns {
         self.all.len() - 1
     }
 
-    /// Whether more values of a column can tell anything.
+    /// Returns true if more values of a column can still change what is inferred.
     pub fn is_open(&self, at: usize) -> bool {
         !self.all[at].seen.is_settled() || !self.tallies[at].has_enough()
     }
@@ -56,7 +56,8 @@ impl Columns {
         column.seen = merged;
     }
 
-    /// The name that a column of another file has here: `ID` is `Id`, unless that file has several such names.
+    /// Returns the name that a column of another file has here: `ID` is `Id`, unless that file has several
+    /// such names.
     fn name_of(&self, name: &str, others: &[ColumnLayout]) -> String {
         let is_same = |column: &&ColumnLayout| column.name.eq_ignore_ascii_case(name);
         if self.known.contains_key(name) || others.iter().filter(is_same).count() > 1 {
@@ -84,7 +85,8 @@ impl Columns {
         Ok(places)
     }
 
-    /// Adds the columns that the folders of a file give. One that the file has itself keeps its own values.
+    /// Adds the columns that the folders of a file give. A column that the file has itself keeps its own
+    /// values.
     fn add_folders(&mut self, file: &mut FileLayout, own: &[Option<usize>], options: &Options) {
         for (name, value) in partition::values(&file.path, options.root.as_deref()) {
             let place = match &options.columns[..] {
@@ -104,7 +106,8 @@ impl Columns {
     }
 }
 
-/// Text can hold any value of a file of text, but not any of a Parquet file.
+/// Checks that a column's types in two files are compatible. Text can hold any value of a text file, but not
+/// every value of a Parquet file.
 fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<(), Error> {
     match (&known.seen, &new.seen, &known.witness) {
         (Seen::Given(a), Seen::Given(b), Some(witness)) if given::unite(&a.0, &b.0).is_none() => {
@@ -115,18 +118,19 @@ fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<
     }
 }
 
-/// One file, as it looks by itself.
+/// The layout and columns inferred from one file alone.
 pub struct Look {
     pub file: FileLayout,
     pub columns: Columns,
-    /// Fields of a file without a header, whose names may be in another one.
+    /// The number of fields of a file without a header, whose names may be in another file.
     pub nameless: Option<usize>,
 }
 
 /// Brings the columns of all files together by name.
 ///
 /// # Errors
-/// A file has none of the names of the others, or without names another number of columns; or no type holds a column of all files.
+/// A file has none of the names of the others, or it has no names and a different number of columns; or no
+/// type holds a column of all files.
 pub fn merge(mut looks: Vec<Look>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
     let is_declared = !options.columns.is_empty();
     let header = looks.iter().find(|look| look.nameless.is_none() && !look.columns.all.is_empty());
@@ -178,7 +182,7 @@ pub fn merge(mut looks: Vec<Look>, options: &Options, is_complete: bool) -> Resu
     })
 }
 
-/// For each column of a file, the declared one.
+/// Maps each column of a file to its declared column.
 fn declared_places(look: &Look, options: &Options) -> Result<Vec<Option<usize>>, Error> {
     let path = &look.file.path;
     let names: Vec<&str> = look.columns.all.iter().map(|column| column.name.as_str()).collect();
@@ -204,7 +208,8 @@ fn declared_places(look: &Look, options: &Options) -> Result<Vec<Option<usize>>,
     Ok(places)
 }
 
-/// Checks that a file has names of the header, which is another file's. Without a header of its own, it gets them.
+/// Checks that a file shares names with another file's header. A file without a header gets that header's
+/// names.
 fn take_names(
     file: &FileLayout,
     columns: &mut [ColumnLayout],

@@ -9,22 +9,24 @@ use crate::options::Notation;
 /// The most digits of a decimal.
 pub const DECIMAL_DIGITS: u8 = 38;
 
-/// What some numbers need, so that none of them loses a digit or a zero. Merging takes the most of each.
+/// The precision that a set of numbers needs, so that none loses a digit or a zero. Merging takes the maximum
+/// of each field.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Shape {
     /// The most digits before the point.
     pub whole: u8,
-    /// The most digits behind the point, among numbers that have a point.
+    /// The most digits after the point, among numbers that have a point.
     pub fraction: Option<u8>,
-    /// One ends with a zero that a floating-point number would not show, as 5.50 does.
+    /// Some number ends with a zero that a floating-point number would not show, as 5.50 does.
     pub has_zeros: bool,
-    /// One is written as only floating-point numbers are: 1e9, NaN, inf.
+    /// Some number is written as only floating-point numbers are: 1e9, NaN, inf.
     pub is_floating: bool,
-    /// One has more digits than a floating-point number keeps.
+    /// Some number has more digits than a floating-point number keeps.
     pub is_precise: bool,
-    /// One has more than any program prints of a floating-point number, so it must not be rounded.
+    /// Some number has more digits than any program prints of a floating-point number, so it must not be
+    /// rounded.
     pub is_exact: bool,
-    /// One is not within the range of `i64`.
+    /// Some number is not within the range of `i64`.
     pub is_large: bool,
 }
 
@@ -32,15 +34,16 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum NumberType {
     Int64,
-    /// `is_final`: no decimal could take its place, so a number may have zeros at its end.
+    /// A floating-point number. `is_final` means that no decimal could replace it, so a number may have
+    /// trailing zeros.
     Float64 {
         is_final: bool,
     },
-    /// With so many digits behind the point.
+    /// A decimal with this many digits after the point.
     Decimal {
         scale: u8,
     },
-    /// None does.
+    /// No numeric type holds the numbers.
     Text,
 }
 
@@ -81,7 +84,8 @@ struct Parts<'a> {
     has_exponent: bool,
 }
 
-/// None if the text is not a number, or is a code that would lose its leading zero or plus sign: 007, +5.
+/// Splits a number into its parts. Returns `None` if the text is not a number, or is a code that would lose
+/// its leading zero or plus sign: 007, +5.
 fn parts(text: &[u8]) -> Option<Parts<'_>> {
     let (is_negative, rest) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -109,15 +113,16 @@ fn parts(text: &[u8]) -> Option<Parts<'_>> {
     is_number.then_some(Parts { is_negative, whole, fraction, has_exponent })
 }
 
-/// Whether a text is NaN or infinity, as programs print them.
+/// Returns true if a text is NaN or infinity, as programs print them.
 pub fn is_not_finite(text: &str) -> bool {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     matches!(unsigned, "NaN" | "nan" | "NAN" | "inf" | "Inf" | "INF" | "Infinity" | "infinity")
 }
 
-/// The shape of a number with a decimal point. None if the text is none, or beyond the range of floating-point numbers.
+/// Returns the shape of a number written with a decimal point, or `None` if the text is not a number or is
+/// beyond the range of floating-point numbers.
 pub fn shape(text: &str) -> Option<Shape> {
-    /// So many digits tell any two floating-point numbers apart.
+    /// This many digits distinguish any two floating-point numbers.
     const FLOAT_DIGITS: usize = 17;
     let floating = Shape { is_floating: true, ..Shape::default() };
     let Some(Parts { whole, fraction, has_exponent, .. }) = parts(text.as_bytes()) else {
@@ -143,7 +148,7 @@ pub fn shape(text: &str) -> Option<Shape> {
     })
 }
 
-/// Whether a floating-point number has all digits of a text, except zeros at its end.
+/// Returns true if a floating-point number keeps all digits of a text, except trailing zeros.
 fn is_kept_by_float(text: &str) -> bool {
     let plain = |text: &str| match text.contains('.') {
         true => text.trim_end_matches('0').trim_end_matches('.').trim_start_matches('0').to_owned(),
@@ -152,7 +157,7 @@ fn is_kept_by_float(text: &str) -> bool {
     text.parse::<f64>().is_ok_and(|value| plain(&value.to_string()) == plain(text))
 }
 
-/// A whole number, if it is written as `i64` is.
+/// Parses an integer, if it is written the way an `i64` is printed.
 #[inline]
 pub fn int64(text: &str) -> Option<i64> {
     let bytes = text.as_bytes();
@@ -179,13 +184,14 @@ pub fn int64(text: &str) -> Option<i64> {
     }
 }
 
-/// A number of a column whose type is [`NumberType::Float64`].
+/// Parses a number of a column whose type is [`NumberType::Float64`].
 #[inline]
 pub fn float64(text: &str, is_final: bool) -> Option<f64> {
     short_float(text.as_bytes()).or_else(|| long_float(text, is_final))
 }
 
-/// Up to 15 digits: both the digits and the power of ten are exact, so their quotient is the nearest number.
+/// Parses a number of up to 15 digits. Both the digits and the power of ten are exact, so their quotient is
+/// the nearest floating-point number.
 fn short_float(text: &[u8]) -> Option<f64> {
     const POWERS: [f64; 16] =
         [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
@@ -222,7 +228,7 @@ fn long_float(text: &str, is_final: bool) -> Option<f64> {
     value.map(|value: f64| if value.is_nan() { f64::NAN } else { value })
 }
 
-/// A number as a multiple of 10^-`scale`.
+/// Parses a number as a multiple of 10^-`scale`.
 pub fn decimal(text: &str, scale: u8) -> Option<i128> {
     let Parts { is_negative, whole, fraction, has_exponent } = parts(text.as_bytes())?;
     let fraction = fraction.unwrap_or_default();
@@ -236,7 +242,7 @@ pub fn decimal(text: &str, scale: u8) -> Option<i128> {
     Some(if is_negative { -value } else { value })
 }
 
-/// A number with a decimal comma, and perhaps points between thousands, as one with a decimal point.
+/// Rewrites a number with a decimal comma, and perhaps points between thousands, to use a decimal point.
 pub fn with_point(text: &str) -> Option<String> {
     let (whole, fraction) = match text.split_once(',') {
         Some((whole, fraction)) => (whole, Some(fraction)),
@@ -251,7 +257,7 @@ pub fn with_point(text: &str) -> Option<String> {
     is_right.then(|| whole.replace('.', "") + &fraction)
 }
 
-/// The text of a number as the functions of this module take it.
+/// Normalizes the text of a number to the form that this module's functions take.
 pub fn normal(text: &str, notation: Notation) -> Option<std::borrow::Cow<'_, str>> {
     if notation.has_decimal_comma { with_point(text).map(Into::into) } else { Some(text.into()) }
 }

@@ -1,4 +1,4 @@
-//! A file as UTF-8 text, whatever it is compressed with and encoded in.
+//! Opens a file as UTF-8 text, whatever its compression and encoding.
 
 use std::io::{self, BufReader, Read};
 use std::path::Path;
@@ -21,7 +21,7 @@ const MAGIC: [(&[u8], Compression); 3] = [
     (b"\x28\xb5\x2f\xfd", Compression::Zstd),
 ];
 
-/// What is no text, by its first bytes.
+/// Binary formats, by their magic bytes.
 const OTHERS: [(&[u8], &str); 5] = [
     (b"PAR1\x15", "this is a Parquet file: read it with the option format=parquet"),
     (b"PK\x03\x04", "this is a workbook or another ZIP archive: save the sheet as CSV, or unpack it"),
@@ -31,7 +31,7 @@ const OTHERS: [(&[u8], &str); 5] = [
 ];
 
 fn compression(head: &[u8]) -> Option<Compression> {
-    // Text can begin with BZh, too, so the mark of the first block, or of the end, counts.
+    // Text can begin with BZh, too, so check the marker of the first block, or of the end of the stream.
     if let [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] | [b'B', b'Z', b'h', _, 0x17, b'r', b'E', ..] = head {
         return Some(Compression::Bzip2);
     }
@@ -42,14 +42,14 @@ fn compression(head: &[u8]) -> Option<Compression> {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Coding {
     pub compression: Option<Compression>,
-    /// None for UTF-8.
+    /// The encoding; `None` for UTF-8.
     pub encoding: Option<String>,
     /// Whether the text begins with a byte order mark.
     pub has_mark: bool,
 }
 
 impl Coding {
-    /// Looks at the beginning of a file.
+    /// Detects the compression and encoding from the beginning of a file.
     pub fn detect(path: &Path, encoding: Option<&str>) -> io::Result<Self> {
         let mut head = vec![];
         File::open_range(path, 0..64)?.read_to_end(&mut head)?;
@@ -71,7 +71,7 @@ impl Coding {
         Ok(Coding { compression, encoding, has_mark: mark > 0 })
     }
 
-    /// Whether a file begins with something other than text.
+    /// Returns true if a file begins with something other than text.
     pub fn is_binary(path: &Path) -> bool {
         let mut head = vec![];
         let read =
@@ -82,12 +82,12 @@ impl Coding {
         }
     }
 
-    /// Whether the file's bytes are those of its text, so that it can be read from any of them.
+    /// Returns true if the file's bytes are those of its text, so that it can be read from any offset.
     pub fn is_plain(&self) -> bool {
         self.compression.is_none() && self.encoding.is_none()
     }
 
-    /// The text from its beginning, without a byte order mark.
+    /// Opens the text from its beginning, without a byte order mark.
     pub fn open(&self, path: &Path) -> io::Result<Box<dyn Read + Send>> {
         let mut bytes = decompressed(File::open(path)?, self.compression)?;
         let Some(encoding) = self.encoding.as_deref().and_then(|name| Encoding::for_label(name.as_bytes()))
@@ -101,19 +101,20 @@ impl Coding {
         Ok(Box::new(Decoded { input: bytes, decoder, bytes: vec![], text: vec![], at: 0, has_ended: false }))
     }
 
-    /// A part of a plain file.
+    /// Opens a part of a plain file.
     pub fn open_part(&self, path: &Path, from: u64, to: u64) -> io::Result<Box<dyn Read + Send>> {
         let from = if from == 0 { self.mark_bytes() } else { from };
         Ok(Box::new(File::open_range(path, from..to)?))
     }
 
-    /// Where the text of a plain file begins.
+    /// Returns the offset at which the text of a plain file begins.
     pub fn mark_bytes(&self) -> u64 {
         if self.has_mark { 3 } else { 0 }
     }
 }
 
-/// UTF-16 that has no byte order mark shows itself by the zeros in its ASCII characters.
+/// Guesses the encoding of text without a byte order mark. UTF-16 is recognized by the zero bytes in its
+/// ASCII characters.
 fn without_mark(head: &[u8]) -> &'static Encoding {
     let zeros = |from: usize| head.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
     let half = head.len() / 2;
@@ -141,7 +142,7 @@ struct Decoded<R> {
     decoder: encoding_rs::Decoder,
     bytes: Vec<u8>,
     text: Vec<u8>,
-    /// What has been read of `text`.
+    /// The number of bytes of `text` that have been read.
     at: usize,
     has_ended: bool,
 }

@@ -1,4 +1,4 @@
-//! What a reader is told, so that it need not find it out.
+//! The options that tell a reader what it would otherwise infer.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub enum Format {
     Text,
 }
 
-/// How dates are written, beside 2026-12-31.
+/// How dates are written, other than 2026-12-31.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub enum Dates {
     #[default]
@@ -36,7 +36,7 @@ pub struct Notation {
     pub dates: Dates,
 }
 
-/// What is `None` is found out.
+/// The options for reading a table. Any option that is `None` is inferred.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Options {
     pub format: Option<Format>,
@@ -46,20 +46,21 @@ pub struct Options {
     pub has_backslashes: Option<bool>,
     /// Whether the first record names the columns.
     pub has_header: Option<bool>,
-    /// Lines before the header.
+    /// The number of lines to skip before the header.
     pub skip: Option<u64>,
-    /// Lines that begin with it are left out.
+    /// Lines that begin with this byte are skipped.
     pub comment: Option<u8>,
-    /// As in HTML: `windows-1252`, `utf-16le`, `shift_jis`.
+    /// The encoding, named as in HTML: `windows-1252`, `utf-16le`, `shift_jis`.
     pub encoding: Option<String>,
     pub notation: Notation,
-    /// Types of columns.
+    /// The chosen types of columns, by name.
     pub types: BTreeMap<String, Seen>,
-    /// All values as they are written, as text.
+    /// Whether all values are read as text, exactly as written.
     pub is_text: bool,
     /// Whether a row with nothing but separators is a row of nulls. Otherwise it is left out.
     pub keeps_empty_rows: bool,
-    /// Whether the files of a Delta Lake, Iceberg or Hudi table are read, although they include replaced rows.
+    /// Whether the files of a Delta Lake, Iceberg or Hudi table are read, although they include replaced
+    /// rows.
     pub ignores_table_log: bool,
     /// All columns of the table, if they are declared.
     pub columns: Vec<(String, Seen)>,
@@ -73,7 +74,7 @@ impl Options {
     /// Sets an option by its name, as users write it: `separator=;`, `header=no`, `type.zip=text`.
     ///
     /// # Errors
-    /// Says which names or values there are.
+    /// The name or value is unknown. The message lists the valid ones.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         if let Some(column) = name.strip_prefix("type.") {
             self.types.insert(column.to_owned(), Seen::named(value)?);

@@ -1,4 +1,4 @@
-//! Parquet files: their columns, and what their statistics tell. The library decodes.
+//! Parquet files: their columns, and their statistics. The library does the decoding.
 
 mod chunks;
 mod read;
@@ -31,9 +31,9 @@ use crate::open::Coding;
 use crate::options::Options;
 use crate::seen::Seen;
 
-/// A file ends with its metadata, their length in four bytes, and `PAR1`.
+/// Reads a file's metadata. A file ends with its metadata, their length in four bytes, and `PAR1`.
 fn metadata(path: &Path, bytes: u64) -> Result<Arc<ParquetMetaData>> {
-    /// Most metadata are within so many bytes of the end, which saves a request.
+    /// Most metadata are within this many bytes of the end, which saves a request.
     const GUESS: u64 = 64 << 10;
     let last = |length: u64| {
         let mut tail = vec![];
@@ -69,7 +69,7 @@ pub fn decoding<T>(path: &Path, decode: impl FnOnce() -> Result<T>) -> Result<T,
     decoded.map_err(|error| Error::new(path, None, cause(error)))
 }
 
-/// An error without the library's name for its kind.
+/// Returns an error's message without the library's prefix for its kind.
 fn cause(error: ParquetError) -> String {
     match error {
         ParquetError::General(cause) => cause,
@@ -78,7 +78,8 @@ fn cause(error: ParquetError) -> String {
     }
 }
 
-/// The metadata with the types in which columns are decoded. `is_view` tells by its position whether one of text is `Utf8View`.
+/// Returns the metadata with the types in which columns are decoded. `is_view` says, by position, whether a
+/// text column is `Utf8View`.
 fn typed(
     metadata: Arc<ParquetMetaData>,
     nanoseconds: &[usize],
@@ -102,7 +103,7 @@ fn typed(
     )
 }
 
-/// Only times of the type INT96 need a look at the values.
+/// Infers the layout of a Parquet file. The values are examined only for times of the type INT96.
 pub fn look(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result<Look> {
     let metadata = metadata(path, bytes)?;
     let mut nanoseconds = vec![];
@@ -136,15 +137,17 @@ pub fn look(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result<
     Ok(Look { file: FileLayout::new(path, bytes, Coding::default(), form), columns, nameless: None })
 }
 
-/// The least and the greatest value of a column in each row group of a file, or in the whole of a file of text. Nulls are unknown.
+/// The least and the greatest value of a column in each row group of a file, or in the whole of a text file.
+/// A null means that the bound is unknown.
 pub struct Bounds {
     pub least: ArrayRef,
     pub greatest: ArrayRef,
-    /// How many nulls there are.
+    /// The number of nulls.
     pub nulls: Option<UInt64Array>,
 }
 
-/// The bounds of some columns of a table in one of its files, as far as they are known and can be trusted.
+/// Returns the bounds of some columns of a table in one of its files, as far as they are known and can be
+/// trusted.
 pub fn bounds(layout: &Layout, file: &FileLayout, wanted: &[usize]) -> Vec<Option<Bounds>> {
     let mut footer = None;
     let of_column = |&column: &usize| {
@@ -194,7 +197,7 @@ fn of_statistics(footer: &ArrowReaderMetadata, at: usize, data_type: &DataType) 
     })
 }
 
-/// A value that a folder gives, so many times.
+/// Returns the value that a folder's name gives a column, repeated `rows` times.
 fn constant(layout: &Layout, column: usize, text: &str, rows: usize) -> Result<ArrayRef> {
     let column = &layout.columns[column];
     let mut value = Column::new(&column.seen, layout.notation, column.witness.is_none());

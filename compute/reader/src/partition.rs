@@ -1,4 +1,4 @@
-//! Columns that stand in the names of folders, as Hive and Spark write them: `year=2026/`.
+//! Columns that are encoded in the names of folders, as Hive and Spark write them: `year=2026/`.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use quorate_filesystem::below;
 /// What Hive writes for a null.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 
-/// The names and values of the folders between `root` and a file. A null is empty.
+/// Returns the names and values of the folders between `root` and a file. A null is empty.
 pub fn values(path: &Path, root: Option<&Path>) -> Vec<(String, String)> {
     let folders = path.parent().zip(root).and_then(|(folder, root)| below(folder, root));
     let decoded = |text: &str| percent_decode_str(text).decode_utf8().map_or(text.to_owned(), Into::into);

@@ -19,8 +19,8 @@ const BATCH_BYTES: u64 = 4 << 20;
 
 /// Reads some columns of some splits.
 ///
-/// A value that contradicts the layout is an [`Error`], never another value. If the layout is not complete, a complete one may
-/// hold the value.
+/// A value that contradicts the layout is an [`Error`], never another value. If the layout is not complete, a
+/// complete one may hold the value.
 pub struct Reader {
     layout: Arc<Layout>,
     splits: std::vec::IntoIter<Split>,
@@ -31,7 +31,7 @@ pub struct Reader {
     part: Option<Part>,
     /// The file that was opened last.
     file: usize,
-    /// Does all the reading if the files are Parquet.
+    /// The reader that does all the work if the files are Parquet.
     parquet: Option<Batches>,
 }
 
@@ -49,7 +49,7 @@ struct Part {
 enum Place {
     Column(usize),
     NotWanted,
-    /// The table has no such column, so there must be nothing in it.
+    /// The table has no such column, so the field must be empty.
     Nowhere,
 }
 
@@ -152,7 +152,7 @@ impl Reader {
     }
 }
 
-/// When a part is to stop reading: at a number of records, or of bytes.
+/// The limits at which a part stops reading: a number of records, or of bytes.
 #[derive(Clone, Copy)]
 struct Wanted {
     rows: usize,
@@ -236,7 +236,7 @@ impl Part {
                     }
                     rows += 1;
                 } else if !file.has_empty_rows {
-                    // A look at all of the file warns of it.
+                    // Inference from the whole file will warn about this row.
                     return Err(failed("a row has no value".into()));
                 }
             }
@@ -294,7 +294,7 @@ impl Part {
     }
 }
 
-/// A line with its end.
+/// Finds the next line, including its line ending.
 fn next_line(data: &[u8], is_last: bool) -> Next {
     match memchr::memchr(b'\n', data) {
         Some(end) => Next::Value(0, end + 1),

@@ -1,7 +1,8 @@
 //! CSV records: where one ends, and its fields.
 //!
-//! Libraries for CSV take every input: a quote that is never closed swallows the rest of a file without a word. Here that is an
-//! error, which also proves that a file was cut between records: whoever reads up to a cut within quotes finds them open.
+//! CSV libraries accept any input: a quote that is never closed silently swallows the rest of a file. Here
+//! that is an error, which also proves that a file was split between records: a reader that reads up to a
+//! split point within quotes finds them open.
 
 use std::io::{self, Read};
 
@@ -15,7 +16,7 @@ pub struct Dialect {
     pub quote: u8,
     /// Whether a quote within quotes is also written `\"`.
     pub has_backslashes: bool,
-    /// Lines that begin with it are no records.
+    /// Lines that begin with this byte are not records.
     pub comment: Option<u8>,
     /// Whether a space belongs to each separator.
     pub has_spaces: bool,
@@ -24,7 +25,7 @@ pub struct Dialect {
 /// What is wrong with a record.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
-    /// Its quotes are never closed.
+    /// The record's quotes are never closed.
     Open,
     /// Something comes between the end of quotes and the separator.
     AfterQuote,
@@ -46,7 +47,7 @@ impl Fault {
 pub struct Fields {
     ranges: Vec<(usize, usize, bool)>,
     unquoted: Vec<u8>,
-    /// Whether there is a space behind each separator.
+    /// Whether there is a space after each separator.
     pub are_spaced: bool,
     /// Whether a field is in quotes, even if there is nothing in them.
     pub has_quotes: bool,
@@ -57,7 +58,7 @@ impl Fields {
         self.ranges.len()
     }
 
-    /// A field of the record whose text is `record`.
+    /// Returns a field of the record whose text is `record`.
     pub fn get<'a>(&'a self, record: &'a str, at: usize) -> Option<&'a str> {
         let (from, to, is_unquoted) = *self.ranges.get(at)?;
         // Only quotes and backslashes were removed, so this is UTF-8 if the record is.
@@ -68,7 +69,7 @@ impl Fields {
         (0..self.len()).filter_map(|at| self.get(record, at))
     }
 
-    /// Whether a field without quotes has one in it.
+    /// Returns true if an unquoted field contains a quote.
     pub fn has_loose_quote(&self, data: &[u8], quote: u8) -> bool {
         let is_bare = |from: usize| from == 0 || data[from - 1] != quote;
         let has_quote = |&(from, to, is_unquoted): &(usize, usize, bool)| {
@@ -77,21 +78,24 @@ impl Fields {
         self.ranges.iter().any(has_quote)
     }
 
-    /// Whether there is nothing between the separators, or nothing but spaces in a line that should have some.
+    /// Returns true if there is nothing between the separators, or nothing but spaces in a line that should
+    /// have some.
     pub fn is_blank(&self, record: &[u8], width: usize) -> bool {
         let is_empty = self.ranges.iter().all(|(from, to, _)| from == to);
         is_empty && !self.has_quotes || width > 1 && self.len() == 1 && record.trim_ascii().is_empty()
     }
 
-    /// Whether a [blank](Fields::is_blank) record may be a row of nulls: it has separators, or a row needs none.
+    /// Returns true if a [blank](Fields::is_blank) record may be a row of nulls: it has separators, or a row
+    /// needs none.
     pub fn is_empty_row(&self, record: &[u8], width: usize) -> bool {
         self.len() > 1 || width == 1 && record.trim_ascii().is_empty()
     }
 }
 
 impl Dialect {
-    /// Finds the first record, and returns where the next one begins. None if its end is not there yet. A comment and an empty
-    /// line have no fields. The record at the end of a file, `is_last`, needs no line break.
+    /// Finds the first record, and returns where the next one begins. Returns `None` if the record is
+    /// incomplete. A comment and an empty line have no fields. The record at the end of a file, `is_last`,
+    /// needs no line break.
     pub fn parse(&self, data: &[u8], is_last: bool, fields: &mut Fields) -> Result<Option<usize>, Fault> {
         fields.ranges.clear();
         fields.unquoted.clear();
@@ -140,7 +144,7 @@ impl Dialect {
         }
     }
 
-    /// Reads what begins behind a quote, and returns where its closing quote ends.
+    /// Reads a quoted field from after its opening quote, and returns where its closing quote ends.
     fn quoted(
         &self,
         data: &[u8],
@@ -165,7 +169,7 @@ impl Dialect {
             if is_escape && !matches!(next, Some(next) if *next == self.quote || *next == b'\\') {
                 at = stop + 1;
             } else if is_escape || next == Some(&self.quote) {
-                // The character that follows counts, whatever it is.
+                // The character that follows is taken literally, whatever it is.
                 fields.unquoted.extend_from_slice(&data[kept..stop]);
                 (kept, at) = (stop + 1, stop + 2);
             } else if kept == from {
@@ -186,14 +190,14 @@ pub struct Buffer<R> {
     bytes: Vec<u8>,
     from: usize,
     pub has_ended: bool,
-    /// The bytes that were consumed before.
+    /// The number of bytes consumed so far.
     pub consumed: u64,
 }
 
 impl<R: Read> Buffer<R> {
     const PIECE_BYTES: usize = 1 << 20;
 
-    /// The longest record. Without a limit, a quote that is never closed would fill the memory.
+    /// The maximum size of a record. Without a limit, a quote that is never closed would fill the memory.
     const MOST_BYTES: usize = 64 << 20;
 
     pub fn new(input: R) -> Self {
@@ -216,7 +220,8 @@ impl<R: Read> Buffer<R> {
         if self.bytes.len() > Self::MOST_BYTES {
             return Err(io::Error::other("a record has more than 64 MiB, or a quote is never closed"));
         }
-        // A record longer than a piece is read in ever larger ones, so that looking for its end again costs little.
+        // A record longer than a piece is read in ever larger ones, so that looking for its end again costs
+        // little.
         let wanted = self.bytes.len().max(Self::PIECE_BYTES) as u64;
         let read = self.input.by_ref().take(wanted).read_to_end(&mut self.bytes)?;
         self.has_ended = (read as u64) < wanted;

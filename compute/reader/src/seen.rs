@@ -1,8 +1,9 @@
 //! What has been seen of a column, and so the type that holds all of it.
 //!
-//! [`Seen`] is a semilattice: merging is associative, commutative and idempotent. So the type does not depend on the order of the
-//! values, nor on how they are divided among files. If a type was decided from some values, and all others fit it, then it is the
-//! type of all of them. A value fits if merging it changes no type.
+//! [`Seen`] is a semilattice: merging is associative, commutative and idempotent. So the type does not depend
+//! on the order of the values, nor on how they are divided among files. If a type was decided from some
+//! values, and all others fit it, then it is the type of all of them. A value fits if merging it changes no
+//! type.
 
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use crate::time::{self, Clock};
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub enum Seen {
-    /// No value yet.
+    /// No value has been seen yet.
     #[default]
     Nothing,
     Boolean,
@@ -23,16 +24,17 @@ pub enum Seen {
     Time(Clock),
     Text,
     List(Box<Seen>),
-    /// Fields in the order in which they were first seen.
+    /// An object, with its fields in the order in which they were first seen.
     Object(Vec<(String, Seen)>),
-    /// Strings of JSON with times that have a zone. They are text unless their offsets differ, since text would then sort wrongly.
+    /// Strings of JSON with times that have a zone. They are text unless their offsets differ, since text
+    /// would then sort wrongly.
     QuotedTime(Clock),
     /// A type that a file stores, or that is declared.
     Given(Given),
 }
 
 impl Seen {
-    /// What one value of a CSV file is. An empty one is nothing.
+    /// Infers the type of one value of a CSV file. An empty value is `Nothing`.
     pub fn of(text: &str, notation: Notation) -> Self {
         let text = text.trim_matches(' ');
         match text.as_bytes() {
@@ -51,7 +53,7 @@ impl Seen {
         }
     }
 
-    /// A type by its name in SQL.
+    /// Parses a type from its name in SQL.
     ///
     /// # Errors
     /// There is no such type.
@@ -72,7 +74,7 @@ impl Seen {
         })
     }
 
-    /// A column that is declared with a type of Arrow.
+    /// Returns the type of a column that is declared with an Arrow type.
     pub fn declared(data_type: &DataType) -> Self {
         match data_type {
             DataType::List(item) => Seen::List(Box::new(Seen::declared(item.data_type()))),
@@ -118,7 +120,7 @@ impl Seen {
         *self = merged;
     }
 
-    /// Whether merging can change nothing any more.
+    /// Returns true if merging can no longer change the type.
     pub fn is_settled(&self) -> bool {
         *self == Seen::Text
     }
@@ -147,7 +149,7 @@ impl Seen {
         }
     }
 
-    /// The type as users know it.
+    /// Returns the name of the type as users know it.
     pub fn type_name(&self) -> String {
         match self.data_type() {
             text if text.is_string() => "text".into(),
@@ -163,7 +165,7 @@ impl Seen {
         }
     }
 
-    /// The same columns with text wherever a type was guessed.
+    /// Returns the same columns with text wherever a type was guessed.
     pub fn as_text(self) -> Self {
         match self {
             Seen::List(items) => Seen::List(Box::new(items.as_text())),

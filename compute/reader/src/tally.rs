@@ -1,9 +1,11 @@
-//! Whether a column of text was meant to have numbers or times: ordering it as text would then surprise.
+//! Detects whether a text column was meant to have numbers or times, in which case ordering it as text would
+//! surprise.
 
-/// So many different words, such as `NA` and `-`, can stand for missing values, however often they occur.
+/// Up to this many different words, such as `NA` and `-`, can stand for missing values, however often they
+/// occur.
 const PLACEHOLDERS: usize = 3;
 
-/// So many values of a column of text are enough to tell.
+/// This many values of a text column are enough to decide.
 const ENOUGH: u64 = 1000;
 
 #[derive(Default)]
@@ -45,8 +47,9 @@ impl Tally {
     }
 }
 
-/// Whether a person would take a text for a number or a date: `1,5`, `$9.50`, `12 %`, `1e-400`, `31.12.2026`. Codes such as `007`,
-/// months such as `2026-01` and times of day are not, since they sort well as text.
+/// Returns true if a person would take a text for a number or a date: `1,5`, `$9.50`, `12 %`, `1e-400`,
+/// `31.12.2026`. Codes such as `007`, months such as `2026-01` and times of day are not, since they sort well
+/// as text.
 pub fn looks_like_number(text: &str) -> bool {
     const SIGNS: &str = " +-$€£¥%()";
     let inner = text.trim_matches(|character| SIGNS.contains(character));

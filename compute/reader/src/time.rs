@@ -7,21 +7,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::options::Dates;
 
-/// What some times have in common.
+/// The zone and precision that a set of times has in common.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Clock {
     /// Minutes east of Greenwich. None if the times have no zone.
     pub zone: Option<i32>,
     /// The times have different offsets, and `zone` is UTC.
     pub has_offsets: bool,
-    /// Digits of the second's fraction.
+    /// The number of digits in the fraction of a second.
     pub digits: u8,
-    /// One is out of the range of nanoseconds, which is from 1677 to 2262.
+    /// Some time is out of the range of nanoseconds, which is from 1677 to 2262.
     pub is_far: bool,
 }
 
 impl Clock {
-    /// None if no type can hold both.
+    /// Merges two clocks. Returns `None` if no type can hold both.
     pub fn merge(self, other: Self) -> Option<Self> {
         let digits = max(self.digits, other.digits);
         let has_offsets = self.has_offsets || other.has_offsets || self.zone != other.zone;
@@ -32,12 +32,12 @@ impl Clock {
         fits.then_some(merged)
     }
 
-    /// Whether microseconds are too few.
+    /// Returns true if the times need more precision than microseconds.
     pub fn has_nanoseconds(self) -> bool {
         self.digits > 6
     }
 
-    /// As Arrow names zones.
+    /// Returns the zone's name in Arrow's form.
     pub fn zone_name(self) -> Option<String> {
         self.zone.map(|minutes| {
             let sign = if minutes < 0 { '-' } else { '+' };
@@ -51,7 +51,7 @@ fn number(text: &[u8]) -> Option<u32> {
     if text.is_empty() || text.len() > 9 { None } else { text.iter().try_fold(0, digit) }
 }
 
-/// Days since 1970.
+/// Parses a date into days since the Unix epoch.
 pub fn date(text: &str, dates: Dates) -> Option<i32> {
     let bytes = text.as_bytes();
     let found = match (bytes, dates) {
@@ -74,7 +74,8 @@ pub fn date(text: &str, dates: Dates) -> Option<i32> {
     Some(found.num_days_from_ce() - 719_163)
 }
 
-/// A date and a time of day, as 2026-12-31T23:59:59.5+01:00. The `T` can be a space, and all behind the minutes can be missing.
+/// Parses a date and a time of day, such as 2026-12-31T23:59:59.5+01:00. The `T` can be a space, and
+/// everything after the minutes is optional.
 pub fn time(text: &str) -> Option<(NaiveDateTime, Clock)> {
     let bytes = text.as_bytes();
     if bytes.len() < 16 || !b"T ".contains(&bytes[10]) || bytes[13] != b':' {
@@ -120,7 +121,8 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, Clock)> {
     clock.merge(clock).map(|clock| (time, clock))
 }
 
-/// A time in the unit of its clock, if it is one of that clock. Among times without a zone, a date is its midnight.
+/// Parses a time into the unit of a clock, if it fits that clock. Among times without a zone, a date means
+/// its midnight.
 pub fn ticks(text: &str, of: Clock, dates: Dates) -> Option<i64> {
     let midnight = || {
         let day = NaiveDate::from_num_days_from_ce_opt(date(text, dates)? + 719_163)?;

@@ -1,4 +1,4 @@
-//! Files as people write them, and the tables that they are.
+//! Files as people write them, and the tables that are read from them.
 
 use std::fs;
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ fn options(text: &str) -> Options {
     options
 }
 
-/// Values as text, a line for each row, after a line with names and types.
+/// Returns a table as text: a line with names and types, then a line for each row.
 fn table(layout: &Arc<Layout>, partitions: usize) -> Result<String, Error> {
     let all: Vec<usize> = (0..layout.columns.len()).collect();
     let mut text: Vec<String> = vec![
@@ -176,7 +176,7 @@ fn headers() {
         ("Sales\nby town\n\na|b\n1|2|\n", "a bigint, b bigint\n1 | 2"),
         ("# one\n# two, three\na;b\n1;2;\n", "a bigint, b bigint\n1 | 2"),
         ("x,inf\n1,2.5\n", "x bigint, inf double\n1 | 2.5"),
-        // Programs write an empty value so where a line would be empty.
+        // Programs write an empty value like this where the line would otherwise be empty.
         ("x\n1\n\"\"\n2\n", "x bigint\n1\n-\n2"),
         ("x,y\n1,2\n\"\",\"\"\n,\n\n3,4\n", "x bigint, y bigint\n1 | 2\n- | -\n3 | 4"),
         ("", ""),
@@ -219,7 +219,7 @@ fn columns_are_matched_by_name() {
         read(&["id,name\n1,Ada", "Bob,York\nCyd,Hull"]).split(" names").next(),
         Some("its first line has none of the")
     );
-    // What `split` leaves of a table.
+    // The parts that `split` makes of a table.
     assert_eq!(read(&["id,name\n1,Ada", "2,Bob\n3,Cyd"]), "id bigint, name text\n1 | Ada\n2 | Bob\n3 | Cyd");
     assert_eq!(
         read(&["id,name\n1,Ada", "2,Bob,x\n3,Cyd,y"]).split(" of ").next(),
@@ -293,7 +293,7 @@ fn compression_and_encodings() {
     let halves = text.split_at(12);
     for bytes in [
         gzip(text.as_bytes()),
-        // Files that were written one after the other.
+        // Files that were concatenated.
         [gzip(halves.0.as_bytes()), gzip(halves.1.as_bytes())].concat(),
         bzip2.finish().unwrap(),
         xz.finish().unwrap(),
@@ -308,7 +308,7 @@ fn compression_and_encodings() {
     assert!(read(&[&broken[..broken.len() - 12]], Format::Csv, "").is_err());
 }
 
-/// Values that no sample has seen make a reader fail, and a look at all of them finds the layout.
+/// Values that no sample has seen make a reader fail, and inference from all values finds the layout.
 #[test]
 fn late_values() {
     let long = "x".repeat(1000);
@@ -344,7 +344,7 @@ fn late_values() {
 
 #[test]
 fn records_are_never_cut() {
-    // Texts that look like records, some of them longer than what is looked at to find a cut.
+    // Texts that look like records, some of them longer than the window in which a split point is searched.
     let mut text = "id,text\n".to_owned();
     for at in 0..800 {
         let lines = if at % 200 == 9 { 9000 } else { [0, 1, 3, 20][at % 4] };
@@ -360,7 +360,7 @@ fn records_are_never_cut() {
         parts += splits(&sampled, partitions).unwrap().iter().filter(|splits| !splits.is_empty()).count() - 1;
         match table(&sampled, partitions) {
             Ok(found) => assert!(found == expected, "{partitions}"),
-            // A wrong cut is noticed.
+            // A wrong split point is detected.
             Err(error) => {
                 assert_eq!(error.cause, "a quote is opened and never closed");
                 wrong += 1;

@@ -1,4 +1,5 @@
-//! Random files: nothing panics, partitions do not matter, and what libraries for CSV and JSON read is read as they do.
+//! Random files: nothing panics, partitions do not matter, and what libraries for CSV and JSON read is read
+//! as they do.
 
 use std::fs;
 use std::path::PathBuf;
@@ -44,7 +45,7 @@ fn mutated(random: &mut Random, mut text: Vec<u8>) -> Vec<u8> {
     text
 }
 
-/// All values as text, or none if a reader fails.
+/// Returns all values as text, or `None` if a reader fails.
 fn read(layout: &Arc<Layout>, partitions: usize) -> Option<String> {
     let columns: Vec<usize> = (0..layout.columns.len()).collect();
     let mut text = String::new();
@@ -72,7 +73,7 @@ fn nothing_panics() {
                 continue;
             };
             let found = read(&Arc::new(layout), 1);
-            // All of it was looked at, so every value fits. Lines are not looked at.
+            // The whole file was examined, so every value fits. Lines of text are not examined.
             assert!(found.is_some() || format == Format::Text, "{:?}", String::from_utf8_lossy(&text));
             readable += 1;
         }
@@ -94,7 +95,7 @@ fn fields_are_those_of_the_csv_library() {
             .map(|_| {
                 let mut field =
                     || (0..random.below(5)).map(|_| parts[random.below(parts.len())]).collect::<String>();
-                // So that no record looks like an empty line or a title.
+                // This ensures that no record looks like an empty line or a title.
                 vec!["x".to_owned(), field() + "y", field(), "z".to_owned()]
             })
             .collect();

@@ -1,4 +1,5 @@
-//! The bytes of some columns of a row group. They are fetched at once, since a request for each page would be slow in a bucket.
+//! The bytes of some columns of a row group. They are fetched at once, since a request for each page would be
+//! slow in a bucket.
 
 use std::io::{Cursor, Read};
 use std::ops::Range;
@@ -12,7 +13,7 @@ use quorate_filesystem::File;
 
 use super::failure;
 
-/// Columns that are nearer to each other are fetched together.
+/// Columns that are less than this far apart are fetched together.
 const GAP_BYTES: u64 = 64 << 10;
 
 /// Parts of a file, each with its offset.
@@ -46,7 +47,7 @@ impl Chunks {
         ranges.into_iter().map(read).collect::<Result<_>>().map(Chunks)
     }
 
-    /// The bytes from an offset to the end of its part, which are at least `length`.
+    /// Returns the bytes from an offset to the end of its part, which must be at least `length` bytes.
     fn rest(&self, offset: u64, length: usize) -> Result<Bytes> {
         let rest = self.0.iter().rev().find_map(|(from, part)| {
             let at = usize::try_from(offset.checked_sub(*from)?).ok()?;

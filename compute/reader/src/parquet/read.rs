@@ -20,7 +20,7 @@ use crate::layout::{Error, Form, Layout};
 
 pub struct Batches {
     layout: Arc<Layout>,
-    /// Each is one row group.
+    /// The remaining splits, each of which is one row group.
     splits: std::vec::IntoIter<Split>,
     projection: Vec<usize>,
     schema: SchemaRef,
@@ -28,7 +28,7 @@ pub struct Batches {
     /// The file that is being read.
     file: usize,
     footer: Option<ArrowReaderMetadata>,
-    /// Its columns that are decoded, each as its column in the table.
+    /// The decoded columns of that file, each as its index in the table.
     decoded: Vec<usize>,
     group: Option<ParquetRecordBatchReader>,
 }
@@ -126,7 +126,7 @@ impl Batches {
         Ok(())
     }
 
-    /// The rows with the columns and types of the table.
+    /// Converts a batch to the columns and types of the table.
     fn conformed(&self, batch: &RecordBatch) -> Result<RecordBatch> {
         let (file, rows) = (&self.layout.files[self.file], batch.num_rows());
         let mut columns: Vec<ArrayRef> = vec![];
