@@ -15,29 +15,30 @@ use crate::source::table::DatasetTable;
 use crate::step::Step;
 
 impl<T: Row> Dataset<T> {
-    /// All records, in the order of the partitions. They must fit into memory.
+    /// Returns all records, in the order of the partitions. They must fit into memory.
     pub fn collect(&self) -> Result<Vec<T>, Error> {
         Ok(records(self.engine.collect(self.node())?.into_iter().flatten())?)
     }
 
-    /// All records, one list for each partition.
+    /// Returns all records, one list for each partition.
     pub fn collect_partitions(&self) -> Result<Vec<Vec<T>>, Error> {
         self.engine.collect(self.node())?.into_iter().map(|part| Ok(records(part)?)).collect()
     }
 
-    /// The first `count` records. Stops reading when it has them.
+    /// Returns the first `count` records. Stops reading when it has them.
     pub fn take(&self, count: usize) -> Result<Vec<T>, Error> {
         let mut records = records(self.engine.take(&self.node(), count)?)?;
         records.truncate(count);
         Ok(records)
     }
 
-    /// The engine's plan, the last operator first.
+    /// Returns the engine's plan, the last operator first.
     pub fn explain(&self) -> Result<String, Error> {
         self.engine.explain(self.node())
     }
 
-    /// The dataset as a table of DataFusion, with a name for each column. Tuples have the columns of their parts.
+    /// Returns the dataset as a table of DataFusion, with a name for each column. Tuples have the columns of
+    /// their parts.
     ///
     /// # Errors
     /// The number of names is wrong.
@@ -45,7 +46,7 @@ impl<T: Row> Dataset<T> {
         Ok(self.engine.session.read_table(Arc::new(self.provider(names)?))?)
     }
 
-    /// Lets [`sql`](crate::Context::sql) read the dataset under this name, in place of a table that has it.
+    /// Lets [`sql`](crate::Context::sql) read the dataset under this name, replacing any table of that name.
     ///
     /// # Errors
     /// The number of names is wrong.
@@ -59,9 +60,10 @@ impl<T: Row> Dataset<T> {
 }
 
 impl<T: 'static> Dataset<T> {
-    /// What the dataset is made from: the steps of each stage, with the places in the program that asked for them.
+    /// Describes how the dataset is made: the steps of each stage, with their locations in the program.
     pub fn lineage(&self) -> String {
-        // A stage that is never run, for its steps. The job does not know it: looking must not change its stages' numbers.
+        // This stage is never run; it only carries the steps. It is not added to the job, because printing
+        // the lineage must not change the stage numbers.
         let stage = Job::default().stage(self.steps.clone(), <()>::schema(), Arc::new(|_, _, _| Ok(())));
         Arc::new(Node::Stage { stage, inputs: self.inputs.clone(), side: None }).lineage()
     }

@@ -1,4 +1,5 @@
-//! Ends the stages of a cluster's task with the task. Ballista goes on reading their output when a task is cancelled.
+//! Ends the stages of a cluster's task when the task ends. Ballista keeps reading their output after a task
+//! is cancelled.
 
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -12,7 +13,7 @@ use crate::error::Error;
 pub struct Attempt(pub watch::Receiver<()>);
 
 impl Attempt {
-    /// The output of a stage, which is dropped and fails when the task ends.
+    /// Wraps the output of a stage, so that it is dropped and fails when the task ends.
     pub(crate) fn limit(&self, output: SendableRecordBatchStream) -> SendableRecordBatchStream {
         let schema = output.schema();
         let batches = try_unfold((output, self.0.clone()), |(mut output, mut task)| async move {

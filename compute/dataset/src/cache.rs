@@ -30,13 +30,13 @@ pub struct Cache {
 #[derive(Clone)]
 enum Kept {
     Here(Vec<Arc<Partition>>),
-    /// On a cluster: a file for each partition.
+    /// The paths of one file per partition, on a cluster.
     Files(Vec<String>),
 }
 
 struct Partition {
     batches: Vec<RecordBatch>,
-    /// Those that came when the memory was full.
+    /// The batches that arrived when the memory was full.
     file: Option<Arc<dyn SpillFile>>,
     spill: SpillManager,
     _memory: Arc<MemoryReservation>,
@@ -47,7 +47,7 @@ impl Cache {
         Cache { kept: Mutex::default(), stored: Stored::new(job, step, schema) }
     }
 
-    /// Reads what is kept, if there is something.
+    /// Returns a plan that reads the cached batches, if there are any.
     pub fn plan(&self) -> Option<Result<Plan>> {
         let partitions = match self.kept.lock().unwrap_or_else(PoisonError::into_inner).clone()? {
             Kept::Here(partitions) => partitions,
@@ -92,7 +92,7 @@ async fn keep(input: Plan, context: &Arc<TaskContext>) -> Result<Vec<Arc<Partiti
     kept.into_iter().collect()
 }
 
-/// Takes the partitions of one dataset.
+/// Stores the partitions of one dataset.
 struct Keeper {
     memory: Arc<MemoryReservation>,
     context: Arc<TaskContext>,

@@ -1,7 +1,7 @@
 //! Operators on integers that fail where DataFusion's wrap around, and casts that keep their digits.
 //!
-//! They take the place of its own before a plan is optimized, since the optimizer computes constants. As functions they also
-//! survive the way to an executor.
+//! They replace DataFusion's own before a plan is optimized, because the optimizer folds constants. As
+//! functions they also survive serialization to an executor.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ pub enum Checked {
     Negate,
     /// See [`exact_cast`]. The second argument is a null of the wanted type.
     Cast,
-    /// A value as it is, unless it has NaN or infinity in it.
+    /// Passes a value through, and fails if it contains NaN or infinity.
     Finite,
 }
 
@@ -64,7 +64,7 @@ impl Checked {
     }
 }
 
-/// The function with this name, for a process that gets a plan.
+/// Returns the function with this name, for a process that decodes a plan.
 pub fn checked_function(name: &str) -> Option<ScalarUDF> {
     NAMES.iter().find(|(_, known)| *known == name).map(|(checked, _)| checked.function())
 }
@@ -90,7 +90,8 @@ impl AnalyzerRule for Arithmetic {
             let names = NamePreserver::new(&node);
             node.map_expressions(|expression| {
                 let name = names.save(&expression);
-                // An exact cast has another name than a cast, and a grouping set cannot be given its old one back.
+                // An exact cast has a different name than a cast, and a grouping set cannot get its old name
+                // back.
                 let keeps_casts = matches!(expression, Expr::GroupingSet(_));
                 let rewritten = expression.transform_up(|part| match part {
                     Expr::Cast(_) if keeps_casts => Ok(Transformed::no(part)),
@@ -103,7 +104,7 @@ impl AnalyzerRule for Arithmetic {
     }
 }
 
-/// The operands have the same type by now.
+/// Replaces an operator by its checked form. The operands have the same type by now.
 fn checked(expression: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let is_integer = |operand: &Expr| operand.get_type(schema).is_ok_and(|data_type| data_type.is_integer());
     match expression {
@@ -144,7 +145,7 @@ impl ScalarUDFImpl for Function {
         NAMES.iter().find(|(checked, _)| *checked == self.0).map_or("", |(_, name)| name)
     }
 
-    /// Columns keep the names that the operators gave them.
+    /// Returns the name that the original operator would give the column.
     fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
         Ok(match (OPERATORS.iter().find(|(checked, _)| *checked == self.0), arguments) {
             (Some((_, operator)), [left, right]) => {

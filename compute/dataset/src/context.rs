@@ -1,4 +1,4 @@
-//! [`Context`]: where datasets begin.
+//! [`Context`]: the entry point for creating datasets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,14 +27,15 @@ use crate::step::{Flow, Step};
 
 /// The place where datasets are computed: threads of this process, or a cluster.
 ///
-/// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it, to any depth. Paths that begin with `s3://`
-/// are in a bucket of the server that the `AWS_*` variables name. Nothing is read before an
-/// action runs, so it is also an action that reports a missing file or a wrong query.
+/// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it, to any
+/// depth. Paths that begin with `s3://` are in a bucket of the server that the `AWS_*` variables name.
+/// Nothing is read before an action runs, so it is also an action that reports a missing file or a wrong
+/// query.
 #[derive(Clone)]
 pub struct Context(Arc<Engine>);
 
 impl Context {
-    /// With all processors and half of the memory.
+    /// Creates a local context that uses all processors and half of the memory.
     pub fn local() -> Self {
         Self::with(&Settings::default())
     }
@@ -43,28 +44,28 @@ impl Context {
         Context(Arc::new(Engine::new(settings, Job::default(), None)))
     }
 
-    /// A driver of a job, whose actions run on a cluster.
+    /// Creates the context of a job's driver, whose actions run on a cluster.
     pub fn on(cluster: Arc<dyn Cluster>, job: &str, settings: &Settings) -> Self {
         Context(Arc::new(Engine::new(settings, Job::new(job, false), Some(cluster))))
     }
 
-    /// For an executor: a context in which a job's function makes its stages once more.
+    /// Creates a context for an executor, in which a job's function builds its stages again.
     pub fn replay(job: &str, settings: &Settings) -> Self {
         Context(Arc::new(Engine::new(settings, Job::new(job, true), None)))
     }
 
-    /// One of the stages that were made in a [replay](Context::replay).
+    /// Returns one of the stages that were made in a [replay](Context::replay).
     pub fn stage(&self, number: usize) -> Option<Arc<Stage>> {
         self.0.job.get(number)
     }
 
-    /// The lines of UTF-8 files, without their ends, in order.
+    /// Reads the lines of UTF-8 files in order, without their line endings.
     #[track_caller]
     pub fn text_file(&self, pattern: &str) -> Dataset<Text> {
         self.lines(Step::here("text_file"), pattern, |_, line| Text::new(line))
     }
 
-    /// Lines, each with the path of its file.
+    /// Reads lines, each with the path of its file.
     #[track_caller]
     pub fn named_text_file(&self, pattern: &str) -> Dataset<(Text, Text)> {
         self.lines(Step::here("named_text_file"), pattern, |path, line| (Text::new(path), Text::new(line)))
@@ -78,19 +79,20 @@ impl Context {
         Dataset::new(&self.0, vec![node], step, Arc::new(read))
     }
 
-    /// Columns of CSV files by their names.
+    /// Reads the named columns of CSV files.
     #[track_caller]
     pub fn csv<T: Row>(&self, pattern: &str, columns: &[&str]) -> Dataset<T> {
         self.columns(Step::here("csv"), Format::Csv, pattern, columns, &Options::default())
     }
 
-    /// Like [`csv`](Context::csv), with what cannot be found out: `options.set("separator", ";")`.
+    /// Like [`csv`](Context::csv), with options for what cannot be inferred: `options.set("separator", ";")`.
     #[track_caller]
     pub fn csv_with<T: Row>(&self, pattern: &str, columns: &[&str], options: &Options) -> Dataset<T> {
         self.columns(Step::here("csv_with"), Format::Csv, pattern, columns, options)
     }
 
-    /// Members of the objects in JSON files: one on each line, in an array, or one after the other.
+    /// Reads the named members of the objects in JSON files. The objects may be one per line, in an array, or
+    /// concatenated.
     #[track_caller]
     pub fn json<T: Row>(&self, pattern: &str, columns: &[&str]) -> Dataset<T> {
         self.columns(Step::here("json"), Format::Json, pattern, columns, &Options::default())
@@ -115,14 +117,15 @@ impl Context {
         Dataset::from_source(&self.0, step, source)
     }
 
-    /// The answer to a query over [registered](Dataset::register) datasets and the tables of the [session](Context::session).
+    /// Returns the answer to a query over [registered](Dataset::register) datasets and the tables of the
+    /// [session](Context::session).
     #[track_caller]
     pub fn sql<T: Row>(&self, query: &str) -> Dataset<T> {
         let table = Table::Query(query.to_owned(), self.0.session.state_weak_ref());
         Dataset::from_source(&self.0, Step::here("sql"), Rows { table, types: T::types() })
     }
 
-    /// The rows of a `DataFrame`, column by column.
+    /// Returns the rows of a `DataFrame`, column by column.
     #[track_caller]
     pub fn table<T: Row>(&self, table: DataFrame) -> Dataset<T> {
         Dataset::from_source(
@@ -132,13 +135,13 @@ impl Context {
         )
     }
 
-    /// The rows of a `DataFrame` as lines, with tabs between the columns.
+    /// Returns the rows of a `DataFrame` as lines, with tabs between the columns.
     #[track_caller]
     pub fn table_as_text(&self, table: DataFrame) -> Dataset<Text> {
         self.as_text(Step::here("table_as_text"), Table::Frame(Box::new(table)))
     }
 
-    /// The answer to a query as lines, with tabs between the columns.
+    /// Returns the answer to a query as lines, with tabs between the columns.
     #[track_caller]
     pub fn sql_as_text(&self, query: &str) -> Dataset<Text> {
         let table = Table::Query(query.to_owned(), self.0.session.state_weak_ref());
@@ -153,20 +156,21 @@ impl Context {
         Dataset::new(&self.0, vec![node], step, Arc::new(read))
     }
 
-    /// Records of the program itself, in order.
+    /// Returns a dataset of the program's own records, in order.
     #[track_caller]
     pub fn parallelize<T: Row>(&self, records: impl IntoIterator<Item = T>) -> Dataset<T> {
         let batches = Batches::new(records.into_iter()).collect();
         Dataset::from_source(&self.0, Step::here("parallelize"), List { batches, schema: T::schema() })
     }
 
-    /// Lets [`sql`](Context::sql) read files under this name, in place of a table that has it. Their extension decides how: `csv`,
-    /// `tsv`, `json` or `parquet`, also if they are compressed, and all others as text with the column `line`.
+    /// Lets [`sql`](Context::sql) read files under this name, replacing any table of that name. Their
+    /// extension decides how: `csv`, `tsv`, `json` or `parquet`, also if they are compressed, and all others
+    /// as text with the column `line`.
     pub fn register_files(&self, name: &str, pattern: &str) -> Result<(), Error> {
         self.register_files_with(name, pattern, &Options::default())
     }
 
-    /// Like [`register_files`](Context::register_files), with what cannot be found out.
+    /// Like [`register_files`](Context::register_files), with options for what cannot be inferred.
     pub fn register_files_with(&self, name: &str, pattern: &str, options: &Options) -> Result<(), Error> {
         if self.0.job.is_replay() {
             // An executor gets plans. It needs no table to make their stages.
@@ -181,7 +185,7 @@ impl Context {
         self.wait(async move { FileTable::new(&inputs, &pattern, options).await })
     }
 
-    /// How files would be read as a table, and what would be left out.
+    /// Describes how files would be read as a table, and what would be left out.
     pub fn describe(&self, pattern: &str, options: &Options) -> Result<Layout, Error> {
         let table = self.file_table(pattern, options)?;
         let mut layout = Arc::unwrap_or_clone(table.layout());
@@ -191,14 +195,14 @@ impl Context {
         Ok(layout)
     }
 
-    /// Like [`describe`](Context::describe), but None for Parquet.
+    /// Like [`describe`](Context::describe), but returns `None` for Parquet.
     pub fn layout(&self, pattern: &str, options: &Options) -> Result<Option<Layout>, Error> {
         let layout = self.describe(pattern, options)?;
         Ok(Some(layout)
             .filter(|layout| !layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }))))
     }
 
-    /// All rows of the answer to a query.
+    /// Returns all rows of the answer to a query.
     pub fn answer(&self, query: &str) -> Result<(SchemaRef, Vec<RecordBatch>), Error> {
         self.0.inputs.warnings.clear();
         self.0.run(|| {
@@ -211,8 +215,8 @@ impl Context {
         })
     }
 
-    /// What was left out of inputs, or may not mean what it seems to, since the last [`answer`](Context::answer) began. A local
-    /// context has also written it to the standard error.
+    /// Returns the warnings about skipped or possibly misread input since the last
+    /// [`answer`](Context::answer) began. A local context has also written them to the standard error.
     pub fn warnings(&self) -> Vec<String> {
         self.0.inputs.warnings.all()
     }
@@ -222,17 +226,17 @@ impl Context {
         self.0.cancel();
     }
 
-    /// DataFusion's own context, for all that it can do with tables.
+    /// Returns DataFusion's own context, which gives access to all its features for tables.
     pub fn session(&self) -> &SessionContext {
         &self.0.session
     }
 
-    /// What the tasks of the last action have counted. A task that failed does not count.
+    /// Returns the counters of the last action's tasks. Failed tasks are not counted.
     pub fn counters(&self) -> BTreeMap<String, u64> {
         self.0.counters()
     }
 
-    /// Runs something asynchronous of the [session](Context::session) to its end.
+    /// Runs a future of the [session](Context::session) to completion.
     pub fn wait<R: Send + 'static>(
         &self,
         future: impl Future<Output = datafusion::error::Result<R>> + Send + 'static,

@@ -1,7 +1,7 @@
 //! [`Dataset`], and its narrow steps: those that look at one record at a time.
 //!
-//! Narrow steps are fused. A record is pushed through all closures of a stage in one loop, with one indirect call for each
-//! step, and becomes columns only where a shuffle or an action needs them.
+//! Narrow steps are fused. A record is pushed through all closures of a stage in one loop, with one indirect
+//! call for each step, and becomes columns only where a shuffle or an action needs them.
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -19,13 +19,13 @@ use crate::step::{Flow, Step};
 /// Pushes all records of a partition into a sink.
 pub type Produce<T> = Arc<dyn Fn(&Task, &mut [Input], &mut dyn FnMut(T) -> Flow) -> Flow + Send + Sync>;
 
-/// Records that are described, not computed: only an action runs the steps.
+/// A lazy collection of records: only an action runs the steps.
 ///
 /// A dataset that is used twice is computed twice, unless it is [persisted](Dataset::persist).
 pub struct Dataset<T> {
     pub(crate) engine: Arc<Engine>,
     pub(crate) inputs: Vec<Arc<Node>>,
-    /// What has happened since the inputs.
+    /// The steps since the inputs.
     pub(crate) steps: Vec<Step>,
     pub(crate) produce: Produce<T>,
     /// True if the records are those of the only input, unchanged.
@@ -45,18 +45,18 @@ impl<T> Clone for Dataset<T> {
 }
 
 impl<T: 'static> Dataset<T> {
-    /// A dataset at the beginning of a stage.
+    /// Creates a dataset at the beginning of a stage.
     pub(crate) fn new(engine: &Arc<Engine>, inputs: Vec<Arc<Node>>, step: Step, produce: Produce<T>) -> Self {
         Dataset { engine: engine.clone(), inputs, steps: vec![step], produce, is_stored: false }
     }
 
-    /// A further step of the same stage.
+    /// Adds a step to the same stage.
     pub(crate) fn then<U>(&self, step: Step, produce: Produce<U>) -> Dataset<U> {
         let steps = self.steps.iter().copied().chain([step]).collect();
         Dataset { engine: self.engine.clone(), inputs: self.inputs.clone(), steps, produce, is_stored: false }
     }
 
-    /// Ends the stage: `write` pushes what the next one reads.
+    /// Ends the stage: `write` pushes the records that the next stage reads.
     pub(crate) fn stage<U: Row>(
         &self,
         step: Option<Step>,
@@ -112,8 +112,8 @@ impl<T: 'static> Dataset<T> {
         self.then(step, Arc::new(flattened))
     }
 
-    /// Like [`flat_map`](Dataset::flat_map), but `f` hands over each new record with `out(record)`. What it makes may come from
-    /// what it has been given, and needs no collection.
+    /// Like [`flat_map`](Dataset::flat_map), but `f` emits each new record with `out(record)`. The new
+    /// records may be derived from borrows of its argument, and need not be collected first.
     #[track_caller]
     pub fn emit<U: 'static>(&self, f: impl Fn(T, &mut dyn FnMut(U)) + Send + Sync + 'static) -> Dataset<U> {
         self.emit_as(Step::here("emit"), move |record, out| {
@@ -160,8 +160,8 @@ impl<T: 'static> Dataset<T> {
         self.map_as(Step::here("key_by"), move |record| (f(&record), record))
     }
 
-    /// Keeps each record with the probability `fraction`. The same seed keeps the same records, if they come in the same order:
-    /// from a source or after a sort.
+    /// Keeps each record with the probability `fraction`. The same seed keeps the same records, if they come
+    /// in the same order: from a source or after a sort.
     #[track_caller]
     pub fn sample(&self, fraction: f64, seed: u64) -> Dataset<T> {
         let (step, produce) = (Step::here("sample"), self.produce.clone());
@@ -175,7 +175,7 @@ impl<T: 'static> Dataset<T> {
     }
 }
 
-/// SplitMix64, as a number from 0 to less than 1.
+/// Returns the next number of SplitMix64, scaled to the range from 0 up to but excluding 1.
 fn uniform(state: &mut u64) -> f64 {
     *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let mut mixed = *state;
@@ -192,7 +192,7 @@ impl<K: 'static, V: 'static> Dataset<(K, V)> {
 }
 
 impl<T: Row> Dataset<T> {
-    /// The records of a node whose columns begin at `from`.
+    /// Returns the records of a node, whose columns begin at `from`.
     pub(crate) fn read(engine: &Arc<Engine>, node: Arc<Node>, from: usize, step: Step) -> Self {
         let produce = move |_: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(T) -> Flow| {
             while let Some(batch) = inputs[0].next()? {
@@ -206,11 +206,11 @@ impl<T: Row> Dataset<T> {
 
     pub(crate) fn from_source(engine: &Arc<Engine>, step: Step, source: impl Source + 'static) -> Self {
         let node = Arc::new(Node::Source { step, source: Box::new(source) });
-        // The names of its columns are its own.
+        // A source has its own column names.
         Dataset { is_stored: false, ..Dataset::read(engine, node, 0, step) }
     }
 
-    /// The records as columns.
+    /// Returns the node that produces the records as columns.
     pub(crate) fn node(&self) -> Arc<Node> {
         if self.is_stored {
             return self.inputs[0].clone();
@@ -219,7 +219,7 @@ impl<T: Row> Dataset<T> {
         self.stage(None, move |task, inputs, out| produce(task, inputs, &mut |record| out.push(&record)))
     }
 
-    /// The records of both, duplicates included.
+    /// Returns the records of both datasets, including duplicates.
     #[track_caller]
     pub fn union(&self, other: &Dataset<T>) -> Dataset<T> {
         let union = Arc::new(Node::Union(vec![self.node(), other.node()]));
@@ -234,7 +234,8 @@ impl<T: Row> Dataset<T> {
         Dataset::read(&self.engine, Arc::new(node), 0, Step::here("repartition"))
     }
 
-    /// Keeps the records once the first action has computed them, in memory as far as the limit allows, and on disk beyond it.
+    /// Keeps the records once the first action has computed them, in memory as far as the limit allows, and
+    /// on disk beyond it.
     #[track_caller]
     pub fn persist(&self) -> Dataset<T> {
         let (step, input) = (Step::here("persist"), self.node());

@@ -1,6 +1,8 @@
-//! Decimals beside floating-point numbers. Whether a column of prices is one or the other must not change an answer.
+//! Mixes decimals and floating-point numbers. Whether a column of prices is one or the other must not change
+//! an answer.
 //!
-//! DataFusion converts between them by multiplying, so that 8.2 is not 8.20, and it cuts quotients of decimals off.
+//! DataFusion converts between them by multiplying, so that 8.2 is not 8.20, and it truncates quotients of
+//! decimals.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawAggregate
 use datafusion::logical_expr::{Expr, ExprSchemable, expr_fn};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, NotEq};
 
-/// Takes decimals as doubles where they are divided, or compared with doubles, which may be NaN.
+/// Converts decimals to doubles where they are divided, or compared with doubles, which may be NaN.
 #[derive(Debug)]
 pub struct Decimals;
 
@@ -43,7 +45,7 @@ impl ExprPlanner for Decimals {
         }))
     }
 
-    /// The median of two decimals can need another digit.
+    /// Computes `median` on doubles, because the median of two decimals can need another digit.
     fn plan_aggregate(&self, mut call: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
         if call.func.name() == "median" {
             call.args = call.args.into_iter().map(as_double).collect();
@@ -52,7 +54,7 @@ impl ExprPlanner for Decimals {
     }
 }
 
-/// Whether [`exact_cast`] is needed.
+/// Returns true if [`exact_cast`] is needed.
 pub fn is_inexact(from: &DataType, to: &DataType) -> bool {
     matches!(
         (from, to),
@@ -60,9 +62,10 @@ pub fn is_inexact(from: &DataType, to: &DataType) -> bool {
     )
 }
 
-/// A decimal as the nearest double, or a double as the decimal that it is printed as.
+/// Casts a decimal to the nearest double, or a double to the decimal that it prints as.
 pub fn exact_cast(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
-    /// Doubles hold all whole numbers up to this one, and all powers of ten up to that one.
+    /// Doubles hold exactly all integers up to the first number, and all powers of ten up to the second
+    /// exponent.
     const EXACT: (u128, i8) = (1 << 53, 22);
     let strict = CastOptions { safe: false, ..CastOptions::default() };
     let Some(decimals) = values.as_primitive_opt::<Decimal128Type>() else {

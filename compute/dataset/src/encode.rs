@@ -11,11 +11,11 @@ use crate::row::{Reader, Row, Writer};
 use crate::stage::{Input, Run, Task};
 use crate::step::{Flow, Halt, beginning, with_record};
 
-/// A batch is handed on at this size, so that long records do not pile up.
+/// A batch is emitted at this size, so that long records do not pile up.
 pub const BATCH_ROWS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Collects records, and hands on a batch whenever it is full.
+/// Collects records, and emits a batch whenever it is full.
 pub struct Encoder<'a, T: Row> {
     writer: T::Writer,
     rows: usize,
@@ -35,7 +35,7 @@ impl<'a, T: Row> Encoder<'a, T> {
         if self.rows == BATCH_ROWS || self.writer.bytes() >= BATCH_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Hands on what is left.
+    /// Emits the remaining records.
     pub fn flush(&mut self) -> Flow {
         if self.rows == 0 {
             return Ok(());
@@ -47,7 +47,7 @@ impl<'a, T: Row> Encoder<'a, T> {
     }
 }
 
-/// The code of a stage that hands on the records it pushes.
+/// Returns the code of a stage that encodes the records it pushes, and emits them as batches.
 pub fn encoded<T: Row>(
     write: impl Fn(&Task, &mut [Input], &mut Encoder<T>) -> Flow + Send + Sync + 'static,
 ) -> Run {
@@ -96,7 +96,7 @@ pub fn decode<T: Row>(batch: &RecordBatch, mut from: usize, sink: &mut dyn FnMut
     Ok(())
 }
 
-/// All records of some batches.
+/// Decodes all records of some batches.
 pub fn records<T: Row>(batches: impl IntoIterator<Item = RecordBatch>) -> Result<Vec<T>> {
     let mut records = vec![];
     for batch in batches {
@@ -113,13 +113,13 @@ pub fn records<T: Row>(batches: impl IntoIterator<Item = RecordBatch>) -> Result
     Ok(records)
 }
 
-/// One record as a batch.
+/// Encodes one record as a batch.
 pub fn single<T: Row>(record: T) -> Result<RecordBatch> {
     let batch = Batches::new(std::iter::once(record)).next();
     batch.unwrap_or_else(|| Ok(RecordBatch::new_empty(T::schema())))
 }
 
-/// The first record of a batch, or the default if there is none.
+/// Returns the first record of a batch, or the default if there is none.
 pub fn first<T: Row>(batch: Option<&RecordBatch>) -> Flow<T> {
     let mut first = None;
     batch.map_or(Ok(()), |batch| {
@@ -131,7 +131,7 @@ pub fn first<T: Row>(batch: Option<&RecordBatch>) -> Flow<T> {
     Ok(first.unwrap_or_default())
 }
 
-/// The beginning of a record, for messages.
+/// Returns the beginning of a record, for messages.
 pub fn show(batch: &RecordBatch, row: usize) -> String {
     let options = FormatOptions::default();
     let column = |column: &ArrayRef| match ArrayFormatter::try_new(column, &options) {

@@ -36,15 +36,16 @@ use crate::stage::Threads;
 use crate::sum::sum;
 use crate::warnings::Warnings;
 
-/// What a context may use.
+/// The resources that a context may use.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Into how many partitions data is divided. At least one; by default, one for each processor.
+    /// The number of partitions. At least one; by default, one for each processor.
     pub partitions: usize,
-    /// Memory for tables, sorts and persisted datasets, by default half of what the machine has. What does not fit goes to
-    /// the disk. Single records, and the values of one key where they are needed together, are not counted.
+    /// Memory for tables, sorts and persisted datasets, by default half of what the machine has. What does
+    /// not fit goes to the disk. Single records, and the values of one key where they are needed together,
+    /// are not counted.
     pub memory_bytes: usize,
-    /// An existing folder for what does not fit into memory. By default the system's for temporary files.
+    /// An existing folder for what does not fit into memory. By default the system's temporary folder.
     pub scratch: Option<PathBuf>,
 }
 
@@ -55,7 +56,7 @@ impl Default for Settings {
     }
 }
 
-/// The machine's memory, or the container's limit if that is lower.
+/// Returns the machine's memory, or the container's limit if that is lower.
 fn machine_memory_bytes() -> usize {
     const UNKNOWN: usize = 2 << 30;
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
@@ -66,25 +67,25 @@ fn machine_memory_bytes() -> usize {
     total.min(limit)
 }
 
-/// The configuration of the engine's sessions.
+/// Returns the configuration of the engine's sessions.
 pub fn configuration(settings: &Settings) -> SessionConfig {
     let partitions = settings.partitions.max(1);
     // Each sorting partition keeps this much for its last step. The default would be more than a low limit.
     let for_merging = (settings.memory_bytes / partitions / 8).min(10 << 20);
-    // A shuffle gathers so many records whatever their size, and a sort holds several batches. With records of 1 KiB, a
-    // batch is an eighth of a partition's memory.
+    // A shuffle gathers this many records whatever their size, and a sort holds several batches. With records
+    // of 1 KiB, a batch is an eighth of a partition's memory.
     let batch_rows = (settings.memory_bytes / partitions / (8 << 10)).clamp(64, BATCH_ROWS);
     SessionConfig::new()
         .with_target_partitions(partitions)
         .with_batch_size(batch_rows)
         .with_sort_spill_reservation_bytes(for_merging)
         .with_information_schema(true)
-        // So that a shuffle writes a file for each record batch. With more in one, its readers can wait for ever:
-        // https://github.com/apache/datafusion/issues/24883
+        // This makes a shuffle write a file for each record batch. With more batches in one file, its readers
+        // can wait for ever: https://github.com/apache/datafusion/issues/24883
         .set_usize("datafusion.execution.max_spill_file_size_bytes", 1)
 }
 
-/// The memory and the folder for temporary files that tasks share.
+/// Returns the memory and the folder for temporary files that tasks share.
 pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionError> {
     let memory = Arc::new(Memory::new(settings.memory_bytes));
     let folder = SpillFolder::new(settings.scratch.clone().unwrap_or_else(std::env::temp_dir));
@@ -94,16 +95,16 @@ pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionErr
 }
 
 pub struct Engine {
-    /// Taken when the engine is dropped.
+    /// The runtime, which is taken out when the engine is dropped.
     runtime: Option<Runtime>,
     pub session: SessionContext,
-    /// Why nothing can run. Actions report it, so that whoever only builds datasets need not care.
+    /// Why nothing can run. Actions report this error, so code that only builds datasets need not handle it.
     failure: Option<Error>,
     /// The program whose datasets these are.
     pub job: Job,
     pub inputs: Arc<Inputs>,
     counters: Mutex<BTreeMap<String, u64>>,
-    /// Changes to cancel all that runs.
+    /// Sending on this channel cancels all running actions.
     cancel: watch::Sender<()>,
 }
 
@@ -159,8 +160,8 @@ impl Engine {
         }
     }
 
-    /// Runs a job on the engine's threads, and returns when all of them have ended. Can be called from anywhere, also from
-    /// asynchronous code, which then blocks.
+    /// Runs a job on the engine's threads, and returns when all of them have ended. Can be called from
+    /// anywhere, also from asynchronous code, which then blocks.
     pub fn wait<R, F>(&self, job: impl FnOnce(Arc<TaskContext>) -> F) -> Result<R, Error>
     where
         R: Send + 'static,
@@ -186,13 +187,13 @@ impl Engine {
                 }
             };
             threads.ended().await;
-            // The receiver waits for it.
+            // The receiver is waiting for this result.
             let _ = send.send(result);
         });
         receive.recv().unwrap_or_else(|_| Err(Error::Context("the job panicked".into())))
     }
 
-    /// All partitions of a node, in order.
+    /// Collects all partitions of a node, in order.
     pub fn collect(&self, node: Arc<Node>) -> Result<Vec<Vec<RecordBatch>>, Error> {
         self.counters.lock().unwrap_or_else(PoisonError::into_inner).clear();
         let output = self.run(|| {
@@ -206,7 +207,7 @@ impl Engine {
         Ok(output.partitions)
     }
 
-    /// The first partitions that have `rows` records together.
+    /// Collects the first partitions that together have `rows` records.
     pub fn take(&self, node: &Arc<Node>, rows: usize) -> Result<Vec<RecordBatch>, Error> {
         self.run(|| self.take_once(node.clone(), rows))
     }
@@ -253,7 +254,7 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        // Dropping a runtime waits, which asynchronous code must not.
+        // Dropping a runtime blocks, which asynchronous code must not do.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

@@ -1,7 +1,7 @@
-//! What can go wrong, and where.
+//! The errors of datasets, and where they occurred.
 //!
-//! Inside a plan errors travel as the engine's, so that a cluster can still tell a lost machine from a broken job. An action
-//! turns them into an [`Error`].
+//! Inside a plan errors travel as the engine's error type, so that a cluster can still tell a lost machine
+//! from a broken job. An action turns them into an [`Error`].
 
 use std::fmt;
 use std::path::PathBuf;
@@ -33,7 +33,8 @@ impl Error {
     }
 }
 
-/// A value that contradicts what a sample of its file has shown. With a look at the whole file, the plan can run again.
+/// A value that contradicts what a sample of its file has shown. The plan can run again after the types are
+/// inferred from the whole file.
 #[derive(Clone, Debug)]
 pub struct SchemaMismatch {
     pub path: PathBuf,
@@ -56,19 +57,19 @@ impl SchemaMismatch {
         }
     }
 
-    /// As one text, for another process.
+    /// Encodes the mismatch as text, for another process.
     pub fn encode(&self) -> String {
         format!("{}\0{}", self.path.display(), self.cause)
     }
 
-    /// None if the text is that of another error.
+    /// Decodes a mismatch. Returns `None` if the text is that of another error.
     pub fn decode(text: &str) -> Option<Self> {
         let (path, cause) = text.split_once('\0')?;
         Some(SchemaMismatch { path: path.into(), cause: cause.to_owned() })
     }
 }
 
-/// The error of an input, for the engine.
+/// Converts the error of an input to the engine's error type.
 pub fn unreadable(cause: impl fmt::Display) -> DataFusionError {
     Error::Engine(cause.to_string()).into()
 }

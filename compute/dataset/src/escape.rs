@@ -1,10 +1,11 @@
-//! Text with tabs and line breaks as a part of a line, as in the text format of PostgreSQL's `COPY`.
+//! Escapes tabs and line breaks so that text fits into one field of a line, as in the text format of
+//! PostgreSQL's `COPY`.
 
 use std::borrow::Cow;
 
 const ESCAPES: [(char, char); 4] = [('\\', '\\'), ('\t', 't'), ('\n', 'n'), ('\r', 'r')];
 
-/// Text without tabs and line breaks: `\t`, `\n`, `\r` and `\\` stand for them and for the backslash.
+/// Returns text without tabs and line breaks: `\t`, `\n`, `\r` and `\\` stand for them and for the backslash.
 pub fn escape(text: &str) -> Cow<'_, str> {
     if !text.contains(ESCAPES.map(|(plain, _)| plain)) {
         return text.into();
@@ -19,7 +20,7 @@ pub fn escape(text: &str) -> Cow<'_, str> {
     escaped.into()
 }
 
-/// The text that [`escape`] was given.
+/// Reverses [`escape`].
 pub fn unescape(escaped: &str) -> Cow<'_, str> {
     if !escaped.contains('\\') {
         return escaped.into();

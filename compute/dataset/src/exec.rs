@@ -25,7 +25,7 @@ use crate::attempt::Attempt;
 use crate::report::{Report, Reports};
 use crate::stage::{Input, Stage, Task, Threads};
 
-/// How many records have been read of an input.
+/// The number of records read from an input.
 #[derive(Default)]
 struct Read {
     records: AtomicU64,
@@ -33,7 +33,7 @@ struct Read {
 }
 
 impl Read {
-    /// None if there was more to read.
+    /// Returns the number of records, or `None` if the input was not read to its end.
     fn total(&self) -> Option<u64> {
         self.has_ended.load(Ordering::Relaxed).then(|| self.records.load(Ordering::Relaxed))
     }
@@ -53,16 +53,19 @@ fn counted(stream: SendableRecordBatchStream, read: Arc<Read>) -> SendableRecord
     Box::pin(RecordBatchStreamAdapter::new(schema, counted))
 }
 
-/// What a stage has in one plan, beside its inputs.
+/// The settings of a stage in one plan, apart from its inputs.
 #[derive(Clone, Debug, Default)]
 pub struct Setting {
-    /// Its number in a plan for a cluster.
+    /// The stage's number in a plan for a cluster.
     pub node: usize,
-    /// What its partitions are in the whole plan, if it is in a task for some of them: a task numbers its own from 0.
+    /// The numbers of the stage's partitions in the whole plan, if a task runs only some of them: a task
+    /// numbers its own from 0.
     pub partitions: Vec<usize>,
-    /// What the driver found out before the stage started. Data and not part of a closure, so that executors can be sent it.
+    /// What the driver computed before the stage started. It is data and not part of a closure, so that it
+    /// can be sent to executors.
     pub side: Option<RecordBatch>,
-    /// Whether it reads only what is outside of the plan. Errors of its inputs are then errors of its first step.
+    /// Whether the stage reads only data from outside the plan. Errors of its inputs are then errors of its
+    /// first step.
     pub reads_source: bool,
 }
 
@@ -77,7 +80,7 @@ pub struct StageExec {
 }
 
 impl StageExec {
-    /// All inputs have the same number of partitions.
+    /// Creates the node. All inputs must have the same number of partitions.
     pub fn new(stage: Arc<Stage>, inputs: Vec<Arc<dyn ExecutionPlan>>, setting: Setting) -> Self {
         let partitions =
             inputs.first().map_or(1, |input| input.properties().output_partitioning().partition_count());
@@ -135,7 +138,8 @@ impl ExecutionPlan for StageExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// The order that the inputs have, so that no optimizer removes a sort: a stage may depend on it.
+    /// Requires the order that the inputs have, so that no optimizer removes a sort: a stage may depend on
+    /// it.
     fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
         let order =
             |input: &Arc<dyn ExecutionPlan>| input.properties().output_ordering().cloned().map(Into::into);
@@ -211,7 +215,7 @@ impl ExecutionPlan for StageExec {
     }
 }
 
-/// The counters of all finished tasks of a plan.
+/// Adds the counters of all finished tasks of a plan to `totals`.
 pub fn counters(plan: &Arc<dyn ExecutionPlan>, totals: &mut BTreeMap<String, u64>) {
     if plan.is::<StageExec>() {
         for metric in plan.metrics().iter().flat_map(MetricsSet::iter) {

@@ -1,6 +1,7 @@
 //! `min` and `max` of floating-point numbers in groups.
 //!
-//! DataFusion's begin with the largest finite number, and let the order of the rows decide on NaN. These agree with `ORDER BY`.
+//! DataFusion's versions start from the largest finite number, and let the order of the rows decide on NaN.
+//! These agree with `ORDER BY`.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use datafusion::physical_expr::NullState;
 
 use crate::sum::passing;
 
-/// The function in the place of DataFusion's with this name.
+/// Returns the function that replaces DataFusion's function of this name.
 pub fn extreme(name: &str) -> Option<AggregateUDF> {
     match name {
         "min" => Some(Extreme(min_udaf(), Ordering::Less).into()),
@@ -32,7 +33,7 @@ pub fn is_extreme(function: &AggregateUDF) -> bool {
     function.inner().is::<Extreme>()
 }
 
-/// DataFusion's function, and how a value compares that takes the place of another.
+/// DataFusion's function, and how a value must compare with the current one to replace it.
 #[derive(Debug, Eq, Hash, PartialEq)]
 struct Extreme(Arc<AggregateUDF>, Ordering);
 

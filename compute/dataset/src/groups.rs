@@ -44,7 +44,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Ok(true)
     }
 
-    /// Moves to the next group, past what has not been read of this one.
+    /// Moves to the next group, skipping the unread rest of this one.
     pub fn next_key(&mut self) -> Flow<Option<K>> {
         while self.fill()? {
             let Some((_, keys, _)) = &self.batch else { break };
@@ -70,7 +70,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Ok(Some(values.get(self.row - 1)))
     }
 
-    /// All values of the group, which must fit into memory.
+    /// Returns all values of the group, which must fit into memory.
     pub fn values(&mut self) -> Flow<Vec<V>> {
         let mut values = vec![];
         while let Some(value) = self.next_value()? {
@@ -79,7 +79,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Ok(values)
     }
 
-    /// The beginning of the record that was read last, for messages. Empty if its batch is gone.
+    /// Returns the beginning of the record that was read last, for messages. Empty if its batch is gone.
     pub fn last_record(&self) -> String {
         match &self.batch {
             Some((batch, ..)) if self.row > 0 => show(batch, self.row - 1),

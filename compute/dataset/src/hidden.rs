@@ -12,7 +12,8 @@ use datafusion::physical_plan::{
 
 use crate::plan::Plan;
 
-/// A dataset's plan, hidden from the optimizer, which would remove shuffles and sorts whose purpose it cannot know.
+/// A dataset's plan, hidden from the optimizer, which would remove shuffles and sorts whose purpose it cannot
+/// know.
 #[derive(Debug)]
 pub struct DatasetExec(pub Plan);
 

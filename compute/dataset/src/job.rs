@@ -1,7 +1,8 @@
 //! Jobs: programs of which other processes can run a part.
 //!
-//! A job is a function from parameters to a dataset. Whoever calls it with the same parameters makes the same stages, in the
-//! same order. So a stage is known by its job and its number, and no closure has to travel.
+//! A job is a function from parameters to a dataset. Any process that calls it with the same parameters makes
+//! the same stages, in the same order. So a stage is identified by its job and its number, and no closure has
+//! to travel.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,10 +15,11 @@ use crate::step::Step;
 /// The stages that a program makes.
 #[derive(Default)]
 pub struct Job {
-    /// What others need to make them again. Empty for a program that runs in one process.
+    /// The name that other processes need to build the stages again. Empty for a program that runs in one
+    /// process.
     name: Arc<str>,
     next: AtomicUsize,
-    /// The stages in order, if somebody will ask for them.
+    /// The stages in order, if they will be looked up later.
     kept: Option<Mutex<Vec<Arc<Stage>>>>,
 }
 
@@ -35,7 +37,7 @@ impl Job {
         stage
     }
 
-    /// Whether the stages are made for another process's plans.
+    /// Returns true if the stages are made for another process's plans.
     pub fn is_replay(&self) -> bool {
         self.kept.is_some()
     }

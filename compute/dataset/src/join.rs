@@ -1,7 +1,8 @@
 //! Joining: each value of a key with each value that another dataset has for it.
 //!
-//! The other dataset becomes a hash table. If it does not fit into memory, both go through the engine's sort, which spills. The
-//! engine's own hash join would fail then, and its results would have to be decoded for the closures that follow.
+//! The other dataset becomes a hash table. If it does not fit into memory, both go through the engine's sort,
+//! which spills. The engine's own hash join would fail then, and its results would have to be decoded for the
+//! closures that follow.
 
 use std::hint::black_box;
 
@@ -17,17 +18,18 @@ use crate::row::{Key, Reader, Row};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, with_record};
 
-/// The reservation grows by this much, so that it is seldom asked.
+/// The reservation grows by this much, so that it is seldom resized.
 const GRANT_BYTES: usize = 1 << 20;
 
-/// Behind the last value of a key.
+/// Marks the end of a key's list of values.
 const END: u32 = u32::MAX;
 
-/// The values of each key, as a list through a vector: most keys have one value, which then needs no allocation.
+/// The values of each key, as a linked list in a vector: most keys have one value, which then needs no
+/// allocation.
 struct Matches<K, W> {
-    /// The latest value of a key.
+    /// The index of each key's latest value.
     latest: HashMap<K, u32, RandomState>,
-    /// Each with the one before it.
+    /// The values, each with the index of its key's previous value.
     values: Vec<(W, u32)>,
     heap_bytes: usize,
     granted_bytes: usize,
@@ -47,7 +49,7 @@ impl<K: Key, W: Row> Matches<K, W> {
         self.values.push((value, before));
     }
 
-    /// Whether it needs more memory than it can get, or more numbers than there are.
+    /// Returns true if the table needs more memory than it can get, or has run out of indexes.
     fn is_full(&mut self) -> bool {
         let values = self.values.capacity() * size_of::<(W, u32)>();
         let bytes = self.heap_bytes + self.latest.allocation_size() + values;
@@ -65,13 +67,13 @@ impl<K: Key, W: Row> Matches<K, W> {
         self.latest.get(key).copied().unwrap_or(END)
     }
 
-    /// Reads a little of some values, so that all of them are in the processor's cache soon.
+    /// Prefetches some values into the processor's cache by reading a little of each.
     fn fetch(&self, places: impl Iterator<Item = u32>) {
         let before = |at: u32| self.values.get(at as usize).map_or(0, |(_, before)| *before);
         black_box(places.map(before).fold(0, u32::wrapping_add));
     }
 
-    /// The values up to a place.
+    /// Iterates over a key's values, from index `at` back to its first value.
     fn up_to(&self, mut at: u32) -> impl Iterator<Item = &W> {
         std::iter::from_fn(move || {
             let (value, before) = self.values.get(at as usize)?;
@@ -83,7 +85,7 @@ impl<K: Key, W: Row> Matches<K, W> {
     fn into_rows(self) -> impl Iterator<Item = (K, W)> + Send {
         let Matches { latest, mut values, memory, .. } = self;
         latest.into_iter().flat_map(move |(key, mut at)| {
-            // The memory stays reserved until all rows are out.
+            // The memory stays reserved until all rows have been emitted.
             let _ = &memory;
             let mut rows = vec![];
             while let Some((value, before)) = values.get_mut(at as usize) {
@@ -119,8 +121,8 @@ pub fn join<K: Key, V: Row + Clone, W: Row + Clone>(
     merge(Groups::<K, V>::new(&mut left, 0), Groups::<K, W>::new(&mut right, 0), sink)
 }
 
-/// Looks up the keys of a batch one after the other, before anything else happens with them: so the processor waits for many
-/// places in memory at the same time.
+/// Looks up the keys of a batch one after the other, before anything else happens with them: this way the
+/// processor overlaps many cache misses.
 fn probe<K: Key, V: Row + Clone, W: Row + Clone>(
     matches: &Matches<K, W>,
     left: &mut Input,
@@ -150,7 +152,7 @@ fn probe<K: Key, V: Row + Clone, W: Row + Clone>(
     Ok(())
 }
 
-/// Joins what is sorted by key.
+/// Joins two inputs that are sorted by key.
 fn merge<K: Key, V: Row + Clone, W: Row + Clone>(
     mut left: Groups<K, V>,
     mut right: Groups<K, W>,

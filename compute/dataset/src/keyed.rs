@@ -1,7 +1,7 @@
 //! Wide steps on pairs: those that bring the records of a key together.
 //!
-//! Combining and joining use hash tables. A table that does not fit into memory goes through the engine's sort instead, which
-//! spills, and the records are read back group by group.
+//! Combining and joining use hash tables. A table that does not fit into memory goes through the engine's
+//! sort instead, which spills, and the records are read back group by group.
 
 use std::sync::Arc;
 
@@ -19,14 +19,15 @@ use crate::stage::{Input, Task};
 use crate::step::{Flow, Step, with_record};
 use crate::table::Table;
 
-/// Before the shuffle, a table of this many keys is handed on: so many different keys save little.
+/// Before the shuffle, a table is flushed at this many keys: with so many different keys, combining saves
+/// little.
 const COMBINED_KEYS: usize = 1 << 20;
 
 /// A key with its values in two datasets.
 pub type Cogrouped<K, V, W> = (K, (Vec<V>, Vec<W>));
 
 impl<K: Key, V: Row> Dataset<(K, V)> {
-    /// Combines all values of a key into one. `f` must not care about their order, nor about how they are grouped.
+    /// Combines all values of a key into one. `f` must be commutative and associative.
     #[track_caller]
     pub fn reduce_by_key(&self, f: impl Fn(V, V) -> V + Send + Sync + 'static) -> Dataset<(K, V)> {
         self.reduce_as(Step::here("reduce_by_key"), f)
@@ -56,7 +57,7 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
         Dataset::new(&self.engine, vec![by_key::<K>(combined)], step, Arc::new(merged))
     }
 
-    /// All values of a key, in no particular order. They must fit into memory.
+    /// Collects all values of a key, in no particular order. They must fit into memory.
     ///
     /// To sum or count them, [`reduce_by_key`](Dataset::reduce_by_key) sends far less through the shuffle.
     #[track_caller]
@@ -77,7 +78,8 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
         )
     }
 
-    /// The values of both datasets for each key that either has. Those of one key must fit into memory.
+    /// Returns the values of both datasets for each key that either has. The values of one key must fit into
+    /// memory.
     #[track_caller]
     pub fn cogroup<W: Row>(&self, other: &Dataset<(K, W)>) -> Dataset<Cogrouped<K, V, W>> {
         let grouped = |_: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(Cogrouped<K, V, W>) -> Flow| {
@@ -88,8 +90,8 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
         Dataset::new(&self.engine, inputs, Step::here("cogroup"), Arc::new(grouped))
     }
 
-    /// Each value of a key with each value that `other` has for it. Quickest if `other` is the smaller one: it is held in
-    /// memory as far as the limit allows.
+    /// Pairs each value of a key with each value that `other` has for it. This is fastest if `other` is the
+    /// smaller dataset: it is held in memory as far as the limit allows.
     #[track_caller]
     pub fn join<W: Row + Clone>(&self, other: &Dataset<(K, W)>) -> Dataset<(K, (V, W))>
     where
@@ -132,7 +134,7 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
 }
 
 impl<T: Key> Dataset<T> {
-    /// Each different record once.
+    /// Removes duplicate records.
     #[track_caller]
     pub fn distinct(&self) -> Dataset<T> {
         let step = Step::here("distinct");
@@ -150,7 +152,7 @@ fn sorted_by_key<K: Row>(input: Arc<Node>) -> Arc<Node> {
     Arc::new(Node::Sort { columns: 0..K::width(), input: by_key::<K>(input) })
 }
 
-/// Combines what the tasks before the shuffle have combined.
+/// Combines the partial results of the tasks before the shuffle.
 fn merge<K: Key, V: Row>(
     task: &Task,
     input: &mut Input,

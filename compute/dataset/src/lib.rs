@@ -1,8 +1,8 @@
-//! Typed datasets and MapReduce on DataFusion, which sorts beyond memory, shuffles, reads Parquet and runs SQL. Ballista
-//! distributes its plans, so a dataset can run on a cluster.
+//! Typed datasets and MapReduce on DataFusion, which sorts beyond memory, shuffles, reads Parquet and runs
+//! SQL. Ballista distributes its plans, so a dataset can run on a cluster.
 //!
-//! A [`Dataset`] describes records and the steps that make them, in the vocabulary of Spark's resilient distributed datasets
-//! (Zaharia et al., 2012). An action runs them:
+//! A [`Dataset`] describes records and the steps that make them, in the vocabulary of Spark's resilient
+//! distributed datasets (Zaharia et al., 2012). An action runs them:
 //!
 //! ```no_run
 //! use quorate_dataset::{Context, Dataset, Error, Text};

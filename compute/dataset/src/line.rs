@@ -4,7 +4,7 @@ use std::io::{Result, Write};
 
 use crate::row::Text;
 
-/// A record as text. The parts of a tuple are divided by tabs, the items of a list by commas.
+/// A record as text. The parts of a tuple are separated by tabs, the items of a list by commas.
 pub trait Line {
     fn write(&self, out: &mut dyn Write) -> Result<()>;
 }
@@ -45,7 +45,7 @@ impl<T: Line> Line for Vec<T> {
     }
 }
 
-/// `None` is empty.
+/// `None` is written as empty text.
 impl<T: Line> Line for Option<T> {
     fn write(&self, out: &mut dyn Write) -> Result<()> {
         self.as_ref().map_or(Ok(()), |value| value.write(out))

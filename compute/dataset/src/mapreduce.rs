@@ -21,7 +21,8 @@ pub trait MapReduce: Send + Sync + 'static {
 
     fn map(&self, record: Self::Input, out: &mut Out<(Self::Key, Self::Value)>);
 
-    /// Keys come in order within a partition, values in none. What is not taken of the values is skipped.
+    /// Reduces the values of one key. Keys arrive in order within a partition, and values in no particular
+    /// order. Values that are not consumed are skipped.
     fn reduce(
         &self,
         key: Self::Key,
@@ -29,22 +30,23 @@ pub trait MapReduce: Send + Sync + 'static {
         out: &mut Out<Self::Output>,
     );
 
-    /// Adds `value` to `total`, so that less has to be shuffled. What it returns is sent by itself: all values, unless a job
-    /// has its own `combine`.
+    /// Adds `value` to `total`, so that less has to be shuffled. A returned value is sent uncombined. The
+    /// default implementation returns every value.
     fn combine(&self, _total: &mut Self::Value, value: Self::Value) -> Option<Self::Value> {
         Some(value)
     }
 
-    /// The partition that reduces a key, modulo their number. By default its hash decides.
+    /// Returns the partition that reduces a key; the result is taken modulo `partitions`. The default uses
+    /// the key's hash.
     fn partition(&self, key: &Self::Key, partitions: usize) -> usize {
-        // Without a random seed: a task that is repeated must send every key to the same partition.
+        // No random seed: a task that is repeated must send every key to the same partition.
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         (hasher.finish() % partitions as u64) as usize
     }
 }
 
-/// Takes what a job makes.
+/// Receives the output of a job.
 pub struct Out<'a, T> {
     task: &'a Task,
     sink: &'a mut dyn FnMut(T) -> Flow,
@@ -86,7 +88,8 @@ impl<T: 'static> Dataset<T> {
     }
 }
 
-/// The first half of a job: pairs, combined as far as the job can, each with the number of its partition.
+/// Builds the first half of a job: pairs, combined as far as the job can, each with the number of its
+/// partition.
 fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<Node> {
     let produce = input.produce.clone();
     input.stage::<(u64, (J::Key, J::Value))>(Some(step), move |task, inputs, encoder| {
@@ -96,7 +99,7 @@ fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<
             encoder.push(&(routes[partition], (key, value)))
         };
         let mut table = Table::<J::Key, J::Value>::new(task, step.name);
-        // Until the job refuses to: then a table is only in the way.
+        // Combine until the job declines to: after that, a table is only overhead.
         let mut combines = true;
         produce(task, inputs, &mut |record| {
             let mut add = |(key, value): (J::Key, J::Value)| {
@@ -119,7 +122,8 @@ fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<
 /// The values of one key, read as they are asked for.
 struct Values<'a, 'b, K: Row, V: Row> {
     groups: &'a mut Groups<'b, K, V>,
-    /// The job is not asked to care about failures: it sees an end, and its output is dropped.
+    /// A failure while reading. The job need not handle it: it sees the end of the values, and its output is
+    /// dropped.
     failure: Option<Box<Halt>>,
 }
 

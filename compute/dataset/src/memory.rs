@@ -7,13 +7,14 @@ use datafusion::execution::memory_pool::{
     FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
 
-/// Gives all that can spill an equal share, but never refuses the first record batch, however small the share is.
+/// A memory pool that gives each operator that can spill an equal share, but never refuses the first record
+/// batch, however small the share is.
 ///
-/// An operator that holds nothing has nothing to spill: refused, it can only fail. The batch is in memory already, so a
-/// refusal would not save any either.
+/// An operator that holds nothing has nothing to spill: if it is refused, it can only fail. The batch is in
+/// memory already, so a refusal would not save any either.
 ///
-/// An eighth is reserved for what cannot spill, such as the last step of a sort. Sorts that run at the same time would otherwise
-/// take it from each other, and one of them would fail.
+/// An eighth is reserved for what cannot spill, such as the last step of a sort. Sorts that run at the same
+/// time would otherwise take it from each other, and one of them would fail.
 #[derive(Debug)]
 pub struct Memory {
     shared: FairSpillPool,

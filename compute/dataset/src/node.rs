@@ -1,4 +1,5 @@
-//! What a dataset is made from: a graph of stages, shuffles and sorts, and its translation to the engine's plan.
+//! What a dataset is made from: a graph of stages, shuffles and sorts, and its translation to the engine's
+//! plan.
 //!
 //! | node | in the plan |
 //! |---|---|
@@ -10,8 +11,8 @@
 //! | range | a job that samples the keys, then a stage, a shuffle and a sort |
 //! | cache | what an earlier job has left, or a job that leaves it |
 //!
-//! The plan is complete: no optimizer runs over it, so nothing reorders or removes what the stages depend on. A dataset that
-//! is used twice is in the plan twice.
+//! The plan is complete: no optimizer runs over it, so nothing reorders or removes what the stages depend on.
+//! A dataset that is used twice is in the plan twice.
 
 use std::sync::Arc;
 
@@ -30,12 +31,13 @@ use crate::remote::run;
 use crate::stage::Stage;
 use crate::step::Step;
 
-/// Where data comes from. Nothing is read before a plan is made.
+/// A source of data. Nothing is read before a plan is made.
 pub trait Source: Send + Sync {
-    /// The files or the query.
+    /// Describes the files or the query.
     fn describe(&self) -> String;
 
-    /// Whether it reads only what is outside of the plan. Its errors then name the step that reads it.
+    /// Returns true if the source reads only data from outside the plan. Its errors then name the step that
+    /// reads it.
     fn is_leaf(&self) -> bool {
         true
     }
@@ -51,7 +53,7 @@ pub enum Node {
     Stage {
         stage: Arc<Stage>,
         inputs: Vec<Arc<Node>>,
-        /// What the stage gets to know beside its inputs.
+        /// Side data that the stage receives in addition to its inputs.
         side: Option<RecordBatch>,
     },
     /// Records with the same leading columns meet in one partition.
@@ -70,18 +72,18 @@ pub enum Node {
     Cache(Cache, Arc<Node>),
 }
 
-/// A sort of the whole dataset. `route` leads each record to its partition.
+/// A sort of the whole dataset. `route` sends each record to its partition.
 pub struct Range {
     pub input: Arc<Node>,
     pub sample: Arc<Stage>,
     pub route: Arc<Stage>,
-    /// From the samples to the keys at which partitions begin.
+    /// Computes, from the samples, the keys at which partitions begin.
     pub bounds: fn(&[RecordBatch], usize, bool) -> Result<RecordBatch>,
     pub keys: usize,
     pub descending: bool,
 }
 
-/// Translates nodes.
+/// Translates nodes into the engine's plan.
 #[derive(Clone)]
 pub struct Planner {
     pub context: Arc<TaskContext>,
@@ -159,7 +161,7 @@ impl Node {
         }
     }
 
-    /// The lines of this node in a lineage. None if it is part of the stage that reads it.
+    /// Returns the lines of this node in a lineage, or `None` if it is part of the stage that reads it.
     fn describe(&self) -> Option<Vec<String>> {
         match self {
             Node::Source { .. } | Node::Shuffle { .. } | Node::Sort { .. } => None,
@@ -196,7 +198,7 @@ impl Node {
         stages
     }
 
-    /// All steps that lead to this node, by stage.
+    /// Describes all steps that lead to this node, by stage.
     pub fn lineage(self: &Arc<Self>) -> String {
         let mut lineage = Lineage::default();
         self.write_lineage(&mut lineage);

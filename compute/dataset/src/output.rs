@@ -1,8 +1,9 @@
-//! Saving a dataset as a folder of files, or as one file.
+//! Saves a dataset as a folder of files, or as one file.
 //!
-//! Tasks write into a folder beside the output, whose name begins with a dot, each under a name of its own, and report what
-//! they have written. Only when all have succeeded do the files get their final names, and last the folder: what exists under
-//! the output's name is complete. A failure removes all of it. [`filesystem::publish`] says how that differs in a bucket.
+//! Tasks write into a folder beside the output, whose name begins with a dot, each under a name of its own,
+//! and report what they have written. Only when all have succeeded do the files get their final names, and
+//! last the folder: what exists under the output's name is complete. A failure removes all of it.
+//! [`filesystem::publish`] says how that differs in a bucket.
 
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -33,7 +34,7 @@ use crate::step::{Flow, Step};
 #[derive(Clone, Debug)]
 pub struct Part {
     pub partition: u64,
-    /// In the folder of partial outputs.
+    /// The file's name in the folder of partial outputs.
     pub name: String,
     pub records: u64,
 }
@@ -45,11 +46,12 @@ type WritePart = dyn Fn(&Task, &mut [Input], &mut NewFile) -> Flow<u64> + Send +
 pub trait TableWriter: Send {
     fn write(&mut self, rows: &RecordBatch) -> io::Result<()>;
 
-    /// Is called once, after the last row.
+    /// Finishes the file. It is called once, after the last row.
     fn finish(&mut self) -> io::Result<()>;
 }
 
-/// Gives the parts their final names, and then the output its own. May be repeated, by anybody, until it succeeds.
+/// Gives the parts their final names, and then the output its own. May be repeated, by any process, until it
+/// succeeds.
 ///
 /// # Errors
 /// Something else has the name of the output.
@@ -75,7 +77,7 @@ struct Partial {
 impl Partial {
     fn beside(folder: &Path) -> io::Result<Self> {
         filesystem::check_free(folder)?;
-        // Short enough to leave room for the output's name within the 255 bytes of a file's.
+        // Short enough to leave room for the output's name within the 255 bytes of a file name.
         let path = filesystem::hidden_beside(folder, &format!("partial-{:.16}", filesystem::unique_name()))?;
         filesystem::create_folder(&path)?;
         Ok(Partial { path, is_kept: false })
@@ -85,7 +87,7 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         if !self.is_kept {
-            // What stays is hidden.
+            // If this fails, the leftovers are hidden.
             let _ = filesystem::remove_folder(&self.path);
         }
     }
@@ -110,7 +112,7 @@ pub struct FileOutput {
 }
 
 impl FileOutput {
-    /// For an output with one partition: it is saved as a file, not as a folder.
+    /// Saves an output with one partition as a file, not as a folder.
     pub fn into_file(self) -> Self {
         FileOutput { is_file: true, ..self }
     }
@@ -119,7 +121,7 @@ impl FileOutput {
         self.is_file
     }
 
-    /// What the names of its files end with.
+    /// Returns the extension of the output's files.
     pub fn extension(&self) -> &'static str {
         self.extension
     }
@@ -164,7 +166,8 @@ impl<T: 'static> Dataset<T> {
         }
     }
 
-    /// Writes each record as a [`Line`] into files in a new folder, one for each partition, and returns the number of records.
+    /// Writes each record as a [`Line`] into files in a new folder, one for each partition, and returns the
+    /// number of records.
     #[track_caller]
     pub fn save_as_text(&self, folder: impl AsRef<Path>) -> Result<u64, Error>
     where
@@ -173,7 +176,7 @@ impl<T: 'static> Dataset<T> {
         self.text_output(Step::here("save_as_text")).save(folder.as_ref())
     }
 
-    /// Text files that are not written yet.
+    /// Returns an output of text files that are not written yet.
     pub fn text_output(&self, step: Step) -> FileOutput
     where
         T: Line,
@@ -195,7 +198,8 @@ impl<T: 'static> Dataset<T> {
 }
 
 impl Context {
-    /// The answer to a query as files that are not written yet, with a writer for each: one for each partition, or only one.
+    /// Returns the answer to a query as files that are not written yet, with a writer for each: one for each
+    /// partition, or only one.
     pub fn sql_output(
         &self,
         step: Step,
@@ -253,8 +257,8 @@ impl<T: Row> Dataset<T> {
 }
 
 impl<T: Row> Dataset<T> {
-    /// Saves the dataset as Parquet in a new folder, and returns what is read from there. Its lineage begins anew: what led to it
-    /// is not computed again.
+    /// Saves the dataset as Parquet in a new folder, and returns a dataset that reads from there. Its lineage
+    /// starts over: the earlier steps are not computed again.
     #[track_caller]
     pub fn checkpoint(&self, folder: impl AsRef<Path>) -> Result<Dataset<T>, Error> {
         let (step, folder) = (Step::here("checkpoint"), folder.as_ref());
@@ -283,7 +287,7 @@ fn write_parquet(
 /// Writes a Parquet file. The columns get the names of its schema.
 pub struct ParquetWriter {
     schema: SchemaRef,
-    /// An error is reported by the first call.
+    /// The writer, or the error of creating it, which the first call reports.
     writer: Result<ArrowWriter<Box<dyn Write + Send>>, String>,
 }
 

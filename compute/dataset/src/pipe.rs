@@ -1,7 +1,7 @@
 //! Steps in other languages: a command reads a partition's records as lines and answers with lines.
 //!
-//! A command runs in a process group of its own. Whatever ends the task, the group is killed before the task ends, so that
-//! neither the command nor what it has started stays behind.
+//! A command runs in a process group of its own. Whatever ends the task, the group is killed before the task
+//! ends, so that neither the command nor its children are left running.
 
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::os::unix::process::CommandExt;
@@ -19,7 +19,7 @@ use crate::row::Text;
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Halt, Step, beginning};
 
-/// A running command and what it has started.
+/// The process group of a running command and its children.
 struct Group(Mutex<Option<Pid>>);
 
 impl Group {
@@ -29,14 +29,14 @@ impl Group {
 
     fn kill(&self) {
         if let Some(pid) = *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            // It may have ended by itself.
+            // The group may have exited already.
             let _ = kill_process_group(pid, Signal::KILL);
         }
     }
 
     /// Waits for the command, and kills what it has left running.
     fn end(&self, child: &mut Child) -> io::Result<ExitStatus> {
-        // Until `child.wait()` the number belongs to the command, and cannot mean another process.
+        // Until `child.wait()` the process id belongs to the command, and cannot mean another process.
         let ended =
             waitid(WaitId::Pid(Pid::from_child(child)), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
         self.kill();
@@ -47,8 +47,8 @@ impl Group {
 }
 
 impl Dataset<Text> {
-    /// Runs `command` in a shell for each partition: records go in as lines, and its lines come out as records. A command that
-    /// fails fails the action.
+    /// Runs `command` in a shell for each partition: records go in as lines, and its lines come out as
+    /// records. A command that fails fails the action.
     #[track_caller]
     pub fn pipe(&self, command: &str) -> Dataset<Text> {
         let (step, produce, command) = (Step::here("pipe"), self.produce.clone(), command.to_owned());
@@ -67,27 +67,28 @@ impl Dataset<Text> {
 /// Environment variables of a command.
 pub type Variables = Vec<(&'static str, String)>;
 
-/// Hands over lines, and says when a command begins to read them.
+/// Writes lines, and signals when a new command is to begin reading them.
 pub type Feed<'a> = dyn FnMut(&mut Lines) -> Flow + Send + 'a;
 
-/// What a command reads. Of several, each begins when the one before has ended.
+/// The input of the commands. If there are several commands, each starts when the previous one has ended.
 pub struct Lines {
     requests: SyncSender<Variables>,
     inputs: Receiver<ChildStdin>,
-    /// None if the command has read enough.
+    /// The command's standard input; `None` if the command has stopped reading.
     input: Option<BufWriter<ChildStdin>>,
     is_last: bool,
-    /// Whether no command runs any more, and none will.
+    /// Whether the last command has ended, and no other will start.
     is_over: Arc<AtomicBool>,
-    /// For messages.
+    /// The last line, for error messages.
     last: Text,
 }
 
 impl Lines {
-    /// Ends the input of the running command, and starts the next one. The last one ends the stage when it has read enough.
+    /// Ends the input of the running command, and starts the next one. If the last command stops reading, the
+    /// stage ends.
     pub fn begin(&mut self, variables: Variables, is_last: bool) -> Flow {
         self.end()?;
-        // Nobody receives after a failure.
+        // The receiver is gone after a failure.
         self.requests.send(variables).map_err(|_| Halt::Enough)?;
         let input = self.inputs.recv().map_err(|_| Halt::Enough)?;
         self.input = Some(BufWriter::with_capacity(1 << 16, input));
@@ -111,11 +112,11 @@ impl Lines {
         Ok(())
     }
 
-    /// A command need not read everything.
+    /// Checks the result of a write. A broken pipe is not an error: a command need not read everything.
     fn check(&mut self, written: io::Result<()>) -> Flow {
         match written {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {
-                // What it has not read must not be written when this is dropped.
+                // Discard the buffer, so that dropping the writer does not flush it.
                 drop(self.input.take().map(BufWriter::into_parts));
                 if self.is_last { Err(Halt::Enough.into()) } else { Ok(()) }
             }
@@ -129,7 +130,7 @@ pub struct Pipe<'a> {
     pub step: Step,
     pub command: &'a str,
     pub task: &'a Task,
-    /// Gets the lines of standard error. Without it, they are those of this process.
+    /// Receives the lines of standard error. Without it, they go to this process's standard error.
     pub reports: Option<fn(&Task, &[u8])>,
 }
 
@@ -196,7 +197,7 @@ impl Pipe<'_> {
         if self.task.is_cancelled() {
             group.kill();
         }
-        // The feeder waits for it.
+        // The feeder thread is waiting for this input.
         let _ = given.send(stdin);
         let stderr = child.stderr.take();
         let (read, status) = std::thread::scope(|scope| {
@@ -205,7 +206,7 @@ impl Pipe<'_> {
             }
             let read = self.step.contain(|| read_lines(stdout, sink, &failed));
             if read.is_err() {
-                // It may wait for us to read, and the feeder for it.
+                // The command may be waiting for us to read, and the feeder for the command.
                 group.kill();
             }
             (read, group.end(&mut child))
@@ -240,7 +241,7 @@ fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// Lines need not be text. What cannot be read is no reason to fail.
+/// Passes each line of standard error to `report`. Lines need not be UTF-8, and read errors are ignored.
 fn report_lines(stderr: ChildStderr, report: impl Fn(&[u8])) {
     let (mut stderr, mut line) = (BufReader::new(stderr), vec![]);
     while stderr.read_until(b'\n', &mut line).is_ok_and(|length| length > 0) {

@@ -20,7 +20,7 @@ pub fn shuffle(input: Plan, keys: usize, partitions: usize) -> Result<Plan> {
     Ok(Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(keys, partitions))?))
 }
 
-/// Sorts each partition. Nulls are the least, as `None` is.
+/// Sorts each partition. Nulls are the smallest values, as `None` is.
 pub fn sort(input: Plan, by: Range<usize>, descending: bool) -> Result<Plan> {
     let options = SortOptions { descending, nulls_first: !descending };
     let by = columns(&input.schema(), by).into_iter().map(|column| PhysicalSortExpr::new(column, options));

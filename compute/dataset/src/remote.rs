@@ -1,4 +1,4 @@
-//! Running a plan where its context belongs: in this process, or on a cluster.
+//! Runs a plan where its context belongs: in this process, or on a cluster.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ pub trait Cluster: Send + Sync {
     /// Runs a plan to its end.
     fn run(&self, plan: Plan) -> BoxFuture<'static, Result<Output>>;
 
-    /// A folder that all machines reach, for what one action leaves to the next.
+    /// Returns a folder that all machines reach, for data that one action leaves to the next.
     fn folder(&self) -> PathBuf;
 
     /// Adapts the configuration with which plans are made.
@@ -31,12 +31,12 @@ pub trait Cluster: Send + Sync {
 }
 
 pub struct Output {
-    /// In order.
+    /// The batches of each partition, in order.
     pub partitions: Vec<Vec<RecordBatch>>,
     pub counters: BTreeMap<String, u64>,
 }
 
-/// An extension of the session's configuration.
+/// The cluster, as an extension of the session's configuration.
 pub struct Remote(pub Arc<dyn Cluster>);
 
 pub fn cluster(context: &TaskContext) -> Option<Arc<dyn Cluster>> {
@@ -57,7 +57,8 @@ pub async fn run(plan: Plan, context: &Arc<TaskContext>) -> Result<Output> {
     Ok(Output { partitions, counters: totals })
 }
 
-/// Shows what is hidden from the optimizer, and numbers the stages from 1: one that is in the plan twice has two numbers.
+/// Unwraps the plans that are hidden from the optimizer, and numbers the stages from 1: a stage that is in
+/// the plan twice has two numbers.
 fn prepare(plan: Plan, last: &mut usize) -> Result<Plan> {
     let plan = plan.transform_up(|node| {
         if let Some(dataset) = node.downcast_ref::<DatasetExec>() {

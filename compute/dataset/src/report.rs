@@ -8,13 +8,13 @@ pub struct Report {
     /// The stage's number in the plan.
     pub node: usize,
     pub partition: usize,
-    /// The records that it has read of each input, if it has read all of them.
+    /// The number of records read from each input, if the input was read to its end.
     pub read: Vec<Option<u64>>,
     pub written: u64,
     pub counters: BTreeMap<String, u64>,
 }
 
-/// An extension of the configuration with which a task runs: each stage that has ended well leaves a report.
+/// An extension of the configuration with which a task runs: each stage that has succeeded leaves a report.
 #[derive(Default)]
 pub struct Reports(Mutex<Vec<Report>>);
 

@@ -1,7 +1,7 @@
-//! Sending a record to a partition of choice.
+//! Sends a record to a chosen partition.
 //!
-//! The engines, and Ballista above all, divide data among tasks by hashes only. So a record gets a leading column whose number
-//! hashes to the partition it is meant for.
+//! The engines, and Ballista above all, divide data among tasks by hashes only. So a record gets a leading
+//! column whose number hashes to the partition it is meant for.
 
 use std::sync::Arc;
 
@@ -13,9 +13,9 @@ use datafusion::physical_plan::repartition::BatchPartitioner;
 use crate::plan::columns;
 use crate::row::Row;
 
-/// For each partition a number that hashes to it.
+/// Returns, for each partition, a number that hashes to it.
 pub fn routes(partitions: usize) -> Result<Vec<u64>> {
-    // The chance that none of so many numbers hashes to some partition is less than 1 in 10^20.
+    // The chance that none of these numbers hashes to some partition is less than 1 in 10^20.
     const NUMBERS: u64 = 64;
     let schema = u64::schema();
     let numbers = UInt64Array::from_iter_values(0..partitions as u64 * NUMBERS);

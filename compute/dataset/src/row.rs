@@ -28,27 +28,27 @@ pub trait Row: Default + Send + 'static {
     type Writer: Writer<Self>;
     type Reader: Reader<Self>;
 
-    /// Appends its [types](Row::types).
+    /// Appends the record's [types](Row::types) to `out`.
     fn columns(out: &mut Vec<(DataType, bool)>);
 
-    /// The bytes it owns outside of itself.
+    /// Returns the bytes that the record owns on the heap.
     fn heap_bytes(&self) -> usize {
         0
     }
 
-    /// The type of each column, and whether it may hold nulls.
+    /// Returns the type of each column, and whether it may hold nulls.
     fn types() -> Vec<(DataType, bool)> {
         let mut types = vec![];
         Self::columns(&mut types);
         types
     }
 
-    /// The number of columns.
+    /// Returns the number of columns.
     fn width() -> usize {
         Self::types().len()
     }
 
-    /// Columns are named `c0`, `c1` and so on.
+    /// Returns the schema, whose columns are named `c0`, `c1` and so on.
     fn schema() -> SchemaRef {
         Arc::new(Schema::new(fields::<Self>()))
     }
@@ -68,16 +68,16 @@ impl<T: Row + Clone + Eq + Hash + Ord + Sync> Key for T {}
 pub trait Writer<T>: Default + Send {
     fn push(&mut self, row: &T);
 
-    /// About how many bytes it holds.
+    /// Returns the approximate number of bytes that the writer holds.
     fn bytes(&self) -> usize;
 
-    /// Appends the columns to `out`, and is empty afterwards.
+    /// Appends the columns to `out`, and leaves the writer empty.
     fn finish(&mut self, out: &mut Vec<ArrayRef>);
 }
 
 /// Columns being read.
 pub trait Reader<T>: Sized + Send {
-    /// Opens the columns from `at`, and moves `at` behind them.
+    /// Opens the columns from `at`, and moves `at` past them.
     ///
     /// # Errors
     /// The columns have other types, or nulls where the record has no `Option`.

@@ -1,7 +1,7 @@
 //! Sorting a whole dataset.
 //!
-//! A first job samples the keys and cuts them into ranges of about equal size; then each record goes to the partition of its
-//! range, and every partition is sorted.
+//! A first job samples the keys and cuts them into ranges of about equal size; then each record goes to the
+//! partition of its range, and every partition is sorted.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::row::{Key, Row};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 
-/// Each partition samples this many keys to twice as many.
+/// Each partition samples between this many keys and twice as many.
 const SAMPLED_KEYS: usize = 1 << 10;
 
 impl<T: Row> Dataset<T> {
-    /// Sorts all records by a key. The partitions follow each other in order. This reads the dataset twice: see
-    /// [`persist`](Dataset::persist).
+    /// Sorts all records by a key. The partitions follow each other in order. This reads the dataset twice:
+    /// see [`persist`](Dataset::persist).
     #[track_caller]
     pub fn sort_by<K: Key>(&self, f: impl Fn(&T) -> K + Send + Sync + 'static) -> Dataset<T> {
         self.sort_as(Step::here("sort_by"), false, f)
@@ -55,7 +55,8 @@ impl<T: Row> Dataset<T> {
     }
 }
 
-/// Keeps one of so many keys that the sample stays small, with the number of records that each stands for.
+/// Samples every nth key, with n large enough that the sample stays small. Each key comes with the number of
+/// records that it stands for.
 fn sample<K: Key, T: Row>(_: &Task, inputs: &mut [Input], out: &mut Encoder<(u64, K)>) -> Flow {
     let (mut keys, mut every, mut seen) = (vec![], 1, 0u64);
     read(inputs, &mut |(key, _): (K, T)| {
@@ -76,7 +77,7 @@ fn sample<K: Key, T: Row>(_: &Task, inputs: &mut [Input], out: &mut Encoder<(u64
     keys.into_iter().try_for_each(|key| out.push(&(every, key)))
 }
 
-/// The keys at which all partitions but the first begin, in the order of the partitions.
+/// Returns the keys at which all partitions but the first begin, in the order of the partitions.
 fn bounds<K: Key>(samples: &[RecordBatch], partitions: usize, descending: bool) -> Result<RecordBatch> {
     let mut keys: Vec<(u64, K)> = records(samples.iter().cloned())?;
     keys.sort_unstable_by(|(_, a), (_, b)| a.cmp(b));

@@ -1,7 +1,8 @@
 //! Files for what does not fit into memory.
 //!
-//! Those of the engine stay open until they are read. These do not: a shuffle writes one for each record batch (see
-//! [`configuration`](crate::engine::configuration)), which can be more than a process may have open.
+//! The engine's spill files stay open until they are read. These do not: a shuffle writes one for each record
+//! batch (see [`configuration`](crate::engine::configuration)), which can be more than a process may have
+//! open.
 
 use std::fs::{File, OpenOptions, metadata};
 use std::io;
@@ -18,14 +19,15 @@ use tokio_util::io::ReaderStream;
 
 const READ_BYTES: usize = 128 << 10;
 
-/// A folder that is made for the first file. It is removed once neither this value nor any of its files is left.
+/// A folder that is made for the first file. It is removed once neither this value nor any of its files is
+/// left.
 pub struct SpillFolder {
     parent: PathBuf,
     folder: Mutex<Option<Arc<TempDir>>>,
 }
 
 impl SpillFolder {
-    /// `parent`: an existing folder.
+    /// Creates the value for a folder in `parent`, which must exist.
     pub fn new(parent: PathBuf) -> Self {
         SpillFolder { parent, folder: Mutex::default() }
     }
@@ -49,7 +51,7 @@ impl TempFileFactory for SpillFolder {
 }
 
 struct Spilled {
-    /// Removes the file when it is dropped, so it comes before the folder.
+    /// Removes the file when it is dropped, so this field is declared before the folder.
     path: TempPath,
     _folder: Arc<TempDir>,
 }
@@ -89,7 +91,7 @@ impl io::Write for Writer {
 }
 
 impl SpillWriter for Writer {
-    /// Nothing outlives the process, so nothing is synced.
+    /// Does not sync, because the file does not outlive the process.
     fn finish(&mut self) -> Result<()> {
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! A stage: the user code between two shuffles, and what it sees while it runs.
 //!
-//! User code is synchronous and may block, so each partition of a stage has a thread, and a bounded channel holds it back.
-//! When the reader of that channel is gone, the thread learns it at its next record batch, and what it waits for is dropped.
+//! User code is synchronous and may block, so each partition of a stage has a thread, and a bounded channel
+//! provides backpressure. When the reader of that channel is gone, the thread learns it at its next record
+//! batch, and what it waits for is dropped.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,10 +28,10 @@ pub type Run = Arc<dyn Fn(&Task, &mut [Input], &mut dyn FnMut(RecordBatch) -> Fl
 
 /// What all partitions of a stage share.
 pub struct Stage {
-    /// With the number, what lets another process find this stage.
+    /// The job's name. Together with the number, it lets another process find this stage.
     pub job: Arc<str>,
     pub number: usize,
-    /// In the order in which a record passes them; at least one.
+    /// The steps, in the order in which a record passes them; at least one.
     pub steps: Vec<Step>,
     pub schema: SchemaRef,
     pub run: Run,
@@ -69,17 +70,17 @@ pub struct Task {
     pub out: Sender<Result<RecordBatch>>,
     pub counters: Mutex<BTreeMap<String, u64>>,
     pub side: Option<RecordBatch>,
-    /// Held while the task runs.
+    /// The thread's permit, held while the task runs.
     pub thread: Option<OwnedSemaphorePermit>,
 }
 
 impl Task {
-    /// True once nobody reads what this task writes.
+    /// Returns true once this task's output has no reader.
     pub fn is_cancelled(&self) -> bool {
         self.out.is_closed()
     }
 
-    /// Waits until nobody reads what this task writes.
+    /// Waits until this task's output has no reader.
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {
         let out = self.out.clone();
         async move { out.closed().await }
@@ -93,7 +94,7 @@ impl Task {
         }
     }
 
-    /// The number of partitions after a shuffle that does not say otherwise.
+    /// Returns the default number of partitions after a shuffle.
     pub fn target_partitions(&self) -> usize {
         self.context.session_config().target_partitions()
     }
@@ -104,8 +105,8 @@ pub struct Input {
     stream: SendableRecordBatchStream,
     runtime: Handle,
     out: Sender<Result<RecordBatch>>,
-    /// The step that reads a source. Errors of a source are its errors; all others pass as they are, since a cluster's
-    /// recovery depends on their types.
+    /// The step that reads a source. Errors of a source are its errors; all other errors pass unchanged,
+    /// because a cluster's recovery depends on their types.
     pub source: Option<Step>,
 }
 
@@ -132,7 +133,7 @@ impl Input {
         self.stream.schema()
     }
 
-    /// What has not been read, as a stream. Nothing is left here.
+    /// Takes the unread batches as a stream, and leaves this input empty.
     pub fn take(&mut self) -> SendableRecordBatchStream {
         let empty = EmptyRecordBatchStream::new(self.stream.schema());
         std::mem::replace(&mut self.stream, Box::pin(empty))
@@ -140,7 +141,7 @@ impl Input {
 }
 
 impl Stage {
-    /// Returns how many records it has written.
+    /// Runs the stage for one partition, and returns the number of records written.
     pub fn run(&self, task: &Task, inputs: &mut [Input]) -> Result<u64> {
         let step = self.steps[self.steps.len() - 1];
         let mut written = 0;

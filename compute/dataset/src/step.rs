@@ -1,8 +1,9 @@
-//! The steps of a dataset: what they are called in errors and lineage, and who is to blame when a closure panics.
+//! The steps of a dataset: their names in errors and lineage, and which step is reported when a closure
+//! panics.
 //!
-//! A fused chain of closures runs as one loop, so the stack is the only witness of who panicked. Each closure is called under
-//! a guard that costs nothing until the stack unwinds through it: the innermost guard notes its step, and the guard around
-//! the record notes the record.
+//! A fused chain of closures runs as one loop, so only the stack shows which closure panicked. Each closure
+//! is called under a guard that costs nothing until the stack unwinds through it: the innermost guard notes
+//! its step, and the guard around the record notes the record.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -29,7 +30,7 @@ impl fmt::Display for Step {
 
 /// Why a stage stops before the end of its input.
 pub enum Halt {
-    /// Nobody needs more records.
+    /// The consumer needs no more records.
     Enough,
     Failed(DataFusionError),
 }
@@ -91,7 +92,8 @@ pub fn with_record<R>(show: impl Fn() -> String, process: impl FnOnce() -> R) ->
 }
 
 impl Step {
-    /// Must be called through functions with `#[track_caller]` only.
+    /// Returns a step located at the caller. Every function between the user's code and this one must have
+    /// `#[track_caller]`.
     #[track_caller]
     pub fn here(name: &'static str) -> Self {
         Step { name, at: Location::caller() }
@@ -106,7 +108,8 @@ impl Step {
         result
     }
 
-    /// Runs a part of a stage. A panic becomes an error that names the step whose closure panicked, or else this one.
+    /// Runs a part of a stage. A panic becomes an error that names the step whose closure panicked, or else
+    /// this one.
     pub fn contain<R>(&self, run: impl FnOnce() -> Flow<R>) -> Flow<R> {
         BLAMED.take();
         RECORD.take();
@@ -124,7 +127,7 @@ impl Step {
     }
 }
 
-/// The beginning of a record, for messages.
+/// Returns the beginning of a record, for messages.
 pub fn beginning(record: &str) -> String {
     const CHARS: usize = 60;
     match record.char_indices().nth(CHARS) {

@@ -1,5 +1,5 @@
-//! Commands as Hadoop Streaming runs its mappers and reducers: with variables about their task, and with lines on standard error
-//! that count.
+//! Runs commands as Hadoop Streaming runs its mappers and reducers: with variables that describe their task,
+//! and with counters reported on standard error.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::step::{Flow, Step};
 /// A mapper or a reducer.
 #[derive(Clone, Debug)]
 pub struct Streaming {
-    /// For a shell.
+    /// The command, which is run in a shell.
     pub command: String,
     /// The job's id.
     pub job: String,
@@ -38,8 +38,9 @@ impl Streaming {
 }
 
 impl Dataset<(Text, Text)> {
-    /// Runs a command for the lines of each file, as [`named_text_file`](crate::Context::named_text_file) has them, and without a
-    /// file's name for those of a partition. Where there are no lines, there is no command.
+    /// Runs one command for the lines of each file, as [`named_text_file`](crate::Context::named_text_file)
+    /// yields them. Lines without a file name get one command per partition. No command runs if there are no
+    /// lines.
     #[track_caller]
     pub fn stream(&self, streaming: Streaming) -> Dataset<Text> {
         let (step, produce) = (Step::here("pipe"), self.produce.clone());
@@ -62,7 +63,7 @@ impl Dataset<(Text, Text)> {
     }
 }
 
-/// Counts what a line says, or hands it on.
+/// Updates a counter if the line reports one, and otherwise forwards the line to standard error.
 fn report(task: &Task, line: &[u8]) {
     let text = std::str::from_utf8(line).unwrap_or_default().trim_end();
     if text.starts_with("reporter:status:") {
@@ -75,7 +76,7 @@ fn report(task: &Task, line: &[u8]) {
     });
     match counter {
         Some((name, amount)) => task.count(&name, amount),
-        // Whoever has closed standard error does not want it.
+        // Ignore the error if standard error has been closed.
         None => drop(std::io::stderr().write_all(line)),
     }
 }

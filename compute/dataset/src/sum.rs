@@ -1,8 +1,9 @@
 //! `sum` in queries: DataFusion's, but a sum that its type cannot hold is an error instead of a wrong number.
 //!
-//! DataFusion adds 64-bit integers and durations modulo 2^64. Here they are added as 128-bit integers, which hold the sum of any
-//! number of rows, and travel between partitions as `DECIMAL(38, 0)`. Only the result is converted back. So a sum that fits is
-//! right whatever its parts are, and does not depend on how rows are divided.
+//! DataFusion adds 64-bit integers and durations modulo 2^64. Here they are added as 128-bit integers, which
+//! hold the sum of any number of rows, and travel between partitions as `DECIMAL(38, 0)`. Only the result is
+//! converted back. So a sum that fits is right whatever its parts are, and does not depend on how rows are
+//! divided.
 
 mod decimal;
 mod groups;
@@ -31,15 +32,15 @@ use self::decimal::{Total, Totals};
 use self::groups::Groups;
 use crate::error::Error;
 
-/// Integers while they are added.
+/// The type of integers while they are being added.
 const WIDE: DataType = DataType::Decimal128(38, 0);
 
-/// The function that sessions know as `sum`.
+/// Returns the function that sessions know as `sum`.
 pub fn sum() -> AggregateUDF {
     AggregateUDF::from(Sum::default())
 }
 
-/// Whether a plan has this function, and not DataFusion's own, which has the same name.
+/// Returns true if `function` is this `sum`, and not DataFusion's function of the same name.
 pub fn is_sum(function: &AggregateUDF) -> bool {
     function.inner().is::<Sum>()
 }
@@ -55,10 +56,10 @@ fn is_decimal(args: &AccumulatorArgs) -> bool {
     matches!(args.return_type(), DataType::Decimal128(..)) && !args.is_distinct
 }
 
-/// The values with nulls in the place of those that a filter leaves out.
+/// Returns the values, with those that a filter excludes replaced by nulls.
 pub fn passing(values: ArrayRef, filter: Option<&BooleanArray>) -> Result<ArrayRef> {
     let Some(filter) = filter else { return Ok(values) };
-    // Null is no reason to count a value.
+    // A null in the filter excludes the value.
     let filter = if filter.null_count() > 0 { &prep_null_mask_filter(filter) } else { filter };
     Ok(nullif(&values, &not(filter)?)?)
 }
@@ -146,7 +147,8 @@ impl AggregateUDFImpl for Sum {
         self.0.set_monotonicity(data_type)
     }
 
-    /// `sum(x + 1)` as `sum(x) + count(x)`, but not for integers: the rewritten form could overflow unchecked.
+    /// Rewrites `sum(x + 1)` as `sum(x) + count(x)`, but not for integers: the rewritten form could overflow
+    /// unchecked.
     fn simplify_expr_op_literal(
         &self,
         function: &AggregateFunction,
@@ -178,7 +180,7 @@ impl Whole {
         Whole { data_type: args.return_type().clone(), name: args.name.to_owned() }
     }
 
-    /// The values as wide ones.
+    /// Casts the values to the wide type.
     fn widen(&self, values: &[ArrayRef]) -> Result<[ArrayRef; 1]> {
         let wide: Decimal128Array = match &self.data_type {
             DataType::Int64 => values[0].as_primitive::<Int64Type>().unary(i128::from),
@@ -188,7 +190,7 @@ impl Whole {
         Ok([Arc::new(wide.with_data_type(WIDE))])
     }
 
-    /// The sum and the number of the values.
+    /// Returns the sum and the number of the values.
     fn total(&self, values: &ArrayRef) -> Result<(i128, u64)> {
         Ok(match &self.data_type {
             DataType::Int64 => total(values.as_primitive::<Int64Type>()),

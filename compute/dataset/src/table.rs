@@ -8,7 +8,7 @@ use hashbrown::hash_map::{Entry, IntoIter};
 use crate::row::{Key, Row};
 use crate::stage::Task;
 
-/// The reservation grows by this much, so that it is seldom asked.
+/// The reservation grows by this much, so that it is seldom resized.
 const GRANT_BYTES: usize = 256 << 10;
 
 pub struct Table<K, V> {
@@ -37,7 +37,7 @@ impl<K: Key, V: Row> Table<K, V> {
         });
     }
 
-    /// Adds a value to the one that the key has, and returns what `combine` leaves of it.
+    /// Combines a value with the key's current one. Returns the value that `combine` does not absorb, if any.
     #[inline]
     pub fn merge(
         &mut self,
@@ -50,7 +50,7 @@ impl<K: Key, V: Row> Table<K, V> {
                 let total = entry.get_mut();
                 let before = total.heap_bytes();
                 let rest = combine(total, value);
-                // `before` was counted when it came.
+                // `before` was counted when the value was inserted.
                 self.heap_bytes = (self.heap_bytes + total.heap_bytes()).saturating_sub(before);
                 rest.map(|rest| (entry.key().clone(), rest))
             }
@@ -62,7 +62,7 @@ impl<K: Key, V: Row> Table<K, V> {
         }
     }
 
-    /// True if the table needs more memory than it can get.
+    /// Returns true if the table needs more memory than it can get.
     #[inline]
     pub fn is_full(&mut self) -> bool {
         let bytes = self.heap_bytes + self.entries.allocation_size();

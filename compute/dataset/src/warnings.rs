@@ -1,16 +1,16 @@
-//! What a context tells its user beside a result: what was left out, and what may not mean what it seems to.
+//! The warnings that accompany a result: input that was skipped, or that may have been misread.
 
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
 use quorate_reader::Layout;
 
-/// So many files are named. The command `schema` shows all.
+/// The maximum number of files that a warning names. The command `schema` shows all.
 const NAMED_FILES: usize = 5;
 
 #[derive(Debug, Default)]
 pub struct Warnings {
-    /// Whether they go to the standard error at once. Those of a cluster's job go to its client.
+    /// Whether warnings go to standard error at once. The warnings of a cluster's job go to its client.
     is_printed: bool,
     given: Mutex<Vec<String>>,
 }
@@ -20,7 +20,7 @@ impl Warnings {
         Warnings { is_printed, given: Mutex::default() }
     }
 
-    /// Each is given once, however often a plan is made.
+    /// Adds a warning. Each warning is given once, however often a plan is made.
     pub fn add(&self, text: String) {
         let mut given = self.given.lock();
         if !given.contains(&text) {

@@ -1,4 +1,5 @@
-//! `COPY … TO`: the engine would replace a file, add to a folder, and write NaN into JSON as null, all without a word.
+//! Guards `COPY … TO`: the engine would silently replace a file, add to a folder, and write NaN into JSON as
+//! null.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -44,7 +45,7 @@ pub fn take_options(statement: &mut Statement) -> Result<Allowed> {
     Ok(Allowed { overwrite: take("overwrite")?, append: take("append")? })
 }
 
-/// The plan, unless it copies to something that exists.
+/// Returns the plan, or an error if it copies to an existing target.
 pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan> {
     if !matches!(plan, LogicalPlan::Copy(_) | LogicalPlan::Analyze(_)) {
         return Ok(plan);

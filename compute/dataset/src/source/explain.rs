@@ -15,7 +15,7 @@ pub fn is_unknown_name(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::SchemaError(cause, _) if matches!(**cause, SchemaError::FieldNotFound { .. }))
 }
 
-/// Whether a statement names a column, in any case.
+/// Returns true if a statement names a column, in any case.
 pub fn mentions(statement: &Statement, column: &str) -> bool {
     let mut is_found = false;
     for_each_expression(&mut statement.clone(), &mut |expression| {
@@ -25,7 +25,7 @@ pub fn mentions(statement: &Statement, column: &str) -> bool {
     is_found
 }
 
-/// The error of a statement over these tables, with its cause if that is in their files.
+/// Returns the error of a statement over these tables, with its cause if that is in their files.
 pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionError) -> DataFusionError {
     let text = error.strip_backtrace();
     for table in tables {
@@ -53,7 +53,7 @@ pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionErr
     }
 }
 
-/// Names the value because of which the argument of a function is text.
+/// Names the value that made the argument of a function text.
 fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -> String {
     let mut arguments = vec![];
     for_each_expression(&mut statement.clone(), &mut |expression| {
@@ -72,7 +72,7 @@ fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -
     let mut meant: Vec<&ColumnLayout> =
         texts.iter().filter(|column| arguments.contains(&column.name.to_lowercase())).collect();
     if meant.is_empty() {
-        // A subquery may have given it another name.
+        // A subquery may have renamed the column.
         meant = texts
             .iter()
             .filter(|column| column.has_numbers_as_text && mentions(statement, &column.name))
@@ -88,7 +88,7 @@ pub fn why_text(column: &ColumnLayout) -> String {
     format!("{} is text{}", column.name, because.unwrap_or_default())
 }
 
-/// How a column of text becomes one of numbers or dates.
+/// Returns advice on how to read a text column as numbers or dates.
 pub fn remedy(column: &ColumnLayout) -> &'static str {
     let value = column.witness.as_ref().map_or("", |witness| &witness.value);
     let is_number = |text: &str| text.parse::<i64>().is_ok();

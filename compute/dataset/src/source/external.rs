@@ -20,14 +20,14 @@ use crate::plan::Plan;
 use crate::source::files::{FileTable, for_queries};
 use crate::source::inputs::{Inputs, blocking};
 
-/// Options of the engine for what the reader finds out by itself.
+/// The engine's options for properties that the reader infers by itself.
 const FOUND_OUT: [&str; 4] =
     ["compression", "newlines_in_values", "newline_delimited", "schema_infer_max_rec"];
 
 #[derive(Debug)]
 struct Factory {
     format: Format,
-    /// The engine's own, which writes, and reads what the reader has no options for.
+    /// The engine's own factory, which handles writes, and reads with options that the reader lacks.
     other: Arc<dyn TableProviderFactory>,
 }
 
@@ -50,7 +50,7 @@ pub fn install(session: &SessionContext) {
 }
 
 impl Factory {
-    /// The pattern and the options of a table, or why the reader cannot take it.
+    /// Returns the pattern and the options of a table, or the reason why the reader cannot handle it.
     fn reading(&self, table: &CreateExternalTable) -> Result<(String, Options), String> {
         let [location] = &table.locations[..] else { return Err("it has several locations".into()) };
         if table.unbounded || location.contains("://") && !is_in_bucket(location.as_ref()) {
@@ -58,7 +58,7 @@ impl Factory {
         }
         let mut options = Options { format: Some(self.format), ..Options::default() };
         for (name, value) in &table.options {
-            // The engine's names for them.
+            // Translate the engine's option names.
             match name.strip_prefix("format.").unwrap_or(name) {
                 "has_header" => options.set("header", value)?,
                 name if FOUND_OUT.contains(&name) => {}
@@ -123,7 +123,7 @@ struct Declared {
     schema: SchemaRef,
     definition: CreateExternalTable,
     writer: Arc<dyn TableProviderFactory>,
-    /// The files that gave the columns. While they are kept, queries find those columns in any case of their letters.
+    /// The files that gave the columns. While they are kept, queries find those columns case-insensitively.
     _found: Option<FileTable>,
 }
 

@@ -60,7 +60,7 @@ impl Source for ColumnFiles {
     }
 }
 
-/// Selects columns as the types of a record, under the names that its columns have.
+/// Selects columns, cast to the types of a record and renamed to the names of its columns.
 pub fn typed(table: DataFrame, columns: Vec<Expr>, types: &[(DataType, bool)]) -> Result<DataFrame> {
     if columns.len() != types.len() {
         let (given, wanted) = (columns.len(), types.len());
@@ -72,12 +72,12 @@ pub fn typed(table: DataFrame, columns: Vec<Expr>, types: &[(DataType, bool)]) -
     )
 }
 
-/// The options of a table that queries read.
+/// Returns the options of a table that queries read.
 pub fn for_queries(state: &dyn Session, options: Options) -> Options {
     Options { has_views: state.config_options().execution.parquet.schema_force_view_types, ..options }
 }
 
-/// Whether a column has no value that would give it a type.
+/// Returns true if a column has no value that would give it a type.
 pub fn is_empty(column: &ColumnLayout) -> bool {
     column.seen == Seen::Nothing || column.seen.data_type().is_null()
 }
@@ -86,16 +86,16 @@ pub fn is_empty(column: &ColumnLayout) -> bool {
 #[derive(Clone)]
 pub struct FileTable {
     pub layouts: Arc<FileLayouts>,
-    /// For files named `.tsv`: the same as lines.
+    /// The layouts of the same files read as lines, if they are named `.tsv`.
     lines: Option<Arc<FileLayouts>>,
-    /// For such files that can only be read as lines: the reason.
+    /// The reason why `.tsv` files can only be read as lines, if that is so.
     pub without_columns: Option<String>,
-    /// Columns without any value that are taken for numbers, not for text.
+    /// Columns without any value that are typed as numbers, not as text.
     empty_numbers: Vec<String>,
 }
 
 impl FileTable {
-    /// The table that a pattern of files means.
+    /// Returns the table of the files that match a pattern.
     pub async fn new(inputs: &Arc<Inputs>, pattern: &str, options: Options) -> Result<Self> {
         let asked = (inputs.clone(), pattern.to_owned(), options.clone());
         let (files, kind) = blocking(move || find::table(&asked.0, &asked.1, &asked.2)).await?;
@@ -129,7 +129,7 @@ impl FileTable {
         layout
     }
 
-    /// The same files with the one column `line`, if they are named `.tsv`.
+    /// Returns the same files with the one column `line`, if they are named `.tsv`.
     pub fn as_lines(&self) -> Option<Self> {
         self.lines.clone().map(Self::of)
     }

@@ -1,4 +1,4 @@
-//! The files that a pattern means as an input, and their format.
+//! Finds the files that an input's pattern matches, and their format.
 
 use std::ffi::OsStr;
 use std::io::Read;
@@ -21,7 +21,7 @@ pub struct Files {
     pub root: PathBuf,
 }
 
-/// What the name of a file tells.
+/// The kind of a file, according to its name.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     Format(Format),
@@ -31,7 +31,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whatever the file is compressed with.
+    /// Returns the kind of a file by its extension, ignoring a compression suffix.
     fn of(path: &Path) -> Self {
         match path.extension().and_then(OsStr::to_str).unwrap_or_default().to_ascii_lowercase().as_str() {
             "csv" => Kind::Format(Format::Csv),
@@ -44,7 +44,8 @@ impl Kind {
     }
 }
 
-/// The files of a table. Those at the top of a folder decide on its format: deeper ones of another format are left out.
+/// Finds the files of a table. The files at the top of a folder determine its format: deeper files of another
+/// format are skipped.
 pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files, Kind)> {
     let mut found = find(pattern).map_err(unreadable)?;
     let kind = |file: &Match| match (Kind::of(&file.path), Kind::of(Path::new(pattern))) {
@@ -80,17 +81,17 @@ pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files
     Ok((files, kind))
 }
 
-/// The files of a dataset of lines.
+/// Finds the files of a dataset of lines.
 pub fn text(inputs: &Inputs, pattern: &str) -> Result<Files> {
     without_binary(inputs, find(pattern).map_err(unreadable)?)
 }
 
-/// Files below the top of a folder are left out if they are no text, such as the pictures of documents.
+/// Skips binary files in subfolders, such as the pictures of documents.
 fn without_binary(inputs: &Inputs, mut found: Matches) -> Result<Files> {
     let is_binary =
         |file: &Match| Ok::<_, std::convert::Infallible>(file.depth > 0 && Coding::is_binary(&file.path));
     let Ok(are_binary) = concurrently(&found.files, is_binary);
-    // Otherwise the reader says what they are.
+    // If all files are binary, keep them, so that the reader reports what they are.
     if are_binary.contains(&false) {
         let mut are_binary = are_binary.into_iter();
         leave_out(&mut found, |_| are_binary.next() == Some(true));
@@ -113,14 +114,14 @@ fn readable(inputs: &Inputs, found: Matches) -> Result<Files> {
     })
 }
 
-/// Its first page begins behind `PAR1`.
+/// Returns true if a file starts with `PAR1` and the beginning of a page.
 fn is_parquet(path: &Path) -> bool {
     let mut head = [0; 5];
     File::open_range(path, 0..5).and_then(|mut file| file.read_exact(&mut head)).is_ok()
         && head == *b"PAR1\x15"
 }
 
-/// Names a pattern that would do.
+/// Returns the error message for files of several formats, which suggests a pattern that would work.
 fn several_formats(pattern: &str, found: &Matches) -> String {
     let known =
         found.files.iter().find(|file| Kind::of(&file.path) != Kind::Unknown).unwrap_or(&found.files[0]);

@@ -19,7 +19,7 @@ use crate::error::{SchemaMismatch, unreadable};
 use crate::source::find::Files;
 use crate::warnings::Warnings;
 
-/// What is known of a table of files.
+/// The inferred layouts of a table of files.
 pub struct FileLayouts {
     files: Files,
     format: Format,
@@ -36,7 +36,7 @@ impl FileLayouts {
         self.options.has_header.is_none()
     }
 
-    /// Looks at all values, unless that has been done.
+    /// Infers the layout from all values, unless that has been done.
     pub async fn complete(&self) -> Result<()> {
         if !self.layout().is_complete {
             let layout = look_at(&self.files, self.format, &self.options, Depth::All).await?;
@@ -46,7 +46,7 @@ impl FileLayouts {
     }
 }
 
-/// An extension of the session's configuration.
+/// The state of a context's inputs, as an extension of the session's configuration.
 pub struct Inputs {
     scratch: PathBuf,
     /// Pipes can be read once only, so their content is kept in files.
@@ -73,7 +73,7 @@ impl Inputs {
         inputs.unwrap_or_else(|| Arc::new(Inputs::new(std::env::temp_dir(), Arc::default())))
     }
 
-    /// Looks at files, at all of their values if a sample did not do before.
+    /// Infers the layout of files, from all their values if a sample was not enough before.
     pub async fn look(&self, files: &Files, format: Format, options: &Options) -> Result<Layout> {
         let depth = if self.has_mismatch(&files.paths) { Depth::All } else { Depth::Sample };
         look_at(files, format, options, depth).await
@@ -84,7 +84,7 @@ impl Inputs {
         paths.iter().any(|path| mismatched.contains(path))
     }
 
-    /// How many files had values that did not fit.
+    /// Returns the number of files that had values which did not fit.
     pub fn mismatches(&self) -> usize {
         self.mismatched.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
@@ -93,7 +93,7 @@ impl Inputs {
         self.mismatched.lock().unwrap_or_else(PoisonError::into_inner).insert(mismatch.path.clone());
     }
 
-    /// Looks at the files of a table, which are looked at again when a value of them does not fit.
+    /// Infers the layout of a table's files. It is inferred again when one of their values does not fit.
     pub async fn table(&self, files: Files, format: Format, options: Options) -> Result<Arc<FileLayouts>> {
         let layout = self.look(&files, format, &options).await?;
         let table = Arc::new(FileLayouts { files, format, options, layout: RwLock::new(Arc::new(layout)) });
@@ -108,7 +108,7 @@ impl Inputs {
         tables.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// The names of all columns.
+    /// Returns the names of all columns.
     pub fn names(&self) -> Vec<String> {
         let names = |table: &Arc<FileLayouts>| {
             table.layout().columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>()
@@ -116,7 +116,7 @@ impl Inputs {
         self.tables().iter().flat_map(names).collect()
     }
 
-    /// Looks once more at tables with files whose values did not fit.
+    /// Infers the layout again for tables with files whose values did not fit.
     pub async fn refresh(&self) -> Result<()> {
         for table in self.tables() {
             if self.has_mismatch(&table.files.paths) {
@@ -126,7 +126,7 @@ impl Inputs {
         Ok(())
     }
 
-    /// A file with the content of a pipe, and otherwise the file itself.
+    /// Returns a regular file: a copy of the content for a pipe, and otherwise the file itself.
     pub fn regular(&self, path: &Path) -> io::Result<PathBuf> {
         if is_in_bucket(path) {
             return Ok(path.to_owned());
@@ -154,7 +154,7 @@ async fn look_at(files: &Files, format: Format, options: &Options, depth: Depth)
         .await
 }
 
-/// Runs what waits for a disk or a pipe beside asynchronous work.
+/// Runs work that blocks on a disk or a pipe, without blocking asynchronous tasks.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     spawn_blocking(work).await.map_err(|error| DataFusionError::External(error.into()))?
 }

@@ -1,4 +1,4 @@
-//! Records that the program has.
+//! A source of records that the program holds in memory.
 
 use std::sync::Arc;
 

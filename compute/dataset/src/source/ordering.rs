@@ -1,4 +1,5 @@
-//! Warns where a query orders or compares a column that is text only because of some of its values: as text, 9.5 is more than 100.
+//! Warns where a query orders or compares a column that is text only because of some of its values: as text,
+//! 9.5 is more than 100.
 
 use std::sync::Arc;
 
@@ -55,7 +56,8 @@ impl AnalyzerRule for OrderedText {
     }
 }
 
-/// What an expression orders or compares. Looking for one value, as in `x <> 'NA'`, is meant as text.
+/// Returns the operands that an expression orders or compares. A test for one value, as in `x <> 'NA'`, is
+/// meant as text.
 fn compared(expression: &Expr) -> Vec<&Expr> {
     let is_literal = |side: &Expr| side.column_refs().is_empty();
     match expression {
@@ -78,11 +80,12 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// The columns of files whose values an expression of a node has, as they stand there.
+/// Returns the file columns whose values an expression of a node yields unchanged.
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // Beside a whole number the engine casts to that, and would blame the first fraction.
+        // Compared with an integer, the engine casts the column to an integer, and would blame the first
+        // fraction.
         Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
             sources(node, &cast.expr)
         }
@@ -104,7 +107,7 @@ fn of_inputs(node: &LogicalPlan, column: &Column) -> Vec<ColumnLayout> {
     node.inputs().iter().find_map(of_input).unwrap_or_default()
 }
 
-/// The same for a column of a node's output.
+/// Like `sources`, for a column of a node's output.
 fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
     match node {
         LogicalPlan::TableScan(scan) => {

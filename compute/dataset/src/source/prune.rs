@@ -1,4 +1,5 @@
-//! Leaves out the files and row groups in which no row can pass the filters of a query, by their folders and statistics.
+//! Leaves out the files and row groups in which no row can pass the filters of a query, by their folders and
+//! statistics.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -19,12 +20,12 @@ use quorate_reader::{Bounds, FileLayout, Form, Layout, Split, bounds, splits_of}
 
 use crate::source::inputs::blocking;
 
-/// Whether filters can save reading a table.
+/// Returns true if filters can skip parts of a table.
 pub fn is_possible(layout: &Layout) -> bool {
     layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }) || !file.constants.is_empty())
 }
 
-/// What each partition has to read.
+/// Returns the splits that each partition has to read.
 pub async fn splits(state: &dyn Session, layout: Arc<Layout>, filters: &[Expr]) -> Result<Vec<Vec<Split>>> {
     let (predicate, partitions) = (predicate(state, &layout, filters), state.config().target_partitions());
     blocking(move || {
@@ -35,7 +36,7 @@ pub async fn splits(state: &dyn Session, layout: Arc<Layout>, filters: &[Expr]) 
             let names = columns.iter().map(|at| layout.columns[*at].name.as_str());
             let parts = if let Form::Parquet { groups, .. } = &file.form { groups.len() } else { 1 };
             let known = Known { columns: names.zip(bounds(&layout, file, &columns)).collect(), parts };
-            // What cannot be decided is read.
+            // A part that cannot be ruled out is read.
             Ok::<_, Infallible>(predicate.prune(&known).unwrap_or_default())
         };
         let Ok(wanted) = concurrently(&layout.files, of_file);
@@ -52,7 +53,7 @@ fn predicate(state: &dyn Session, layout: &Layout, filters: &[Expr]) -> Option<P
     (!predicate.always_true()).then_some(predicate)
 }
 
-/// What is known of the parts of one file.
+/// The known bounds of the parts of one file.
 struct Known<'a> {
     columns: Vec<(&'a str, Option<Bounds>)>,
     parts: usize,

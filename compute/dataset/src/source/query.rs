@@ -1,4 +1,5 @@
-//! Queries as people write them: names in another case, `.tsv` files as lines, and sums of columns without values.
+//! Queries as people write them: names in another case, `.tsv` files as lines, and sums of columns without
+//! values.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -34,7 +35,7 @@ pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
 }
 
-/// A statement that the engine cannot plan as it stands.
+/// A statement that the engine cannot plan as written.
 struct Failed {
     state: SessionState,
     statement: Statement,
@@ -56,7 +57,7 @@ impl Failed {
         let files: Vec<FileTable> =
             self.tables.iter().filter_map(|(_, table)| table.downcast_ref().cloned()).collect();
         let names = Inputs::of(&self.state.task_ctx()).names();
-        // SQL takes `Name` for `name`, which is not what the file says.
+        // SQL folds `Name` to `name`, which is not the name in the file.
         if is_unknown_name(&error) && as_in_files(&mut self.statement, &names) {
             match self.plan_with(|_| None).await {
                 Ok(plan) => return Ok(plan),
@@ -77,9 +78,10 @@ impl Failed {
         Err(explain(&self.statement, &files, error))
     }
 
-    /// A column without any value is text, which the statement may not take.
+    /// Plans the statement with empty columns typed as numbers. By default a column without any value is
+    /// text, which the statement may not accept.
     async fn plan_with_empty_columns(&self, tables: &[FileTable]) -> Result<Option<LogicalPlan>> {
-        /// So many choices of columns are tried, the one with all of them first.
+        /// The maximum number of column subsets that are tried, the full set first.
         const CHOICES: usize = 64;
         let empty = |table: &FileTable| -> Vec<String> {
             let columns = table.layout().columns.clone().into_iter().filter(is_empty);
@@ -87,7 +89,7 @@ impl Failed {
         };
         let sparse: Vec<&FileTable> = tables.iter().filter(|table| !empty(table).is_empty()).collect();
         for table in &sparse {
-            // Its values may come behind the sample.
+            // The column may have values beyond the sample.
             table.layouts.complete().await?;
         }
         let names: Vec<String> = sparse.iter().flat_map(|table| empty(table)).collect();
@@ -102,7 +104,7 @@ impl Failed {
         Ok(None)
     }
 
-    /// Plans the statement with other tables in the place of some.
+    /// Plans the statement with some tables replaced by others.
     async fn plan_with(&self, other: impl Fn(&FileTable) -> Option<FileTable>) -> Result<LogicalPlan> {
         let (catalogs, defaults) = (MemoryCatalogProviderList::new(), &self.state.config().options().catalog);
         for (name, table) in &self.tables {
@@ -140,7 +142,7 @@ pub fn for_each_expression(statement: &mut Statement, each: &mut dyn FnMut(&mut 
     };
 }
 
-/// The name of the column that an expression is.
+/// Returns the column's name if the expression is a column.
 pub fn column_name(expression: &mut Expr) -> Option<&mut Ident> {
     match expression {
         Expr::Identifier(name) => Some(name),
@@ -149,7 +151,7 @@ pub fn column_name(expression: &mut Expr) -> Option<&mut Ident> {
     }
 }
 
-/// Writes names of columns without quotes in the case that they have in files. Returns false if there are none.
+/// Rewrites unquoted column names to the case that they have in the files. Returns false if there are none.
 fn as_in_files(statement: &mut Statement, names: &[String]) -> bool {
     let mut by_lower_case = BTreeMap::<String, Option<&String>>::new();
     for name in names {

@@ -47,7 +47,7 @@ impl ReadExec {
         Self::of_splits(layout, projection, partitions)
     }
 
-    /// With the splits of each partition.
+    /// Creates the node from the splits of each partition.
     pub fn of_splits(
         layout: Arc<Layout>,
         projection: Vec<usize>,
@@ -61,7 +61,7 @@ impl ReadExec {
         Self::over(layout, projection, DataSourceExec::from_data_source(source))
     }
 
-    /// Reads splits that are known.
+    /// Creates the node over a plan that yields the splits.
     pub fn over(layout: Arc<Layout>, projection: Vec<usize>, splits: Plan) -> Result<Self> {
         let schema = Arc::new(layout.schema().project(&projection)?);
         let properties = PlanProperties::new(
@@ -159,7 +159,7 @@ impl ExecutionPlan for ReadExec {
         Ok(builder.build())
     }
 
-    /// So that joins hold the smaller table in memory.
+    /// Estimates the table's size, so that joins hold the smaller table in memory.
     fn partition_statistics(&self, _: Option<usize>) -> Result<Arc<Statistics>> {
         let bytes: u64 = self.layout.files.iter().map(|file| file.bytes).sum();
         let bytes = bytes as usize * self.projection.len() / self.layout.columns.len().max(1);

@@ -9,7 +9,7 @@ use url::Url;
 
 use crate::error::unreadable;
 
-/// A bucket need not be registered: an executor first hears of it in a plan.
+/// A registry in which a bucket need not be registered beforehand: an executor first sees it in a plan.
 #[derive(Debug, Default)]
 pub struct Stores(DefaultObjectStoreRegistry);
 

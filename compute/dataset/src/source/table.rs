@@ -36,7 +36,7 @@ pub struct Rows {
 
 pub enum Table {
     Frame(Box<DataFrame>),
-    /// The session may know this dataset as a table, so it does not own the session.
+    /// A query. The session may have this dataset as a table, so the reference to the session is weak.
     Query(String, Weak<RwLock<SessionState>>),
 }
 
@@ -67,7 +67,7 @@ impl Source for Rows {
         self.table.describe()
     }
 
-    /// A query may have shuffles of its own, so its errors must pass as they are.
+    /// Returns false: a query may have shuffles of its own, so its errors must pass unchanged.
     fn is_leaf(&self) -> bool {
         false
     }
@@ -84,7 +84,7 @@ impl Source for Rows {
     }
 }
 
-/// A table of the engine with the columns that it has.
+/// A table of the engine with its own columns.
 pub struct Columns(pub Table);
 
 impl Source for Columns {
@@ -102,7 +102,7 @@ impl Source for Columns {
     }
 }
 
-/// The same in one partition.
+/// A table of the engine, merged into one partition.
 pub struct Whole(pub Columns);
 
 impl Source for Whole {
@@ -117,7 +117,8 @@ impl Source for Whole {
     fn plan(&self, context: Arc<TaskContext>) -> BoxFuture<'_, Result<Plan>> {
         async move {
             let plan = self.0.plan(context).await?;
-            // A sorted answer is one partition already. Above it, this node would tell a cluster that the order does not matter.
+            // A sorted answer is one partition already. Above it, this node would tell a cluster that the
+            // order does not matter.
             let is_whole = plan.properties().output_partitioning().partition_count() == 1;
             Ok(if is_whole { plan } else { Arc::new(CoalescePartitionsExec::new(plan)) })
         }
@@ -125,8 +126,8 @@ impl Source for Whole {
     }
 }
 
-/// Hands over each row as a line, with tabs between the columns. Nulls are empty. Values are [escaped](escape), so that a row is one
-/// line.
+/// Emits each row as a line, with tabs between the columns. Nulls are empty. Values are [escaped](escape), so
+/// that a row is one line.
 pub fn read_lines(inputs: &mut [Input], sink: &mut dyn FnMut(Text) -> Flow) -> Flow {
     let options = FormatOptions::default();
     while let Some(batch) = inputs[0].next()? {
@@ -148,6 +149,8 @@ pub struct DatasetTable {
 }
 
 impl DatasetTable {
+    /// Creates a table of a node's records, with these column names.
+    ///
     /// # Errors
     /// There must be a name for each column.
     pub fn new(node: Arc<Node>, types: Vec<(DataType, bool)>, names: &[&str]) -> Result<Self> {

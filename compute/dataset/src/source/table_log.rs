@@ -1,4 +1,5 @@
-//! Folders of Delta Lake, Iceberg and Hudi. They keep files with replaced and deleted rows, and only their log tells which count.
+//! Folders of Delta Lake, Iceberg and Hudi. They keep files with replaced and deleted rows, and only their
+//! log says which files are valid.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,7 +26,7 @@ pub fn check(found: &Matches) -> Result<(), String> {
     concurrently(&Vec::from_iter(tops), refusal).map(drop)
 }
 
-/// Where the log would be: above the folders of partitions, and for Iceberg above `data`.
+/// Returns the folders where the log would be: above the folders of partitions, and for Iceberg above `data`.
 fn possible_tops(folder: &Path) -> impl Iterator<Item = &Path> {
     let is_partition =
         |folder: &Path| folder.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b'='));
@@ -33,7 +34,8 @@ fn possible_tops(folder: &Path) -> impl Iterator<Item = &Path> {
     top.into_iter().chain(top.filter(|top| top.ends_with("data")).and_then(Path::parent))
 }
 
-/// A folder that may not be listed is taken for an ordinary one.
+/// Returns the table format of a folder, if it has one. A folder that cannot be listed counts as an ordinary
+/// folder.
 fn format_of(folder: &Path) -> Option<&'static str> {
     let is_iceberg = || {
         names_in(&folder.join("metadata"))

@@ -1,8 +1,9 @@
 //! Text files, as lines.
 //!
-//! The plan's leaf is a table of splits, each a file and a range of bytes. Every engine can divide such a table among tasks.
-//! All files together are cut into as many equal parts as there are partitions; the lines keep their order. A split has the
-//! lines that begin in it. A file that is compressed or not in UTF-8 is not cut.
+//! The plan's leaf is a table of splits, each a file and a range of bytes. Every engine can divide such a
+//! table among tasks. All files together are split into as many equal parts as there are partitions; the
+//! lines keep their order. A split has the lines that begin in it. A file that is compressed or not in UTF-8
+//! is not split.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -29,10 +30,10 @@ use crate::source::inputs::{Inputs, blocking};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Halt, Step, beginning, with_record};
 
-/// A path, and the bytes from and to which its lines begin.
+/// A path, and the byte range in which the split's lines begin.
 type Split = (String, u64, u64);
 
-/// The end of a file whose text has another length than its bytes.
+/// The end offset of a file whose decoded text differs in length from its bytes.
 const UNKNOWN: u64 = u64::MAX;
 
 pub struct TextFiles(pub String);
@@ -86,7 +87,7 @@ fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
     Ok(splits)
 }
 
-/// Hands over the lines of a partition's splits, each with its file's path.
+/// Emits the lines of a partition's splits, each with its file's path.
 pub fn read(step: Step, task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(&str, &str) -> Flow) -> Flow {
     while let Some(batch) = inputs[0].next()? {
         decode(&batch, 0, &mut |(path, from, to): Split| {
@@ -109,7 +110,7 @@ pub fn read(step: Step, task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(
     Ok(())
 }
 
-/// Lines end with `\n` or `\r\n`. The last one needs no end.
+/// Calls `each` for every line of a block. Lines end with `\n` or `\r\n`, which the last line may lack.
 fn for_each_line(block: &[u8], mut each: impl FnMut(usize, &[u8]) -> Flow) -> Flow {
     let mut from = 0;
     while from < block.len() {
@@ -132,9 +133,9 @@ struct Lines {
     file: BufReader<Box<dyn Read + Send>>,
     at: u64,
     to: u64,
-    /// The block that was handed out last, if it was longer than the buffer.
+    /// The block that was returned last, if it was longer than the buffer.
     long: Vec<u8>,
-    /// What was handed out from the buffer.
+    /// The number of bytes that were returned from the buffer.
     used: usize,
 }
 
@@ -148,14 +149,15 @@ impl Lines {
             let file = BufReader::with_capacity(Self::BUFFER_BYTES, coding.open(path)?);
             return Ok(Lines { file, at: 0, to, long: vec![], used: 0 });
         }
-        // A line that began before belongs to the split before, to which the byte at `from - 1` tells it.
+        // A line that began earlier belongs to the previous split. The byte at `from - 1` shows whether there
+        // is one.
         let file = coding.open_part(path, from.saturating_sub(1), u64::MAX)?;
         let mut file = BufReader::with_capacity(Self::BUFFER_BYTES, file);
         let at = if from > 0 { from - 1 + file.skip_until(b'\n')? as u64 } else { coding.mark_bytes() };
         Ok(Lines { file, at, to, long: vec![], used: 0 })
     }
 
-    /// The next lines, and the byte at which they begin.
+    /// Returns the next lines, and the offset at which they begin.
     fn next(&mut self) -> std::io::Result<Option<(u64, &[u8])>> {
         self.file.consume(std::mem::take(&mut self.used));
         if self.at >= self.to {

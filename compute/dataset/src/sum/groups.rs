@@ -1,4 +1,5 @@
-//! The sums of many groups. They are as large as their type, and wider only for groups whose sum has left it on the way.
+//! The sums of many groups. They are stored in their own type, and in a wider one only for groups whose
+//! running sum has overflowed it.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ type Large = HashMap<usize, i128, RandomState>;
 
 struct Sums<N> {
     small: Vec<N>,
-    /// What does not fit into `small`, by group.
+    /// The sums that do not fit into `small`, by group.
     large: Large,
 }
 
@@ -47,7 +48,7 @@ impl<N: ArrowNativeTypeOp + Into<i128> + TryFrom<i128>> Sums<N> {
         }
     }
 
-    /// The sums of the first groups. The others move up.
+    /// Removes and returns the sums of the first groups. The remaining groups are renumbered from 0.
     fn take(&mut self, emit_to: EmitTo) -> Self {
         let small = emit_to.take_needed(&mut self.small);
         let all = std::mem::take(&mut self.large).into_iter();
