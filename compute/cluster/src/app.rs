@@ -50,8 +50,8 @@ enum Verb {
 }
 
 impl App {
-    /// Adds a job. Its function must make the same dataset for the same parameters each time, since executors call it, too: it
-    /// runs no action, and reads nothing that may change.
+    /// Adds a job. Its function must make the same dataset for the same parameters each time, since executors
+    /// call it, too: it runs no action, and reads nothing that may change.
     #[track_caller]
     pub fn job<P: DeserializeOwned, T: Line + 'static>(
         self,
@@ -78,9 +78,11 @@ impl App {
     }
 }
 
-/// Logs what a cluster's processes do. The variable `RUST_LOG` chooses, as with `env_logger`.
+/// Logs the activity of a cluster's processes to standard error. `RUST_LOG` sets the filter, as with
+/// `env_logger`.
 pub fn log_to_stderr() {
-    // Ballista repeats itself while a scheduler is away, and logs the errors that the client prints.
+    // Ballista repeats its messages while a scheduler is unreachable, and logs the errors that the client
+    // prints.
     let filter = "warn,ballista_executor::execution_loop=error,ballista_scheduler=off,quorate_cluster=info";
     env_logger::Builder::from_env(env_logger::Env::default().default_filter_or(filter)).init();
 }

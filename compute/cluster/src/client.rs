@@ -16,7 +16,7 @@ use crate::secret::{FLAG, Secret};
 use crate::signals;
 use crate::store::{Entry, Keys, follow};
 
-/// What a job is to do.
+/// The description of a job to submit.
 pub struct Request {
     pub name: String,
     pub parameters: Value,
@@ -32,7 +32,8 @@ pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result
     let output = absolute(&output)?;
     let state = State::Queued;
     let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
-    // A signature needs the revision at which the key is created. Until then, the job must look like one that nobody is to run.
+    // A signature needs the revision at which the key is created. Until then, the job must look like one that
+    // must not run.
     let reserved = Record { state: State::Cancelled, ..record.clone() };
     let value = serde_json::to_vec(if secret.is_set() { &reserved } else { &record })?;
     for number in 1.. {
@@ -65,7 +66,7 @@ async fn replace(
     Ok(store.clone().txn(change).await?.succeeded())
 }
 
-/// Marks a job as cancelled. False if it has ended.
+/// Marks a job as cancelled. Returns false if it has ended already.
 pub async fn cancel(store: &Client, secret: &Secret, id: &str) -> Result<bool, Error> {
     let key = format!("{JOBS}{id}");
     loop {
@@ -174,7 +175,7 @@ impl Screen {
             return;
         }
         let end = if self.is_terminal { "\r" } else { "\n" };
-        // Progress is no reason to fail.
+        // A failure to print progress is ignored.
         let _ =
             write!(io::stderr(), "{}{}: {text}{end}", if self.is_terminal { "\x1b[K" } else { "" }, self.id);
         self.shown = text.to_owned();
@@ -194,7 +195,7 @@ pub fn print_and_remove(folder: &Path) -> Result<(), Error> {
         files_in(folder)?.iter().try_for_each(|path| io::copy(&mut File::open(path)?, &mut out).map(drop));
     remove_folder(folder)?;
     match printed {
-        // Its reader has seen enough.
+        // The reader has closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         printed => Ok(printed?),
     }

@@ -1,5 +1,6 @@
-//! Plans as bytes. A stage is written as its job and its number, and read by making the job's stages once more. So all processes
-//! must be the same build. To send the closures themselves would take machine code, or a language that is interpreted.
+//! Serializes plans. A stage is encoded as its job and its number, and decoded by building the job's stages
+//! again. So all processes must be the same build. Sending the closures themselves would take machine code or
+//! an interpreted language.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -26,22 +27,23 @@ use crate::keys::connect;
 use crate::store::Access;
 use crate::task::for_user;
 
-/// What a stage and a reader of files begin with, among the bytes of other operators.
+/// The prefixes that distinguish an encoded stage and an encoded file reader from other operators.
 const STAGE: &[u8] = b"quorate stage\n";
 const READER: &[u8] = b"quorate reader\n";
 
-/// Stands for the `sum` of datasets.
+/// The encoding of the `sum` function of datasets.
 const SUM: &[u8] = b"quorate sum";
 
-/// Stands for an operator that checks for overflow, or for `min` or `max` of datasets. The name tells which.
+/// The encoding of an operator that checks for overflow, or of `min` or `max` of datasets. The function's
+/// name tells which.
 const CHECKED: &[u8] = b"quorate checked";
 
-/// So many jobs are kept ready. Those beyond are made again when a task needs them.
+/// The number of jobs whose stages are cached. Others are built again when a task needs them.
 const READY_JOBS: usize = 8;
 
 pub struct Codec {
     jobs: Arc<Jobs>,
-    /// For jobs that read keys.
+    /// Access to the store, for jobs that read keys.
     store: Access,
     /// Whether jobs may run commands here.
     allows_commands: bool,
@@ -49,7 +51,7 @@ pub struct Codec {
     others: BallistaPhysicalExtensionCodec,
 }
 
-/// Before the record batch of the stage, if it has one.
+/// The start of an encoded stage. The stage's record batch follows, if it has one.
 #[derive(Deserialize, Serialize)]
 struct Header {
     job: String,
@@ -162,7 +164,8 @@ impl PhysicalExtensionCodec for Codec {
         }
     }
 
-    /// A function without bytes is looked up by its name, which is also that of the engine's own.
+    /// Marks this crate's aggregate functions. Without a marker a function is looked up by name, which would
+    /// find the engine's function of the same name.
     fn try_encode_udaf(&self, function: &AggregateUDF, out: &mut Vec<u8>) -> Result<()> {
         if is_sum(function) {
             out.extend_from_slice(SUM);

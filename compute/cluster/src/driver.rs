@@ -1,8 +1,10 @@
-//! Running one job, from its record in the store to the output's name. This happens beside the scheduler and not in the client, so
-//! that a job outlives its client, and the next leader can complete its output.
+//! Runs one job, from reading its record in the store to publishing its output. This happens in the
+//! scheduler's process and not in the client, so that a job outlives its client, and the next leader can
+//! complete its output.
 //!
-//! Each change of the record holds only if this scheduler still leads and nobody else has changed the record. So of two
-//! schedulers that believe to lead, one makes the output visible, and a job that was cancelled stays so.
+//! Each change of the record succeeds only if this scheduler still leads and nobody else has changed the
+//! record. So of two schedulers that both believe they lead, one makes the output visible, and a job that was
+//! cancelled stays so.
 
 use std::convert::Infallible;
 use std::io;
@@ -24,14 +26,14 @@ use crate::record::{Address, Files, JOBS, PROGRESS, Progress, Record, State};
 use crate::run::{Run, Scheduler};
 use crate::store::{Access, Entry, Keys};
 
-/// What all jobs of a scheduler share.
+/// The state that all jobs of a scheduler share.
 pub struct Driver {
     pub store: Client,
-    /// For jobs that read keys.
+    /// Access to the store, for jobs that read keys.
     pub access: Access,
     pub jobs: Arc<Jobs>,
     pub scheduler: Scheduler,
-    /// The key of the leadership, and the revision that made it.
+    /// The leader's election key, and the revision that created it.
     pub leadership: (Vec<u8>, i64),
     pub lease: i64,
     /// A folder that all machines reach. None for the default.
@@ -41,7 +43,7 @@ pub struct Driver {
     pub build: String,
 }
 
-/// A record as it stands in the store.
+/// A record as it is in the store.
 struct Held {
     id: String,
     record: Record,
@@ -52,7 +54,7 @@ struct Held {
 struct Taken;
 
 impl Driver {
-    /// Runs a job that has not ended. Drop the future to leave it to somebody else.
+    /// Runs a job that has not ended. Drop the future to leave it to another scheduler.
     pub async fn drive(&self, id: String, record: Record, entry: Entry) {
         let mut held = Held { id, record, entry };
         log::info!("job {}: {}", held.id, held.record.state);
@@ -74,7 +76,7 @@ impl Driver {
                     "the cluster runs another build of this program, which makes other stages",
                 )));
             }
-            // It can be cancelled meanwhile.
+            // The job can be cancelled meanwhile.
             let _ = self.executors.clone().wait_for(|executors| !executors.is_empty()).await;
             held.record.attempts += 1;
             self.set(held, State::Running).await?;
@@ -100,12 +102,12 @@ impl Driver {
         let Files { folder, counters, lineage, warnings, .. } = files;
         let seconds = begun.elapsed().as_secs_f64();
         self.set(held, State::Done { records, seconds, counters, lineage, warnings }).await?;
-        // Until now, the next scheduler might have needed what became keys.
+        // Until now, the next scheduler might have needed the files that became keys.
         drop(Scratch(folder));
         Ok(Ok(()))
     }
 
-    /// Puts a complete output into the store. The next scheduler may do it again, and puts the same.
+    /// Puts a complete output into the store. The next scheduler may repeat this, with the same result.
     async fn put(&self, files: &Files, prefix: &str) -> Result<(), Error> {
         let (leadership, revision) = &self.leadership;
         let leads = Compare::create_revision(leadership.clone(), CompareOp::Equal, *revision);
@@ -113,7 +115,7 @@ impl Driver {
         put_lines(&self.store, &paths, prefix, &[leads], files.is_escaped).await
     }
 
-    /// Changes the state in the store, and then here.
+    /// Changes the job's state in the store, and then in `held`.
     async fn set(&self, held: &mut Held, state: State) -> Result<(), Taken> {
         let (leadership, revision) = &self.leadership;
         let key = format!("{JOBS}{}", held.id);
@@ -145,7 +147,7 @@ impl Driver {
                     return Ok(());
                 }
                 Err(error) => {
-                    // Whoever drops this future knows when the leadership is lost.
+                    // Keep trying: the caller drops this future when the leadership is lost.
                     log::warn!("the store: {error}");
                     sleep(Duration::from_millis(500)).await;
                 }
@@ -153,7 +155,7 @@ impl Driver {
         }
     }
 
-    /// Writes the output's files into a folder that nobody looks at.
+    /// Writes the output's files into a hidden folder.
     async fn compute(&self, held: &Held) -> Result<Files, Error> {
         let record = &held.record;
         let failed = |error| Error::output(&record.output, error);
@@ -161,7 +163,7 @@ impl Driver {
         let folders =
             |attempt| self.folders(&record.output, &format!("{}-{attempt}", held.id)).map_err(failed);
         for earlier in 1..record.attempts {
-            // What a scheduler has left that died.
+            // Remove the folders that a dead scheduler has left.
             let (scratch, partial) = folders(earlier)?;
             drop((Scratch(scratch), Scratch(partial)));
         }
@@ -198,8 +200,8 @@ impl Driver {
         Ok(Files { folder: partial.keep(), lineage, ..files })
     }
 
-    /// An attempt's folder for what its tasks share, and that for its files until the output is complete. The second is beside the
-    /// output, so that a change of names is enough.
+    /// Returns an attempt's two folders: one for data that its tasks share, and one for its files until the
+    /// output is complete. The second is beside the output, so that a rename suffices.
     fn folders(&self, output: &Path, attempt: &str) -> io::Result<(PathBuf, PathBuf)> {
         let scratch = match &self.folder {
             None if is_in_bucket(output) => hidden_beside(output, &format!("scratch-{attempt}"))?,
@@ -208,21 +210,21 @@ impl Driver {
         Ok((scratch, hidden_beside(output, &format!("partial-{attempt}"))?))
     }
 
-    /// The processors of all executors.
+    /// Returns the total number of processors of all executors.
     fn cores(&self) -> usize {
         let executors = self.executors.borrow();
         let addresses = executors.values().filter_map(|entry| serde_json::from_slice(&entry.value).ok());
         addresses.map(|address: Address| address.cores).sum()
     }
 
-    /// Tells the store how far a job is, for ever.
+    /// Publishes a job's progress to the store. Never returns.
     async fn publish(&self, id: &str, mut progress: watch::Receiver<Progress>) -> Infallible {
         let key = format!("{PROGRESS}{id}");
         loop {
             let now = progress.borrow_and_update().clone();
             let value = serde_json::to_vec(&now).unwrap_or_default();
             let options = PutOptions::new().with_lease(self.lease);
-            // What is missed is only a line on somebody's screen.
+            // A lost update only affects a progress line.
             let _ = self.store.clone().put(key.clone(), value, Some(options)).await;
             sleep(Duration::from_millis(500)).await;
             if progress.changed().await.is_err() {
@@ -232,7 +234,7 @@ impl Driver {
     }
 }
 
-/// Ends a job's actions when its driver does.
+/// Cancels a job's actions when its driver is dropped.
 struct Cancel(Context);
 
 impl Drop for Cancel {

@@ -1,9 +1,9 @@
-//! What can go wrong on a cluster.
+//! The errors of a cluster.
 
 use std::fmt;
 use std::path::Path;
 
-/// A message for whoever runs the command.
+/// An error message for the user who runs the command.
 #[derive(Clone, Debug)]
 pub struct Error(pub String);
 

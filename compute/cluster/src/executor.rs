@@ -1,7 +1,7 @@
 //! An executor's process: it serves whichever scheduler leads.
 //!
-//! When another scheduler takes over, everything that belongs to the old one ends: its tasks, and the data that they left for each
-//! other. The new scheduler begins its jobs anew.
+//! When another scheduler takes over, everything that belongs to the old scheduler ends: its tasks, and the
+//! data that they left for each other. The new scheduler restarts its jobs.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -125,13 +125,13 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     }
 }
 
-/// Whose key is the oldest has won the election.
+/// Returns the leading scheduler: the candidate with the oldest key.
 pub fn leader(schedulers: &Keys) -> Option<(i64, Address)> {
     let oldest = schedulers.values().min_by_key(|entry| entry.created)?;
     Some((oldest.created, serde_json::from_slice(&oldest.value).ok()?))
 }
 
-/// Waits until somebody else leads. Without any leader, the old one may only be slow.
+/// Waits until another scheduler leads. If there is no leader, the old one may only be slow.
 async fn another(schedulers: &mut watch::Receiver<Keys>, known: &Option<(i64, Address)>) {
     let is_another = |now: &Keys| leader(now).is_some_and(|now| Some(now) != *known);
     if schedulers.wait_for(is_another).await.is_err() {
@@ -152,7 +152,8 @@ async fn serve_one(
     let folder = Scratch::new(&options.scratch.clone().unwrap_or_else(std::env::temp_dir))?;
     let listener = options.listen.bind().await?;
     let port = listener.local_addr()?.port();
-    // An executor that is started again at its port is another one: it has neither the tasks nor the data of the first.
+    // An executor that restarts on the same port is a new executor: it has neither the tasks nor the data of
+    // the first.
     let id = format!("{}:{port}#{lease:x}", options.listen.host);
     let cores = options.settings().partitions;
     let executor = executor(options, secret.clone(), &id, port, &folder)?;
@@ -201,7 +202,7 @@ async fn connect(scheduler: &Address, secret: &Secret) -> Result<(String, Channe
     loop {
         match connector.connect().await {
             Ok(channel) => return Ok((endpoint, channel)),
-            // If it is gone, its key in the store will be, too.
+            // If the scheduler is gone, its key in the store will disappear too.
             Err(error) => log::warn!("cannot reach the scheduler at {endpoint}: {error}"),
         }
         sleep(Duration::from_millis(500)).await;

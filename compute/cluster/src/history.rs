@@ -1,4 +1,4 @@
-//! What Ballista knows of a job, for people: how far it is, and afterwards its lineage.
+//! Describes a job for users from Ballista's state: its progress, and afterwards its lineage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ fn partitions_done(tasks: &[TaskInfo]) -> usize {
     done.map(|task| task.global_input_partition_ids.len()).sum()
 }
 
-/// What the finished tasks of a stage have written.
+/// Returns the number of records that the finished tasks of a stage have written.
 fn records(metrics: &[MetricsSet]) -> u64 {
     metrics.first().and_then(MetricsSet::output_rows).unwrap_or_default() as u64
 }
@@ -47,7 +47,7 @@ pub fn progress(graph: &ExecutionGraphBox) -> Progress {
     progress
 }
 
-/// The steps of each stage, where it ran, and what had to be computed again.
+/// Describes the steps of each stage, where it ran, and what had to be computed again.
 pub fn lineage(graph: &ExecutionGraphBox) -> String {
     let mut stages: Vec<_> = graph.stages().iter().collect();
     stages.sort_by_key(|(id, _)| **id);
@@ -69,7 +69,7 @@ pub fn lineage(graph: &ExecutionGraphBox) -> String {
     text
 }
 
-/// The steps of a plan, the first one first.
+/// Collects the steps of a plan in execution order.
 fn collect_steps(plan: &Plan, steps: &mut Vec<String>) {
     plan.children().into_iter().for_each(|input| collect_steps(input, steps));
     if let Some(exec) = plan.downcast_ref::<StageExec>() {
@@ -77,7 +77,7 @@ fn collect_steps(plan: &Plan, steps: &mut Vec<String>) {
     }
 }
 
-/// Executors in a text by their address alone. Their ids end with `#` and a lease.
+/// Shortens the executor ids in a text to their addresses. An id ends with `#` and a lease.
 fn without_lease(text: &str) -> String {
     match text.split_once('#') {
         Some((address, rest)) => {
@@ -99,7 +99,7 @@ fn describe_tasks(tasks: &[TaskInfo], text: &mut String) {
             }
             Status::Running(_) => {}
             Status::Failed(status) => {
-                // Ballista's words for a lost executor, without their beginning.
+                // Use Ballista's message for a lost executor, without its prefix.
                 let cause = status.error.lines().next().unwrap_or_default();
                 let cause = cause.strip_prefix("Task failure due to ").unwrap_or(cause);
                 lost.entry(without_lease(cause)).or_default().extend(partitions);

@@ -10,11 +10,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The dataset that a job has made, whatever its records are.
+/// The dataset that a job has made, independent of its record type.
 pub struct Built {
-    /// For a folder of files.
+    /// The output as a folder of files.
     pub output: FileOutput,
-    /// For the screen.
+    /// The output as lines for the screen.
     pub lines: Dataset<Text>,
     /// Whether the files have lines of [`Context::table_as_text`], whose values are escaped.
     pub is_escaped: bool,
@@ -27,8 +27,8 @@ type Build = dyn Fn(&Context, &Value) -> Result<Built, Error> + Send + Sync;
 pub struct Jobs(BTreeMap<&'static str, Box<Build>>);
 
 impl Jobs {
-    /// Adds a function that makes a dataset. It must make the same one for the same parameters each time, since executors call
-    /// it, too. So it runs no action, and reads nothing that may change.
+    /// Adds a function that makes a dataset. It must make the same one for the same parameters each time,
+    /// since executors call it, too. So it runs no action, and reads nothing that may change.
     #[track_caller]
     pub fn with<P: DeserializeOwned, T: Line + 'static>(
         self,
@@ -78,15 +78,15 @@ fn line(record: &impl Line) -> Text {
     Text::from(String::from_utf8_lossy(&bytes))
 }
 
-/// An extension of the session's configuration.
+/// The job's id, as an extension of the session's configuration.
 struct Id(String);
 
-/// The id of the job that a context belongs to, for the functions of [`Jobs`].
+/// Returns the id of the job that a context belongs to, for the functions of [`Jobs`].
 pub fn job_id(cx: &Context) -> String {
     cx.session().copied_config().get_extension::<Id>().map_or(String::new(), |id| id.0.clone())
 }
 
-/// What all tasks of a job are told.
+/// The description of a job that all its tasks receive.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Job {
     pub id: String,

@@ -14,22 +14,23 @@ use tokio::runtime::Builder;
 use crate::error::Error;
 use crate::store::Access;
 
-/// Keys that one task reads at a time, in pages.
+/// The number of keys in a range that one task reads, page by page.
 const RANGE_KEYS: i64 = 10_000;
 
-/// Keys in one answer.
+/// The number of keys in one response.
 const PAGE_KEYS: i64 = 500;
 
 /// Limits for one transaction: the store refuses more than 128 operations, and more than 1.5 MiB.
 const TRANSACTION_KEYS: usize = 100;
 const TRANSACTION_BYTES: usize = 1 << 20;
 
-/// Tells a job where the store is whose keys it reads.
+/// Configures the store from which a job reads keys.
 pub fn connect(cx: &Context, access: &Access) {
     cx.session().state_ref().write().config_mut().set_extension(Arc::new(access.clone()));
 }
 
-/// The keys that begin with `prefix`, and their values, as they were at a revision. Both must be UTF-8.
+/// Returns the keys that begin with `prefix`, and their values, as they were at a revision. Both must be
+/// UTF-8.
 ///
 /// The job fails if the store has compacted the revision before all is read.
 #[track_caller]
@@ -59,7 +60,7 @@ impl Reader {
         }
     }
 
-    /// Cuts the range of a prefix.
+    /// Splits the key range of a prefix into smaller ranges.
     fn divide(&self, prefix: &str, out: &mut dyn FnMut((Vec<u8>, Vec<u8>))) -> Result<(), Error> {
         wait(async {
             let mut store = self.store().await?;
@@ -104,12 +105,13 @@ impl Reader {
     }
 }
 
-/// Steps are not asynchronous, and some run on threads that no runtime knows.
+/// Blocks on a future, with a runtime of its own: steps are synchronous, and some run on threads outside any
+/// runtime.
 fn wait(work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-/// The first key behind all that begin with a prefix. `\0` stands for the end of all keys.
+/// Returns the first key after all keys with a prefix. `\0` stands for the end of all keys.
 fn end_of(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     // No UTF-8 text has a byte 0xFF.
@@ -120,8 +122,8 @@ fn end_of(prefix: &str) -> Vec<u8> {
     end
 }
 
-/// Puts each line of some files: a key without the prefix, a tab, and the value. `guard` must hold for each transaction. The text
-/// of escaped lines is put as it was before.
+/// Puts each line of some files: a key without the prefix, a tab, and the value. `guard` must hold for each
+/// transaction. Escaped lines are unescaped first.
 pub async fn put_lines(
     store: &Client,
     files: &[PathBuf],

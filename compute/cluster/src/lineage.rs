@@ -1,9 +1,10 @@
 //! Which task runs where, and what is computed again when an executor dies.
 //!
-//! A shuffle's data lies on the executors that wrote it. When one of them dies, Ballista starts the stages over whose output it
-//! had. But the stage that reads them still lists what finished tasks left on *other* executors, and would read it twice: once
-//! from the first attempt and once from the second. So here a stage that starts over gets its finished tasks back, and only the
-//! lost partitions are computed again, as the lineage of resilient datasets has it (Zaharia et al., 2012, section 5.1).
+//! A shuffle's data is stored on the executors that wrote it. When one of them dies, Ballista restarts the
+//! stages whose output it had. But the stage that reads them still lists what finished tasks left on *other*
+//! executors, and would read it twice: once from the first attempt and once from the second. So here a stage
+//! that starts over gets its finished tasks back, and only the lost partitions are computed again, as with
+//! the lineage of resilient distributed datasets (Zaharia et al., 2012, section 5.1).
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -28,7 +29,7 @@ use crate::partitions::with_partitions;
 #[cfg(test)]
 mod simulation;
 
-/// What is remembered of a stage over its attempts.
+/// The state of a stage that is kept across its attempts.
 #[derive(Default)]
 struct Attempts {
     /// All tasks that were ever started, by number.
@@ -47,8 +48,9 @@ impl Lineage {
         Lineage { cluster, stages: Mutex::default() }
     }
 
-    /// The finished tasks of a stage that starts over, with the executors that have their output: those that the reading stage
-    /// still lists. The last stage has no reader; there it is each partition's latest output, if its executor lives.
+    /// Returns the finished tasks of a restarted stage, with the executors that have their output. These are
+    /// the tasks that the reading stage still lists. The last stage has no reader; for it, each partition's
+    /// latest output counts if its executor is alive.
     fn finished(
         &self,
         graph: &ExecutionGraphBox,
@@ -75,7 +77,7 @@ impl Lineage {
         outputs.map(|output| (output.map_partition_id, output.executor_meta.id.clone())).collect()
     }
 
-    /// Hands out tasks of one job while there are processors.
+    /// Assigns tasks of one job while there are free processors.
     fn bind(
         &self,
         job: &JobId,
@@ -140,8 +142,8 @@ impl DistributionPolicy for Lineage {
     }
 }
 
-/// Gives a stage that starts over what it had finished. Task numbers continue: they name the files of the output, and a task of
-/// the earlier attempt may still be writing.
+/// Restores the finished tasks of a restarted stage. Task numbers continue: they name the files of the
+/// output, and a task of the earlier attempt may still be writing.
 fn restore(stage: &mut RunningStage, tasks: &[TaskInfo], finished: &HashMap<usize, String>) {
     let mut is_done = vec![false; stage.partitions];
     stage.task_infos = tasks.to_vec();
@@ -174,7 +176,7 @@ fn restore(stage: &mut RunningStage, tasks: &[TaskInfo], finished: &HashMap<usiz
     stage.pending.reschedule((0..stage.partitions).filter(|partition| !is_done[*partition]));
 }
 
-/// Why a task of an earlier attempt does not count.
+/// Returns the reason why a task of an earlier attempt does not count.
 fn lost(status: &Status) -> String {
     match status {
         Status::Successful(task) => format!("Executor {} lost", task.executor_id),
@@ -183,7 +185,7 @@ fn lost(status: &Status) -> String {
     }
 }
 
-/// A task for one partition, or for all where the plan brings them together.
+/// Returns the next task: for one partition, or for all of them if the plan merges them.
 fn next_task(
     stage: &mut RunningStage,
     job: &JobId,
@@ -216,7 +218,7 @@ fn next_task(
     Some((executor.executor_id.clone(), description))
 }
 
-/// Whether a stage has one partition somewhere, whatever its input has.
+/// Returns true if some operator of a stage has a single partition, however many its input has.
 fn gathers(writer: &Plan) -> bool {
     let mut node = writer;
     while let [input] = node.children()[..] {

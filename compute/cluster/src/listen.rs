@@ -1,4 +1,4 @@
-//! Where a process of a cluster is reached.
+//! The address on which a process of a cluster listens.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::error::Error;
 use crate::secret::{FLAG, Secret};
 
-/// So long a port may still belong to a process that is ending.
+/// How long a port may still belong to a process that is exiting.
 const TAKEN: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone, Debug)]

@@ -1,4 +1,5 @@
-//! What a scheduler asks of an executor at once. All else it answers when the executor asks for work.
+//! The requests that a scheduler sends to an executor directly. Everything else is sent in reply to the
+//! executor's requests for work.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ impl ExecutorGrpc for Orders {
         request: Request<CancelTasksParams>,
     ) -> Result<Response<CancelTasksResult>, Status> {
         for task in request.into_inner().task_infos {
-            // One that has ended meanwhile is no error.
+            // A task that has ended meanwhile is not an error.
             let _ =
                 self.0.cancel_task(task.job_id.into(), task.stage_id as usize, task.task_id as usize).await;
         }

@@ -1,7 +1,7 @@
-//! Telling the stages of a task which partitions they have.
+//! Tells the stages of a task which partitions they have.
 //!
-//! Ballista cuts a task's inputs down to its partitions, and the task numbers them from 0. A stage needs the numbers in the whole
-//! plan: they name its files and are the seeds of its samples.
+//! Ballista restricts a task's inputs to its partitions, and the task numbers them from 0. A stage needs the
+//! numbers in the whole plan: they name its files and are the seeds of its samples.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use quorate_dataset::datafusion::physical_plan::replace_children_if_necessary;
 use quorate_dataset::datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use quorate_dataset::datafusion::physical_plan::union::UnionExec;
 
-/// The plan for a task with some partitions. None for all, as below an operator that brings them together.
+/// Returns the plan for a task with some partitions. `None` means all partitions, as below an operator that
+/// merges them.
 pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
     let inputs = plan.children().into_iter().enumerate();
     let inputs: Vec<Plan> =
@@ -24,14 +25,14 @@ pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
         }
         None => plan.clone(),
     };
-    // An operator takes back as many inputs as it had.
+    // An operator always accepts the same number of inputs that it had.
     replace_children_if_necessary(plan.clone(), inputs).unwrap_or(plan)
 }
 
 fn of_input(plan: &Plan, at: usize, partitions: Option<&[usize]>) -> Option<Vec<usize>> {
     let partitions = partitions?;
     if plan.is::<UnionExec>() {
-        // Its partitions are those of its inputs, one after the other.
+        // This operator's partitions are those of its inputs, concatenated.
         let count = |input: &&Arc<_>| Plan::clone(input).properties().output_partitioning().partition_count();
         let inputs = plan.children();
         let before: usize = inputs[..at].iter().map(count).sum();

@@ -29,12 +29,13 @@ pub struct Place {
     /// Memory in MiB, beyond which the disk is used [default: half of the machine's]
     #[arg(long, global = true, value_name = "MIB", conflicts_with = "cluster")]
     pub memory: Option<usize>,
-    /// An existing folder for what does not fit into memory [default: the system's for temporary files]. On a cluster, all machines
-    /// must reach it under this path, or it is s3://BUCKET/FOLDER: a result without --output passes through it
+    /// An existing folder for what does not fit into memory [default: the system's for temporary files]. On a
+    /// cluster, all machines must reach it under this path, or it is s3://BUCKET/FOLDER: a result without
+    /// --output passes through it
     #[arg(long, global = true, value_name = "FOLDER")]
     pub scratch: Option<PathBuf>,
-    /// A new folder for the result, on a disk or as s3://BUCKET/FOLDER, instead of printing it. For a query, a name that
-    /// ends with .csv, .json or .parquet is one new file of that format, unless --format is given
+    /// A new folder for the result, on a disk or as s3://BUCKET/FOLDER, instead of printing it. For a query,
+    /// a name that ends with .csv, .json or .parquet is one new file of that format, unless --format is given
     #[arg(long, global = true, value_name = "FOLDER")]
     pub output: Option<PathBuf>,
     /// Put the result into the store: each line is a key without this prefix, a tab, and a value
@@ -45,7 +46,8 @@ pub struct Place {
 }
 
 impl Place {
-    /// A context of this process, whose actions end at Ctrl-C and SIGTERM. At a prompt, SIGTERM ends the process, as usual.
+    /// Returns a local context whose actions end at Ctrl-C and SIGTERM. At a prompt, SIGTERM ends the
+    /// process, as usual.
     pub fn context(&self, is_prompt: bool) -> Result<Context, Error> {
         if is_in_bucket(&self.scratch()) {
             return Err(Error::new(
@@ -117,14 +119,15 @@ impl Place {
         put_lines(&self.store.connect().await?, &files_in(folder)?, prefix, &[], is_escaped).await
     }
 
-    /// The store's revision, at which a job can read keys.
+    /// Returns the store's revision, at which a job can read keys.
     #[tokio::main]
     pub async fn revision(&self) -> Result<i64, Error> {
         let answer = self.store.connect().await?.get("/compute", None).await?;
         Ok(answer.header().map_or(0, |header| header.revision()))
     }
 
-    /// The folder that a cluster is to make for the result, and a temporary one around it.
+    /// Returns the folder that a cluster is to create for the result, and the temporary folder around it, if
+    /// any.
     fn target(&self) -> io::Result<(PathBuf, Option<TempDir>)> {
         const PREFIX: &str = "quorate-output-";
         if let Some(output) = &self.output {
@@ -164,7 +167,7 @@ impl Place {
     }
 }
 
-/// A path or a pattern as other processes need it.
+/// Returns a path or a pattern as other processes need it.
 pub fn absolute(path: &str) -> Result<String, Error> {
     Ok(quorate_filesystem::absolute(Path::new(path))?.to_string_lossy().into_owned())
 }
@@ -173,7 +176,7 @@ fn print(lines: &[impl AsRef<str>]) -> io::Result<()> {
     let mut out = io::BufWriter::new(io::stdout().lock());
     let printed = lines.iter().try_for_each(|line| writeln!(out, "{}", line.as_ref()));
     match printed.and_then(|()| out.flush()) {
-        // Its reader has seen enough.
+        // The reader has closed the pipe.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         printed => printed,
     }

@@ -1,11 +1,11 @@
-//! How a job of this process gets on, for whoever waits at a terminal.
+//! Shows the progress of a local job on a terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A shorter job needs no line.
+/// The delay before the progress line appears, so that a short job shows none.
 const DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -13,7 +13,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub struct Progress(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl Progress {
-    /// Shows nothing if standard error is no terminal.
+    /// Starts to show progress, unless standard error is not a terminal.
     pub fn show() -> Self {
         if !io::stderr().is_terminal() {
             return Progress(None);
@@ -25,7 +25,7 @@ impl Progress {
             while ended.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
                 let read = before.zip(read_bytes()).map(|(before, now)| (now - before) / 1_000_000);
                 let read = read.map_or(String::new(), |megabytes| format!(", {megabytes} MB read"));
-                // Progress is no reason to fail.
+                // A failure to print progress is ignored.
                 let _ = write!(io::stderr(), "\x1b[K{} s{read}\r", begun.elapsed().as_secs());
                 wait = INTERVAL;
             }
@@ -46,7 +46,8 @@ impl Drop for Progress {
     }
 }
 
-/// What this process has read from files and pipes. None if the system does not count it.
+/// Returns the bytes that this process has read from files and pipes, or `None` if the system does not count
+/// them.
 fn read_bytes() -> Option<u64> {
     let counts = std::fs::read_to_string("/proc/self/io").ok()?;
     counts.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok())

@@ -1,4 +1,4 @@
-//! What stands in the store, as JSON under `/compute/`.
+//! The cluster's data in the store, as JSON under `/compute/`.
 //!
 //! | key | value | written by |
 //! |---|---|---|
@@ -7,8 +7,9 @@
 //! | `/compute/scheduler/…` | [`Address`] | candidates, each under its lease: an election as etcd's clients know it |
 //! | `/compute/executors/ID` | [`Address`] | each executor, under its lease |
 //!
-//! With a [`Secret`], records and the addresses of executors are signed. A record's signature covers the revision at which its key
-//! was created and the key's version, which never occur together again in one store. So writing back an old value runs no job.
+//! With a [`Secret`], records and the addresses of executors are signed. A record's signature covers the
+//! revision at which its key was created and the key's version, which never occur together again in one
+//! store. So writing back an old value runs no job.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,7 +32,7 @@ pub const EXECUTORS: &str = "/compute/executors/";
 pub struct Address {
     pub host: String,
     pub port: u16,
-    /// Processors. 0 for a scheduler.
+    /// The number of processors; 0 for a scheduler.
     pub cores: usize,
     /// See [`build`].
     pub build: String,
@@ -44,15 +45,15 @@ pub struct Address {
 pub struct Record {
     pub name: String,
     pub parameters: Value,
-    /// The folder that the job makes.
+    /// The folder that the job creates.
     pub output: PathBuf,
-    /// If the output's lines become keys, what these begin with. Then there is no folder at the end.
+    /// The key prefix, if the output's lines become keys. No folder remains in that case.
     pub keys: Option<String>,
-    /// Into how many parts data is divided. None for twice as many as there are processors.
+    /// The number of partitions. `None` means twice the number of processors.
     pub partitions: Option<usize>,
     /// The client's [`build`].
     pub build: String,
-    /// How often a scheduler has begun it.
+    /// How often a scheduler has started the job.
     pub attempts: u32,
     pub state: State,
 }
@@ -62,7 +63,7 @@ pub struct Record {
 pub enum State {
     Queued,
     Running,
-    /// The files are complete. Whoever leads gives them their names.
+    /// The files are complete. The leading scheduler gives them their final names.
     Committing(Files),
     Done {
         records: u64,
@@ -80,11 +81,11 @@ pub enum State {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Files {
     pub folder: PathBuf,
-    /// By partition: the name and the number of records.
+    /// The parts: partition, file name and number of records.
     pub parts: Vec<(u64, String, u64)>,
     pub counters: BTreeMap<String, u64>,
     pub lineage: String,
-    /// What the names of the files will end with.
+    /// The extension of the files' final names.
     #[serde(default)]
     pub extension: String,
     /// See [`Built`](crate::Built).
@@ -98,12 +99,12 @@ pub struct Files {
 }
 
 impl Record {
-    /// The value that is to replace `entry`.
+    /// Returns the signed value that is to replace `entry`.
     pub fn after(&self, id: &str, entry: &Entry, secret: &Secret) -> Result<Vec<u8>, Error> {
         secret.sign(&place(id, entry.created, entry.version + 1), self)
     }
 
-    /// Whether somebody with the secret has written `entry`.
+    /// Returns true if a holder of the secret has written `entry`.
     pub fn is_signed(id: &str, entry: &Entry, secret: &Secret) -> bool {
         secret.has_signed(&place(id, entry.created, entry.version), &entry.value)
     }
@@ -132,7 +133,7 @@ impl fmt::Display for State {
     }
 }
 
-/// How far a job is.
+/// The progress of a job.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Progress {
     pub stages: usize,
@@ -156,7 +157,8 @@ impl Add for Progress {
     }
 }
 
-/// What the processes of a cluster must have in common: the program. Only the same one makes the same stages.
+/// Returns the identity of this program's build. All processes of a cluster must have the same one, because
+/// only the same program makes the same stages.
 pub fn build() -> std::io::Result<String> {
     use std::io::Read;
     let mut program = std::fs::File::open(std::env::current_exe()?)?;

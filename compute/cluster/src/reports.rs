@@ -1,8 +1,8 @@
-//! Counting records, so that none is lost or read twice without notice.
+//! Counts records, so that none is lost or read twice without notice.
 //!
-//! Each task leaves a file that says how many records its stages have read and written. When all tasks have ended, the driver
-//! compares: a stage has read what the stages before it have written. A task that ran twice has written its file twice, with the
-//! same numbers.
+//! Each task leaves a file that says how many records its stages have read and written. When all tasks have
+//! ended, the driver compares: a stage has read what the stages before it have written. A task that ran twice
+//! has written its file twice, with the same numbers.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader};
@@ -15,16 +15,16 @@ use quorate_dataset::datafusion::physical_plan::union::UnionExec;
 use quorate_filesystem::{File, concurrently, files_in};
 use serde::{Deserialize, Serialize};
 
-/// What a stage has done, with one partition or with all.
+/// The record counts of a stage, for one partition or for all.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Counts {
-    /// By input. None if a task did not read one to its end.
+    /// The records read from each input; `None` if a task did not read that input to its end.
     read: Vec<Option<u64>>,
     written: u64,
     counters: BTreeMap<String, u64>,
 }
 
-/// By the stage's number in the plan.
+/// The counts of all stages, by the stage's number in the plan.
 pub type Stages = BTreeMap<usize, Counts>;
 
 impl Counts {
@@ -58,7 +58,7 @@ pub fn write(folder: &Path, reports: Vec<Report>) -> io::Result<()> {
     quorate_filesystem::write(folder, &format!("{node}-{partition}"), serde_json::to_vec(&lines)?)
 }
 
-/// The totals of all tasks. What several tasks needed, each has done for itself; it counts once.
+/// Returns the totals of all tasks. A partition that several tasks computed independently counts once.
 pub fn read(folder: &Path) -> io::Result<Stages> {
     let lines = |path: &PathBuf| -> io::Result<Vec<Line>> {
         Ok(serde_json::from_reader(BufReader::new(File::open(path)?))?)
@@ -80,6 +80,8 @@ pub fn counters(stages: &Stages) -> BTreeMap<String, u64> {
     totals.counters
 }
 
+/// Checks that each stage has read exactly the records that were written for it.
+///
 /// # Errors
 /// Some stage has read more or fewer records than were written for it.
 pub fn check(plan: &Plan, stages: &Stages) -> Result<(), String> {
@@ -98,7 +100,7 @@ pub fn check(plan: &Plan, stages: &Stages) -> Result<(), String> {
     plan.children().into_iter().try_for_each(|input| check(input, stages))
 }
 
-/// The records that a plan hands on. None if operators of the engine decide that.
+/// Returns the number of records that a plan outputs, or `None` if that depends on operators of the engine.
 fn written(plan: &Plan, stages: &Stages) -> Option<u64> {
     if let Some(exec) = plan.downcast_ref::<StageExec>() {
         return stages.get(&exec.setting().node).map(|stage| stage.written);

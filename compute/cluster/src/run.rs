@@ -1,4 +1,5 @@
-//! Running a plan: from the driver to Ballista's scheduler, which is in the same process, and back from the executors.
+//! Runs a plan: the driver submits it to Ballista's scheduler in the same process, and fetches the result
+//! from the executors.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -40,18 +41,18 @@ const ATTEMPTS: usize = 3;
 pub struct Scheduler {
     pub server: SchedulerServer<LogicalPlanNode, PhysicalPlanNode>,
     pub ended: Arc<dyn JobState>,
-    /// Where the scheduler runs. A driver has a runtime of its own, which ends with it.
+    /// The runtime on which the scheduler runs. A driver has a runtime of its own, which ends with it.
     pub runtime: Handle,
     pub secret: Secret,
 }
 
-/// One job's way to the cluster.
+/// One job's connection to the cluster.
 #[derive(Clone)]
 pub struct Run {
     pub scheduler: Scheduler,
     pub name: String,
     pub folder: PathBuf,
-    /// After a shuffle.
+    /// The number of partitions after a shuffle.
     pub partitions: usize,
     pub progress: Arc<watch::Sender<Progress>>,
     pub history: Arc<Mutex<History>>,
@@ -72,7 +73,7 @@ enum Failure {
     Final(DataFusionError),
 }
 
-/// Settings for whoever plans or runs a part of a plan.
+/// Adds Ballista's settings to a configuration, for any process that plans or runs a part of a plan.
 pub fn ballista(config: SessionConfig) -> SessionConfig {
     config
         .upgrade_for_ballista()
@@ -123,7 +124,7 @@ impl From<ballista_core::error::BallistaError> for Failure {
     }
 }
 
-/// Cancels one of Ballista's jobs, unless it has ended.
+/// Cancels one of Ballista's jobs when dropped, unless the job has ended.
 struct Running(Option<(Scheduler, JobId)>);
 
 impl Drop for Running {
@@ -196,7 +197,7 @@ impl Run {
         }
     }
 
-    /// Notes how far a running job is.
+    /// Records the progress of a running job.
     async fn look(&self, id: &JobId) {
         let jobs = self.scheduler.server.state.task_manager.get_running_job_cache();
         if let Some(job) = jobs.get(id) {
@@ -206,7 +207,7 @@ impl Run {
         }
     }
 
-    /// Notes what one of Ballista's jobs has done, once it has ended.
+    /// Records what one of Ballista's jobs has done, once it has ended.
     async fn remember(&self, id: &JobId) {
         for _ in 0..100 {
             if let Ok(Some(graph)) = self.scheduler.ended.get_execution_graph(id).await {
@@ -225,7 +226,8 @@ impl Run {
     }
 }
 
-/// The output by partition. If a partition is there twice, the later one counts: the earlier one may be gone.
+/// Fetches the output by partition. If a partition appears twice, the later one wins: the earlier one may be
+/// gone.
 async fn fetch(
     locations: Vec<PartitionLocation>,
     partitions: usize,

@@ -1,5 +1,5 @@
-//! The scheduler's process: one of them leads, the others wait for its end. Ballista has its state in memory, so the next one begins
-//! unfinished jobs anew.
+//! The scheduler's process. One scheduler leads, and the others wait to take over. Ballista keeps its state
+//! in memory, so the next leader restarts unfinished jobs.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -32,10 +32,10 @@ use crate::secret::{FLAG, Secret};
 use crate::signals;
 use crate::store::{Access, Entry, Keys, Lease, follow};
 
-/// So many jobs run at a time. The others wait in the store.
+/// The number of jobs that run at a time. The others wait in the store.
 const RUNNING_JOBS: usize = 8;
 
-/// So many jobs that have ended stay in the store.
+/// The number of ended jobs that are kept in the store.
 const KEPT_JOBS: usize = 1000;
 
 #[derive(Args, Clone, Debug)]
@@ -44,8 +44,8 @@ pub struct Options {
     pub store: Access,
     #[command(flatten)]
     pub listen: Listen,
-    /// A folder that all machines of the cluster reach under this path, such as s3://BUCKET/FOLDER [default: beside an output that is
-    /// in a bucket, and otherwise the system's for temporary files]
+    /// A folder that all machines of the cluster reach under this path, such as s3://BUCKET/FOLDER [default:
+    /// beside an output that is in a bucket, and otherwise the system's for temporary files]
     #[arg(long, value_name = "FOLDER")]
     pub folder: Option<PathBuf>,
     #[command(flatten)]
@@ -126,7 +126,7 @@ async fn lead(
         known.retain(|id, task: &mut tokio::task::AbortHandle| {
             match now.get(id).map(|(record, _)| &record.state) {
                 Some(state) if !state.has_ended() => return true,
-                // Its task has written this, and still has files to remove.
+                // The job's own task has written this state, and still has files to remove.
                 Some(State::Done { .. }) => {}
                 _ => task.abort(),
             }
@@ -151,7 +151,7 @@ async fn lead(
     }
 }
 
-/// The executors that have the secret.
+/// Filters the executors down to those that have the secret.
 fn signed(mut all: watch::Receiver<Keys>, secret: Secret) -> watch::Receiver<Keys> {
     let current = move |all: &mut watch::Receiver<Keys>| {
         let mut executors = all.borrow_and_update().clone();
@@ -165,7 +165,7 @@ fn signed(mut all: watch::Receiver<Keys>, secret: Secret) -> watch::Receiver<Key
     receiver
 }
 
-/// Takes out the jobs that have not ended, and that nobody with the secret has written.
+/// Removes from `records`, and refuses, the unfinished jobs that no holder of the secret has written.
 async fn refuse_unsigned(store: &Client, secret: &Secret, records: &mut BTreeMap<String, (Record, Entry)>) {
     let is_unsigned = |id: &String, (record, entry): &mut (Record, Entry)| {
         !record.state.has_ended() && !Record::is_signed(id, entry, secret)
@@ -186,11 +186,11 @@ async fn refuse(store: &Client, secret: &Secret, id: &str, record: Record, entry
         return;
     };
     let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
-    // The next change tries again.
+    // If this fails, the next change retries it.
     let _ = store.clone().txn(Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)])).await;
 }
 
-/// Jobs with their entries. What is no record is left alone.
+/// Decodes the jobs, each with its entry. Values that are not records are ignored.
 fn decoded(keys: &Keys) -> BTreeMap<String, (Record, Entry)> {
     let decode = |(id, entry): (&String, &Entry)| {
         serde_json::from_slice(&entry.value).ok().map(|record| (id.clone(), (record, entry.clone())))
@@ -207,7 +207,7 @@ async fn forget_oldest(store: &Client, records: &BTreeMap<String, (Record, Entry
         let key = format!("{JOBS}{id}");
         let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
         let removal = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
-        // The next change tries again.
+        // If this fails, the next change retries it.
         let _ = store.clone().txn(removal).await;
     }
 }
@@ -251,7 +251,7 @@ async fn start(
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         tokio::spawn(secret.server()?.add_service(service).serve_with_incoming(incoming));
     } else {
-        // This one also answers Ballista's health checks, but it has no TLS.
+        // This server also answers Ballista's health checks, but it has no TLS.
         tokio::spawn(start_grpc_service_with_listener(listener, server.clone()));
     }
     Ok(Scheduler { server, ended, runtime: Handle::current(), secret })
@@ -266,7 +266,7 @@ async fn report_lost(scheduler: Scheduler, mut executors: watch::Receiver<Keys>)
             log::warn!("the executor {id} is gone");
             let reason = "its lease has ended".to_owned();
             let request = ExecutorStoppedParams { executor_id: id.clone(), reason };
-            // It answers always.
+            // This call always succeeds.
             let _ = scheduler.server.executor_stopped(tonic::Request::new(request)).await;
         }
         known = now;

@@ -8,10 +8,11 @@ use tempfile::{Builder, TempDir};
 
 const PREFIX: &str = "quorate-executor-";
 
-/// Locked while the executor lives.
+/// The file that is locked while the executor runs.
 const LOCK: &str = "lock";
 
-/// Removed at the end. If the executor is killed, the next one removes it.
+/// The folder, which is removed when this value is dropped. If the executor is killed, the next executor
+/// removes it.
 pub struct Scratch {
     folder: TempDir,
     _lock: File,
@@ -37,7 +38,7 @@ fn remove_abandoned(parent: &Path) -> io::Result<()> {
         if !entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
             continue;
         }
-        // One without the file is being made, or belongs to somebody else.
+        // A folder without the lock file is being created, or belongs to another program.
         let is_abandoned = File::open(entry.path().join(LOCK)).is_ok_and(|lock| lock.try_lock().is_ok());
         if is_abandoned && fs::remove_dir_all(entry.path()).is_ok() {
             log::info!("removed {}, which a killed executor had left", entry.path().display());

@@ -49,7 +49,7 @@ struct Keys {
 }
 
 impl Secret {
-    /// Spaces and line breaks around it do not count.
+    /// Reads the secret from a file, ignoring spaces and line breaks around it.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let failed =
             |cause: &dyn std::fmt::Display| Error::new(format!("{FLAG} {}: {cause}", path.display()));
@@ -85,12 +85,13 @@ impl Secret {
         self.0.is_some()
     }
 
-    /// Lets processes notice that their secrets differ, for an error message. It authenticates nothing.
+    /// Returns a fingerprint that lets processes notice that their secrets differ, for an error message. It
+    /// authenticates nothing.
     pub fn fingerprint(&self) -> Option<String> {
         self.0.as_ref().map(|keys| keys.fingerprint.clone())
     }
 
-    /// An object as JSON, signed for the place in the store at which it is to stand.
+    /// Returns an object as JSON, signed for the place in the store where it will be written.
     pub fn sign(&self, place: &str, object: &impl Serialize) -> Result<Vec<u8>, Error> {
         let json = serde_json::to_vec(object)?;
         let Some(keys) = &self.0 else { return Ok(json) };
@@ -99,12 +100,12 @@ impl Secret {
         Ok([SIGNATURE, signature.as_bytes(), b"\",", members].concat())
     }
 
-    /// Whether a value has a signature at all.
+    /// Returns true if a value has any signature.
     pub fn is_in(value: &[u8]) -> bool {
         value.starts_with(SIGNATURE)
     }
 
-    /// Whether somebody with the secret has written a value for this place.
+    /// Returns true if a holder of the secret has written a value for this place.
     pub fn has_signed(&self, place: &str, value: &[u8]) -> bool {
         let Some(keys) = &self.0 else { return true };
         let parts = || {
@@ -117,7 +118,7 @@ impl Secret {
         })
     }
 
-    /// A server that takes only connections of those who have the secret.
+    /// Returns a server that accepts connections only from holders of the secret.
     pub fn server(&self) -> Result<Server, Error> {
         let server = create_grpc_server(&GrpcServerConfig::default());
         let Some(keys) = &self.0 else { return Ok(server) };
@@ -145,7 +146,7 @@ impl Secret {
         })
     }
 
-    /// The same for the connections that tasks make.
+    /// Like `client`, for the connections that tasks make.
     pub fn configure(&self, config: SessionConfig) -> SessionConfig {
         config
             .with_ballista_use_tls(self.is_set())
@@ -167,7 +168,7 @@ mod tests {
 
     use super::*;
 
-    /// The stranger trusts the server, so that it is the server that refuses.
+    /// The client without the secret trusts the server, so the refusal comes from the server.
     #[tokio::test]
     async fn a_server_wants_a_certificate_of_its_own_secret() {
         let [ours, same, other] = [b"ours", b"ours", b"else"].map(|secret| Secret::new(secret).unwrap());

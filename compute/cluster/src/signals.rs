@@ -1,4 +1,4 @@
-//! When a process is to end.
+//! The signals and events that end a process.
 
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
@@ -44,7 +44,7 @@ impl Parent {
 
 async fn input_ended() {
     let (sender, ended) = oneshot::channel::<()>();
-    // Not a thread of the runtime, which would wait for it at the end.
+    // Use a plain thread: the runtime would wait for one of its own threads at shutdown.
     std::thread::spawn(move || {
         let _sender = sender;
         std::io::copy(&mut std::io::stdin(), &mut std::io::sink())

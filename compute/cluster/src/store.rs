@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::error::Error;
 use crate::secret::Secret;
 
-/// Seconds after which a process that is silent counts as dead.
+/// Seconds after which a silent process counts as dead.
 pub const LEASE_SECONDS: i64 = 5;
 
 /// Etcd closes connections that ping more often than every 5 s, or without a request.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 
-/// Between two attempts to reach the store.
+/// The pause between two attempts to reach the store.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// For the store, names and variables are those of `etcdctl`.
@@ -48,7 +48,8 @@ pub struct Access {
     /// The store's user, as NAME:PASSWORD
     #[arg(long, global = true, env = "ETCDCTL_USER", value_name = "USER", hide_env_values = true)]
     pub user: Option<String>,
-    /// A file with the secret of the computing cluster. Its schedulers, executors and clients must all have the same
+    /// A file with the secret of the computing cluster. Its schedulers, executors and clients must all have
+    /// the same
     #[arg(long, global = true, env = "QUORATE_COMPUTE_SECRET_FILE", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
 }
@@ -108,11 +109,11 @@ impl From<&KeyValue> for Entry {
     }
 }
 
-/// Keys by what follows the prefix.
+/// Entries by their key without the prefix.
 pub type Keys = BTreeMap<String, Entry>;
 
-/// Keeps the keys with a prefix current for as long as somebody has the receiver. Whoever reads slowly misses steps between, but
-/// never the last state.
+/// Keeps a copy of the keys with a prefix up to date for as long as the receiver exists. A slow reader misses
+/// intermediate states, but never the last one.
 pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Receiver<Keys>, Error> {
     let mut client = client.clone();
     let (keys, revision) = read(&mut client, prefix).await?;
@@ -123,7 +124,7 @@ pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Rece
             tokio::select! {
                 () = sender.closed() => return,
                 ended = watch_from(&mut client, prefix, revision, &sender) => {
-                    // A client that ends takes the connection along, which is no reason to warn.
+                    // A client that exits closes the connection, which needs no warning.
                     if sender.is_closed() {
                         return;
                     }
@@ -133,7 +134,7 @@ pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Rece
                 }
             }
             sleep(RETRY).await;
-            // Events may be missing, so the state is read anew.
+            // Events may be missing, so the state is read again.
             if let Ok((keys, at)) = read(&mut client, prefix).await {
                 revision = at;
                 sender.send_replace(keys);
@@ -207,7 +208,7 @@ impl Lease {
 
     /// Waits until the lease has certainly expired.
     pub async fn lost(&self) {
-        // Without its sender nobody renews.
+        // If the sender is gone, nothing renews the lease.
         let _ = self.lost.clone().wait_for(|is_lost| *is_lost).await;
     }
 
@@ -220,7 +221,8 @@ impl Lease {
     }
 }
 
-/// A client of one endpoint. One of all would draw an endpoint for each call, and may draw a dead one until the lease has expired.
+/// Returns a client of the first endpoint that answers. A client of all endpoints would pick one at random
+/// for each call, and might keep picking a dead one until the lease has expired.
 async fn first_to_answer(access: &Access) -> Option<Client> {
     let mut attempts = JoinSet::new();
     for endpoint in &access.endpoints {
@@ -234,7 +236,7 @@ async fn first_to_answer(access: &Access) -> Option<Client> {
     }
 }
 
-/// Returns when the lease may have expired.
+/// Renews a lease, and returns when it may have expired.
 async fn renew(mut client: Client, access: &Access, id: i64) {
     let limit = Duration::from_secs(LEASE_SECONDS as u64);
     let mut renewed = Instant::now();
@@ -255,7 +257,8 @@ async fn renew(mut client: Client, access: &Access, id: i64) {
                 sleep(limit / 4).await;
             }
         }
-        // A machine that is gone closes no connection, and pings notice it too late. Another one may answer.
+        // A machine that is gone closes no connection, and pings notice it too late. Another endpoint may
+        // answer.
         match timeout_at(renewed + limit, first_to_answer(access)).await {
             Ok(Some(connected)) => client = connected,
             Ok(None) => sleep(RETRY).await,

@@ -1,4 +1,4 @@
-//! Running a task on an executor: around Ballista's own way, what it leaves out.
+//! Runs a task on an executor: wraps Ballista's own execution, and adds what that lacks.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -23,11 +23,11 @@ use quorate_dataset::datafusion::prelude::SessionConfig;
 use crate::jobs::Job;
 use crate::reports;
 
-/// Around a message for the user, in the long text that Ballista makes of an error.
+/// The delimiters of a message for the user within Ballista's long error text.
 const BEGIN: &str = "message:";
 const END: char = ';';
 
-/// The message that [`for_user`] has hidden in a text.
+/// Extracts the message that [`for_user`] has embedded in a text.
 pub fn message(text: &str) -> Option<String> {
     let (encoded, _) = text.split_once(BEGIN)?.1.split_once(END)?;
     String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()
@@ -53,12 +53,12 @@ impl ExecutionEngine for Engine {
     }
 }
 
-/// Where the tasks of one of Ballista's jobs leave their reports.
+/// Returns the folder in which the tasks of one of Ballista's jobs leave their reports.
 pub fn reports_folder(shared: PathBuf, job: &JobId) -> PathBuf {
     shared.join(format!("reports-{job}"))
 }
 
-/// The job's folder. None if there is none of our stages in the plan.
+/// Returns the job's folder, or `None` if the plan has none of our stages.
 fn shared_folder(plan: &Plan) -> Option<PathBuf> {
     if let Some(exec) = plan.downcast_ref::<StageExec>() {
         return Some(serde_json::from_str::<Job>(&exec.stage().job).ok()?.folder);
@@ -130,7 +130,8 @@ fn with_config(context: &TaskContext, config: SessionConfig) -> Arc<TaskContext>
     ))
 }
 
-/// Ballista decides by an error's type whether a task is tried again, and shows the driver its `Debug` text.
+/// Converts a task's error for the driver. Ballista decides by an error's type whether to retry a task, and
+/// shows the driver its `Debug` text.
 fn for_driver(error: DataFusionError) -> DataFusionError {
     let root = root(&error);
     if is_broken_transfer(root) {
@@ -148,12 +149,12 @@ fn for_driver(error: DataFusionError) -> DataFusionError {
     }
 }
 
-/// A text in which [`message`] finds this one.
+/// Encodes a text so that [`message`] can extract it.
 pub fn for_user(text: &dyn fmt::Display) -> String {
     format!("{BEGIN}{}{END}", BASE64_STANDARD.encode(text.to_string()))
 }
 
-/// The cause behind all that engines have put around it.
+/// Returns the root cause of an error, without the engines' wrappers.
 fn root(error: &DataFusionError) -> &DataFusionError {
     let inner = error.find_root();
     match inner {
@@ -166,7 +167,7 @@ fn root(error: &DataFusionError) -> &DataFusionError {
     }
 }
 
-/// The data of another executor ended in the middle.
+/// Returns true if the data from another executor ended early.
 fn is_broken_transfer(root: &DataFusionError) -> bool {
     match root {
         DataFusionError::External(cause) => match cause.downcast_ref::<BallistaError>() {

@@ -1,4 +1,5 @@
-//! A cluster on one machine, to try things out: the processes of a real one, started and watched by one command.
+//! A cluster on one machine, to try things out: the processes of a real one, started and watched by one
+//! command.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -30,7 +31,7 @@ pub struct Options {
 
 /// Runs a scheduler and executors until Ctrl-C. One that dies is started again.
 pub async fn serve(options: &Options) -> Result<(), Error> {
-    // Says at once if there is no store.
+    // Fail at once if there is no store.
     options.store.secret()?;
     options.store.connect().await?;
     let (ending, _) = watch::channel(());
@@ -47,7 +48,8 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
     failed
 }
 
-/// Starts a process again when it has died. One that ends itself at once would do so again.
+/// Restarts a process whenever it dies, unless it exits by itself right after its start: it would do so
+/// again.
 async fn keep_running(
     options: Options,
     is_executor: bool,
@@ -57,13 +59,13 @@ async fn keep_running(
     loop {
         let begun = Instant::now();
         let mut child = start(&options, is_executor)?;
-        // Its end tells the child to end.
+        // Closing this input tells the child to exit.
         let input = child.stdin.take();
         let status = tokio::select! {
             status = child.wait() => status?,
             _ = ending.changed() => {
                 drop(input);
-                // The child is killed if it does not end itself.
+                // The child is killed if it does not exit by itself.
                 let _ = timeout(Duration::from_secs(5), child.wait()).await;
                 return Ok(());
             }
@@ -91,7 +93,7 @@ fn start(options: &Options, is_executor: bool) -> Result<Child, Error> {
         }
     }
     if let Some(user) = &options.store.user {
-        // Other users can see arguments.
+        // Use a variable, because other users can see arguments.
         command.env("ETCDCTL_USER", user);
     }
     if is_executor {
@@ -103,7 +105,7 @@ fn start(options: &Options, is_executor: bool) -> Result<Child, Error> {
             command.arg("--memory").arg(memory.to_string());
         }
     }
-    // A process of its own group is not ended by Ctrl-C before this one has seen it.
+    // In its own process group, the child does not receive Ctrl-C before this process has seen it.
     command.arg("--with-parent").stdin(Stdio::piped()).process_group(0);
     command.kill_on_drop(true);
     Ok(command.spawn()?)

@@ -1,6 +1,8 @@
-//! Ballista's graph of stages under our policy and under its own, with executors that die, freeze and wake. A seed decides all.
+//! Ballista's graph of stages under our policy and under its own, with executors that die, freeze and wake. A
+//! seed determines each run.
 //!
-//! No data flows. Each task looks at the files that it is told to read: every partition of its input must be there, once.
+//! No data flows. Each task looks at the files that it is told to read: every partition of its input must be
+//! there, once.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -85,12 +87,12 @@ impl Random {
 
 struct Executor {
     metadata: ExecutorMetadata,
-    /// False once it is killed, and while it is frozen.
+    /// False once the executor is killed, and while it is frozen.
     is_up: bool,
     is_awake: bool,
-    /// Whether the scheduler counts on it.
+    /// Whether the scheduler considers the executor alive.
     is_known: bool,
-    /// With the outcome of those that have read their input at the start.
+    /// The running tasks, with the outcome of those that read their input at the start.
     running: Vec<(TaskDescription, Option<Status>)>,
     statuses: Vec<TaskStatus>,
 }
@@ -104,7 +106,7 @@ impl Executor {
 /// What a task has written.
 struct File {
     read: Vec<usize>,
-    /// The partitions of its stage's input, if it has divided its output among all readers.
+    /// The number of partitions of the stage's input, if the task has divided its output among all readers.
     divided: Option<usize>,
 }
 
@@ -113,10 +115,10 @@ struct World {
     job: JobInfoCache,
     jobs: Arc<HashMap<JobId, JobInfoCache>>,
     cluster: Arc<InMemoryClusterState>,
-    /// None for Ballista's.
+    /// Our policy, or `None` for Ballista's.
     policy: Option<Lineage>,
     executors: Vec<Executor>,
-    /// By executor, stage and task.
+    /// The written files, by executor, stage and task.
     files: HashMap<(String, usize, usize), File>,
     losses: usize,
     wrong: Option<String>,
@@ -125,7 +127,7 @@ struct World {
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum End {
     Right,
-    /// The driver finds out when it fetches the result, and runs the plan again.
+    /// The result is lost. The driver notices when it fetches the result, and runs the plan again.
     ResultLost,
     Wrong(String),
     Failed(String),
@@ -247,10 +249,10 @@ impl World {
         Ok(bound.into_iter().map(|(_, task)| task).collect())
     }
 
-    /// Looks at a task's input.
+    /// Checks a task's input, and returns the task's status.
     fn outcome(&mut self, task: &TaskDescription) -> Status {
         let mut readers = vec![];
-        // What the executor is sent.
+        // This is the plan that the executor receives.
         let plan = restrict_plan_to_partitions(task.plan.clone(), &task.global_input_partition_ids).unwrap();
         collect_readers(&plan, &mut readers);
         for reader in readers {
@@ -319,7 +321,7 @@ impl World {
         Ok(())
     }
 
-    /// The scheduler notices that an executor is gone.
+    /// Makes the scheduler notice that an executor is gone.
     async fn miss(&mut self, at: usize) -> ballista_core::error::Result<()> {
         self.executors[at].is_known = false;
         let id = self.executors[at].metadata.id.clone();
@@ -356,7 +358,8 @@ fn collect_readers(plan: &Plan, readers: &mut Vec<ShuffleReaderExec>) {
     plan.children().into_iter().for_each(|input| collect_readers(input, readers));
 }
 
-/// The sender is away: some tasks cannot reach it, for others the data ends in the middle.
+/// Returns the status of a task whose sender is down: some tasks cannot connect, and for others the data ends
+/// early.
 fn broken(task: &TaskDescription, reader: &ShuffleReaderExec, executor: &str, partition: usize) -> Status {
     let (retryable, reason) = if task.key.task_id % 2 == 1 {
         (true, FailedReason::IoError(IoError {}))
@@ -376,7 +379,7 @@ fn broken(task: &TaskDescription, reader: &ShuffleReaderExec, executor: &str, pa
     })
 }
 
-/// How the runs ended, and the first seed of each end.
+/// Returns the ways in which the runs ended, each with its first seed.
 async fn ends(plan: &Plan, is_ours: bool) -> BTreeMap<End, u64> {
     let mut ends = BTreeMap::new();
     for seed in 0..SEEDS {
