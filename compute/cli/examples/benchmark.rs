@@ -1,4 +1,4 @@
-//! What `compute/benches/compare.py` measures beside the worked examples.
+//! The programs that `compute/benches/compare.py` measures besides the worked examples.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

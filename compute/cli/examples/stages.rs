@@ -1,4 +1,4 @@
-//! A program of one's own for a cluster: jobs of several stages, some with a command in each stage.
+//! A user's own program for a cluster: jobs of several stages, some with a command in each stage.
 //!
 //! ```text
 //! cargo run --example stages -- run lengths '{"files": "/data/*.txt", "commands": ["cat", "cat", "cat"]}'
@@ -16,7 +16,7 @@ use serde::Deserialize;
 #[derive(Deserialize)]
 struct Parameters {
     files: String,
-    /// Each reads lines and writes them, one after each shuffle.
+    /// The commands, one for each stage. Each reads lines and writes lines.
     commands: [String; 3],
 }
 
@@ -38,7 +38,7 @@ fn through(command: &str, counts: Counts) -> Counts {
     })
 }
 
-/// How many words there are of each length, and how often they occur: two shuffles, one after the other.
+/// Counts the words of each length, and their occurrences: two shuffles, one after the other.
 fn lengths(cx: &Context, parameters: &Parameters) -> Result<Totals<u64>, Error> {
     let words = through(&parameters.commands[1], words(cx, parameters));
     let lengths = words.map(|(word, count)| (word.len() as u64, (1, count)));
@@ -51,7 +51,8 @@ fn lengths(cx: &Context, parameters: &Parameters) -> Result<Totals<u64>, Error> 
     }))
 }
 
-/// Words with their number of occurrences and of words that begin alike: a join of two shuffles.
+/// Joins two shuffles: each word with its number of occurrences and the number of words with the same
+/// initial.
 fn initials(cx: &Context, parameters: &Parameters) -> Result<Totals<Text>, Error> {
     let initial = |word: &str| Text::new(&word[..word.chars().next().map_or(0, char::len_utf8)]);
     let words = words(cx, parameters);
@@ -67,7 +68,7 @@ fn initials(cx: &Context, parameters: &Parameters) -> Result<Totals<Text>, Error
     }))
 }
 
-/// What each step gives, as lines that begin with its name.
+/// Returns the output of each step, as lines that begin with the step's name.
 fn steps(cx: &Context, files: &str) -> Dataset<Text> {
     fn named<T: Debug + 'static>(name: &'static str, records: &Dataset<T>) -> Dataset<Text> {
         records.map(move |record| Text::from(format!("{name} {record:?}")))
@@ -97,7 +98,7 @@ fn steps(cx: &Context, files: &str) -> Dataset<Text> {
     all.into_iter().reduce(|a, b| a.union(&b)).expect("some steps")
 }
 
-/// Ends with an error in the program.
+/// Returns a dataset that fails with an error in the program.
 fn broken(cx: &Context, files: &str) -> Dataset<u64> {
     cx.text_file(files).map(|line| line.parse().expect("a line that is a number"))
 }

@@ -57,7 +57,8 @@ pub enum Example {
 }
 
 impl Example {
-    /// The name and the parameters of its job. On a cluster, paths must not depend on where the command runs.
+    /// Returns the name and the parameters of the example's job. On a cluster, paths must not depend on where
+    /// the command runs.
     pub fn job(mut self, on_cluster: bool) -> Result<(String, Value), Error> {
         let paths = match &mut self {
             Example::Failures(logs) => vec![&mut logs.requests, &mut logs.responses],

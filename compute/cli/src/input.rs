@@ -1,12 +1,12 @@
-//! Where commands read: files, or keys of the store.
+//! The inputs of commands: files, or keys of the store.
 
 use quorate_cluster::{Error, Place, absolute, keys};
 use quorate_dataset::{Context, Dataset, Text};
 
-/// Before a prefix of keys. When a job starts, a revision comes between: `keys@7:`.
+/// Marks an input as a prefix of keys. When a job starts, the revision is inserted: `keys@7:`.
 const KEYS: &str = "keys:";
 
-/// An input as it must be for a job: it means the same wherever and whenever the job runs.
+/// Pins an input for a job, so that it means the same wherever and whenever the job runs.
 pub fn fixed(input: &str, place: &Place) -> Result<String, Error> {
     match input.strip_prefix(KEYS) {
         Some(prefix) => Ok(format!("keys@{}:{prefix}", place.revision()?)),
@@ -15,7 +15,7 @@ pub fn fixed(input: &str, place: &Place) -> Result<String, Error> {
     }
 }
 
-/// A path or pattern of files, which other machines may have to read. `-` is the standard input.
+/// Resolves a path or pattern of files, which other machines may have to read. `-` is the standard input.
 pub fn path(path: &str, on_cluster: bool) -> Result<String, Error> {
     let path = if path == "-" { "/dev/stdin" } else { path };
     if on_cluster && is_pipe(path) {
@@ -30,14 +30,15 @@ fn is_pipe(path: &str) -> bool {
     std::fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir())
 }
 
-/// The keys of an input, if it is none of files.
+/// Returns the keys and values of an input, or `None` if the input is files.
 #[track_caller]
 pub fn pairs(cx: &Context, input: &str) -> Option<Dataset<(Text, Text)>> {
     let (revision, prefix) = input.strip_prefix("keys@")?.split_once(':')?;
     Some(keys(cx, prefix, revision.parse().ok()?))
 }
 
-/// The lines of files, each with the path of its file. A key is a line with a tab before its value, and has no file.
+/// Returns the lines of an input, each with the path of its file. A key becomes a line with a tab before its
+/// value, and has no file.
 #[track_caller]
 pub fn lines(cx: &Context, input: &str) -> Dataset<(Text, Text)> {
     match pairs(cx, input) {

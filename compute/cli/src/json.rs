@@ -24,7 +24,7 @@ impl TableWriter for Json {
         }
         let rows =
             RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec()).map_err(io::Error::other)?;
-        // All objects have all names, so that a reader knows the columns from any of them.
+        // Every object has all columns, so that a reader knows the columns from any of them.
         let builder =
             WriterBuilder::new().with_explicit_nulls(true).with_encoder_factory(Arc::new(NotFinite));
         let mut lines = vec![];

@@ -35,8 +35,9 @@ enum Verb {
     },
     /// Run MapReduce with any two commands
     ///
-    /// Both read lines and write lines. A line of the map command is a key, a tab and a value. The reduce command gets them sorted,
-    /// so equal keys follow each other. The map command starts for each file, the reduce command for each part of the data with lines in it.
+    /// Both read lines and write lines. A line of the map command is a key, a tab and a value. The reduce
+    /// command gets them sorted, so equal keys follow each other. The map command starts for each file, the
+    /// reduce command for each part of the data with lines in it.
     Mapreduce {
         #[command(flatten)]
         commands: mapreduce::Commands,
@@ -50,7 +51,8 @@ enum Verb {
         #[command(flatten)]
         place: Place,
     },
-    /// Tell how files would be read as a table: their separators and encodings, and the types of their columns
+    /// Tell how files would be read as a table: their separators and encodings, and the types of their
+    /// columns
     Schema {
         #[command(flatten)]
         schema: reading::FileSchema,
@@ -61,7 +63,7 @@ enum Verb {
     Cluster(Command),
 }
 
-/// All that an executor must know.
+/// Returns all jobs that an executor must know.
 fn jobs() -> Jobs {
     examples::jobs().with("mapreduce", mapreduce::lines).with_output("sql", sql::output)
 }

@@ -10,7 +10,8 @@ use crate::input;
 
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Commands {
-    /// Text files, as a pattern or a folder, on a disk or below s3://BUCKET/; or `keys:PREFIX` for keys of the store, each with a tab and its value
+    /// Text files, as a pattern or a folder, on a disk or below s3://BUCKET/; or `keys:PREFIX` for keys of
+    /// the store, each with a tab and its value
     #[arg(long, value_name = "PATTERN")]
     input: String,
     /// For example: tr -s ' ' '\n'

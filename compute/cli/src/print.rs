@@ -31,7 +31,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// The format that the name of an output promises, if it promises one that holds data.
+    /// Returns the data format that the name of an output implies, if any.
     pub fn of_name(output: &Path) -> Result<Option<Self>, String> {
         let extension =
             |path: &Path| path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
@@ -59,7 +59,7 @@ impl Format {
         }
     }
 
-    /// What writes rows with these columns.
+    /// Returns a writer for rows with these columns.
     pub fn writer(self, schema: &SchemaRef, out: Box<dyn Write + Send>) -> Box<dyn TableWriter> {
         let has_begun = false;
         match self {
@@ -72,7 +72,8 @@ impl Format {
     }
 }
 
-/// A join can have two columns of one name. The second gets the name that it would get when read from CSV.
+/// Makes column names unique, because a join can have two columns of one name. The second gets the name that
+/// it would get when read from CSV.
 fn with_unique_names(schema: &SchemaRef) -> SchemaRef {
     let mut fields: Vec<FieldRef> = vec![];
     for field in schema.fields() {
@@ -99,13 +100,13 @@ pub fn print(cx: &Context, query: &str, format: Format) -> Result<(), Error> {
     }
     let mut writer = format.writer(&schema, Box::new(io::stdout()));
     match rows.iter().try_for_each(|rows| writer.write(rows)).and_then(|()| writer.finish()) {
-        // Its reader has enough, such as `head`.
+        // The reader, such as `head`, has closed the pipe.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(0),
         printed => printed.map_err(|error| Error::Engine(format!("cannot print the answer: {error}"))),
     }
 }
 
-/// The values of each row as text.
+/// Calls a function with the values of each row as text.
 fn for_each_row(
     rows: &RecordBatch,
     mut each: impl FnMut(&mut dyn Iterator<Item = String>) -> io::Result<()>,
@@ -117,7 +118,7 @@ fn for_each_row(
         .try_for_each(|row| each(&mut columns.iter().map(|column| column.value(row).to_string())))
 }
 
-/// How wide columns are is known at the end.
+/// A writer that buffers all rows, because the widths of the columns are known only at the end.
 struct Table {
     schema: SchemaRef,
     rows: Vec<RecordBatch>,
@@ -157,7 +158,7 @@ impl TableWriter for Csv {
             if values.len() < 2 || values.iter().any(|value| !value.is_empty()) {
                 return Ok(lines.write_record(values)?);
             }
-            // Nothing but separators would be taken for an empty line of a spreadsheet.
+            // A line of only separators would be mistaken for an empty line of a spreadsheet.
             let before = std::mem::replace(&mut lines, csv::Writer::from_writer(vec![]));
             self.out.write_all(&before.into_inner().map_err(csv::IntoInnerError::into_error)?)?;
             writeln!(self.out, "\"\"{}", ",".repeat(values.len() - 1))
@@ -209,7 +210,7 @@ fn line(cells: &mut dyn Iterator<Item = String>) -> String {
     format!("| {} |\n", cells.join(" | "))
 }
 
-/// Text that is shown as it is, and ends neither its cell nor its row.
+/// Escapes text so that it is shown literally, and ends neither its cell nor its row.
 fn cell(text: &str) -> String {
     let mut cell = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();

@@ -1,4 +1,4 @@
-//! How files are read: options for it, and `quorate-compute schema`, which tells what is found out without them.
+//! The options for reading files, and `quorate-compute schema`, which shows what is inferred without them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use quorate_dataset::reader::{ColumnLayout, FileLayout, Form, Layout, Options};
 /// An option for all tables, or for one.
 pub type Reading = (Option<String>, String, String);
 
-/// Reads `[TABLE:]OPTION=VALUE`.
+/// Parses `[TABLE:]OPTION=VALUE`.
 pub fn parse(text: &str) -> Result<Reading, String> {
     let (name, value) = text.split_once('=').ok_or("write it as OPTION=VALUE or TABLE:OPTION=VALUE")?;
     let (table, name) = match name.split_once(':') {
@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Result<Reading, String> {
     Ok((table, name.to_owned(), value.to_owned()))
 }
 
-/// The options of a table.
+/// Returns the options for one table.
 pub fn options(readings: &[Reading], table: &str) -> Result<Options, Error> {
     let mut options = Options::default();
     let of_table = |(of, ..): &&Reading| of.as_deref().is_none_or(|of| of == table);
@@ -72,7 +72,7 @@ impl FileSchema {
     }
 }
 
-/// The files by how they are written.
+/// Groups the files by how they are written.
 fn forms(layout: &Layout) -> Vec<(String, Vec<PathBuf>)> {
     let mut forms = BTreeMap::<String, Vec<PathBuf>>::new();
     layout.files.iter().for_each(|file| forms.entry(form(file)).or_default().push(file.path.clone()));
@@ -104,7 +104,7 @@ fn columns(layout: &Layout) -> Result<String, Error> {
     shown([("column", names), ("type", types), ("because of", causes)])
 }
 
-/// With the types of Arrow, as Parquet has them.
+/// Describes the columns with their Arrow types, as Parquet stores them.
 fn stored_columns(layout: &Layout) -> Result<String, Error> {
     let names = layout.columns.iter().map(|column| Some(&column.name)).collect();
     let types = layout.columns.iter().map(|column| Some(column.seen.data_type().to_string())).collect();

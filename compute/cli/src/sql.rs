@@ -17,15 +17,16 @@ use crate::reading::{self, Reading};
 
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Query {
-    /// For example: SELECT count(*) FROM words. Without it, queries are read from a prompt or from the standard input, with semicolons
-    /// between them
+    /// For example: SELECT count(*) FROM words. Without it, queries are read from a prompt or from the
+    /// standard input, with semicolons between them
     query: Option<String>,
-    /// A table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The extension tells its format: csv, tsv, json, parquet; others are text with the column `line`.
-    /// NAME=keys:PREFIX has keys of the store, with the columns `key` and `value`
+    /// A table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The extension tells its format: csv, tsv, json,
+    /// parquet; others are text with the column `line`. NAME=keys:PREFIX has keys of the store, with the
+    /// columns `key` and `value`
     #[arg(long = "table", value_name = "NAME=PATTERN", value_parser = parse_table)]
     tables: Vec<(String, String)>,
-    /// How to write the answer [default: what the name of --output says; otherwise table, but on a cluster and into files lines
-    /// with tabs between the columns]
+    /// How to write the answer [default: what the name of --output says; otherwise table, but on a cluster
+    /// and into files lines with tabs between the columns]
     #[arg(long, value_enum, conflicts_with = "output_keys")]
     format: Option<Format>,
     /// Whether the answer goes to a screen, where it has one heading.
@@ -35,9 +36,9 @@ pub struct Query {
     #[arg(skip)]
     #[serde(default)]
     is_file: bool,
-    /// How to read files, where that is not found out: comment, dates (day-first, month-first), decimal (,), empty-rows (keep),
-    /// encoding, escape, format, header (yes, no), quote, separator, skip (lines), table-log (ignore),
-    /// type.COLUMN (text, bigint, double, boolean, date, timestamp)
+    /// How to read files, where that is not found out: comment, dates (day-first, month-first), decimal (,),
+    /// empty-rows (keep), encoding, escape, format, header (yes, no), quote, separator, skip (lines),
+    /// table-log (ignore), type.COLUMN (text, bigint, double, boolean, date, timestamp)
     #[arg(long = "read", value_name = "[TABLE:]OPTION=VALUE", value_parser = reading::parse)]
     #[serde(default)]
     readings: Vec<Reading>,
@@ -94,7 +95,7 @@ impl Query {
     }
 }
 
-/// The queries of a text. A semicolon in a string or a comment ends none.
+/// Splits a text into queries. A semicolon in a string or a comment does not end a query.
 fn queries(text: &str) -> Result<Vec<String>, Error> {
     let tokens = Tokenizer::new(&GenericDialect {}, text).with_unescape(false).tokenize();
     let tokens = tokens.map_err(|error| Error::Engine(error.to_string()))?;
@@ -106,7 +107,7 @@ fn queries(text: &str) -> Result<Vec<String>, Error> {
         .collect())
 }
 
-/// Answers queries until the input ends. Ctrl-C drops what is being written, or ends the query that runs.
+/// Answers queries until the input ends. Ctrl-C discards the current input, or cancels the running query.
 fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
     let failed = |error: ReadlineError| quorate_cluster::Error::new(error.to_string());
     let mut editor = DefaultEditor::new().map_err(failed)?;
@@ -128,7 +129,7 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
             continue;
         }
         let answered = match queries(&text) {
-            // A string goes on in the next line.
+            // A string continues on the next line.
             Err(_) if !is_over => continue,
             Err(error) => vec![Err(error)],
             Ok(queries) => queries.iter().map(|query| print(cx, query, format)).collect(),
@@ -148,7 +149,7 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
     }
 }
 
-/// The answer as a job: lines with tabs between the columns, unless the query has a format.
+/// Builds the answer as a job's output: lines with tabs between the columns, unless the query has a format.
 pub fn output(cx: &Context, query: &Query) -> Result<Built, Error> {
     query.register(cx)?;
     let text = query.query.as_deref().ok_or_else(|| Error::Engine("a job needs a query".into()))?;

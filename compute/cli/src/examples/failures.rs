@@ -1,6 +1,7 @@
-//! Joins two logs: one knows the path of a request, the other how it was answered.
+//! Joins two logs: one has the path of a request, the other its response status.
 //!
-//! `join` brings the lines of a request together. Only failures take part, so the other log is filtered before, not after.
+//! `join` brings the lines of a request together. Only failures take part, so the other log is filtered
+//! before the join, not after it.
 
 use quorate_dataset::{Context, Dataset, Text};
 

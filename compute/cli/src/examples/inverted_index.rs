@@ -1,7 +1,7 @@
-//! Finds the files in which each word occurs: what a search engine looks words up in.
+//! Finds the files in which each word occurs: the index of a search engine.
 //!
-//! Each line comes with the path of its file. `distinct` drops repetitions before they are grouped, so that a frequent word has
-//! one entry for each file, not for each time it occurs.
+//! Each line comes with the path of its file. `distinct` drops repetitions before they are grouped, so that a
+//! frequent word has one entry for each file, not for each time it occurs.
 
 use quorate_dataset::{Context, Dataset, Text};
 

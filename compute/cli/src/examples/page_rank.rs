@@ -1,8 +1,9 @@
 //! PageRank (Brin and Page, 1998): a page is important if important pages link to it.
 //!
-//! Every round, each page divides its rank among the pages that it links to, and a page's new rank comes from what it is given.
-//! The links are the same in every round, so they are persisted: without that, each round would read them again. The ranks are
-//! used once, and are not, except the last ones: sorting reads its input twice.
+//! Every round, each page divides its rank among the pages that it links to, and a page's new rank comes from
+//! what it is given. The links are the same in every round, so they are persisted: without that, each round
+//! would read them again. The ranks are used only once, so they are not persisted, except the last ones:
+//! sorting reads its input twice.
 
 use quorate_dataset::{Context, Dataset, Text};
 
@@ -24,7 +25,7 @@ pub fn page_rank(cx: &Context, files: &str, rounds: usize) -> Dataset<(Text, f64
             .join(&ranks)
             .emit(|(page, (targets, rank)), out| {
                 let share = rank / targets.len() as f64;
-                // A page to which none links keeps its place.
+                // A page without incoming links stays in the result.
                 out((page, 0.0));
                 targets.into_iter().for_each(|target| out((target, share)));
             })

@@ -1,14 +1,14 @@
-//! Finds visits in a log: what a user did without a long pause. Each time is compared with the one before it, which closures say
-//! more simply than SQL.
+//! Finds visits in a log: what a user did without a long pause. Each time is compared with the one before it,
+//! which closures say more simply than SQL.
 //!
-//! `group_by_key` brings the times of a user together, in no particular order, so they are sorted first. Those of one user must
-//! fit into memory.
+//! `group_by_key` brings the times of a user together, in no particular order, so they are sorted first. The
+//! times of one user must fit into memory.
 
 use quorate_dataset::{Context, Dataset, Text};
 
 const PAUSE_SECONDS: u64 = 30 * 60;
 
-/// For each visit the user, the first time, the last time, and the number of lines.
+/// Returns, for each visit, the user, the first time, the last time, and the number of lines.
 pub fn sessions(cx: &Context, files: &str) -> Dataset<(Text, u64, u64, u64)> {
     cx.text_file(files)
         .map(|line| {

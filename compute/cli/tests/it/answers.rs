@@ -44,7 +44,7 @@ fn a_sum_that_does_not_fit_is_an_error() {
     assert!(exact.contains("| 14140569600000000028 |"), "{exact}");
 }
 
-/// Also if it did not fit on the way, and however rows are divided.
+/// The sum keeps its type even if an intermediate sum did not fit, and however the rows are partitioned.
 #[test]
 fn a_sum_that_fits_keeps_its_type() {
     let rows = "(9223372036854775807), (1), (NULL), (-9)".to_owned();

@@ -1,4 +1,4 @@
-//! A bucket of a test's store, and a proxy before it that disturbs requests.
+//! A bucket of a test's store, and a proxy in front of it that injects faults.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 const KEY: &str = "quorate";
 const SECRET: &str = "quorate-dev-secret";
 
-/// `s3://data`.
+/// The bucket `s3://data`.
 pub struct Bucket {
     store: AmazonS3,
     runtime: Runtime,
@@ -28,7 +28,7 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Creates it, and tells the cluster's commands how to reach it.
+    /// Creates the bucket, and tells the cluster's commands how to reach it.
     pub fn create(cluster: &mut Cluster) -> Self {
         let endpoint = format!("http://127.0.0.1:{}", cluster.s3_port);
         let (runtime, options) = (Runtime::new().unwrap(), ClientOptions::new().with_allow_http(true));
@@ -48,7 +48,7 @@ impl Bucket {
         self.runtime.block_on(self.store.put(&key, content.as_ref().to_vec().into())).unwrap();
     }
 
-    /// An empty object with a key that is no path. The key is escaped as in a URL.
+    /// Puts an empty object whose key is not a valid path. The key is escaped as in a URL.
     pub fn put_odd(&self, key: &str) {
         put_empty(&self.runtime, &format!("{}/data/{key}", self.endpoint));
     }
@@ -57,14 +57,14 @@ impl Bucket {
         self.runtime.block_on(self.store.delete(&Path::parse(key).unwrap())).unwrap();
     }
 
-    /// All keys that begin with `folder/`, without that.
+    /// Returns all keys that begin with `folder/`, without that prefix.
     pub fn names(&self, folder: &str) -> Vec<String> {
         let listed = self.store.list(Some(&Path::parse(folder).unwrap()));
         let objects: Vec<_> = self.runtime.block_on(listed.try_collect()).unwrap();
         objects.iter().map(|object| object.location.as_ref()[folder.len() + 1..].to_owned()).collect()
     }
 
-    /// The same with their texts.
+    /// Like `names`, with the text of each object.
     pub fn texts(&self, folder: &str) -> BTreeMap<String, String> {
         let text = |name: &str| {
             let key = Path::parse(format!("{folder}/{name}")).unwrap();
@@ -97,7 +97,7 @@ pub enum Fault {
     FailsCopies,
     /// Answers each listing with 403.
     DeniesListings,
-    /// Answers each GET of an object with 503 until then.
+    /// Answers each GET of an object with 503 until this instant.
     IsBusyUntil(Instant),
 }
 
@@ -116,7 +116,7 @@ pub fn disturb(cluster: &mut Cluster, fault: Fault) -> Arc<AtomicBool> {
     has_occurred
 }
 
-/// A client writes the head of a request at once, so one read has all of it.
+/// Forwards one connection. A client writes the head of a request at once, so one read has all of it.
 fn forward(mut client: TcpStream, port: u16, fault: Fault, has_occurred: &AtomicBool) -> std::io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", port))?;
     let (mut answers, mut back) = (server.try_clone()?, client.try_clone()?);

@@ -23,7 +23,7 @@ static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
     program
 });
 
-/// The program in `examples/stages.rs`.
+/// Returns the path of the program in `examples/stages.rs`.
 pub fn stages() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     tests.parent().unwrap().with_file_name("examples").join("stages")
@@ -37,7 +37,7 @@ pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A process that is killed at the end.
+/// A process that is killed when this value is dropped.
 pub struct Process(Child);
 
 impl Process {
@@ -67,7 +67,7 @@ pub struct Cluster {
     pub program: PathBuf,
     pub schedulers: Vec<Process>,
     pub executors: Vec<Process>,
-    /// For all processes that start from now on.
+    /// The environment variables for all processes that start from now on.
     pub variables: Vec<(&'static str, String)>,
     pub s3_port: u16,
     url: String,
@@ -76,7 +76,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Executors have one processor each, so that a task that waits fills one.
+    /// Starts a cluster. Executors have one processor each, so that a waiting task occupies a whole executor.
     pub fn start(program: PathBuf, executors: usize) -> Self {
         let mut cluster = Self::without_processes(program);
         cluster.add_scheduler();
@@ -87,7 +87,7 @@ impl Cluster {
         cluster
     }
 
-    /// Only the store runs.
+    /// Starts only the store.
     pub fn without_processes(program: PathBuf) -> Self {
         let folder = folder(&[]);
         let (port, s3_port, store) = start_store(folder.path());
@@ -96,7 +96,7 @@ impl Cluster {
         Cluster { program, schedulers, executors, variables, url, s3_port, _store: store, folder }
     }
 
-    /// The store's.
+    /// Returns the store's URL.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -128,13 +128,13 @@ impl Cluster {
         self.schedulers.push(start(&mut command, self.folder.path(), &name));
     }
 
-    /// Returns once it serves the scheduler.
+    /// Starts an executor, and waits until it serves the scheduler.
     pub fn add_executor(&mut self, flags: &[&str]) {
         let name = self.start_executor(flags);
         wait_until("an executor serves the scheduler", || self.says(&name, "serves"));
     }
 
-    /// Returns the name of its log.
+    /// Starts an executor, and returns the name of its log.
     pub fn start_executor(&mut self, flags: &[&str]) -> String {
         let name = format!("executor-{}", self.executors.len());
         let mut command = self.command(&["executor", "--cores", "1", "--memory", "256", "--scratch"]);
@@ -143,14 +143,14 @@ impl Cluster {
         name
     }
 
-    /// The port of an executor.
+    /// Returns the port of an executor.
     pub fn port(&self, executor: usize) -> String {
         let log = fs::read_to_string(self.folder.path().join(format!("executor-{executor}.log"))).unwrap();
         let (_, rest) = log.split_once("the executor 127.0.0.1:").unwrap();
         rest.split(' ').next().unwrap().to_owned()
     }
 
-    /// The folders that executors have for data between stages.
+    /// Counts the folders that executors have for data between stages.
     pub fn scratch_folders(&self) -> usize {
         names(self.folder.path()).iter().filter(|name| name.starts_with("quorate-executor-")).count()
     }
@@ -163,14 +163,14 @@ impl Cluster {
         self.command(arguments).output().unwrap()
     }
 
-    /// The store's own client.
+    /// Runs the store's own client.
     pub fn store(&self, arguments: &[&str]) -> String {
         let output = Command::new(&*STORE).args(arguments).args(["--endpoints", &self.url]).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// The message of a command that has failed.
+    /// Runs a command that must fail, and returns its message.
     #[track_caller]
     pub fn error(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
@@ -179,7 +179,7 @@ impl Cluster {
         text.lines().next_back().unwrap_or_default().to_owned()
     }
 
-    /// What a command printed that has succeeded.
+    /// Runs a command that must succeed, and returns its output.
     #[track_caller]
     pub fn printed(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
@@ -199,7 +199,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Returns its ports for clients and for S3. The port after the first is the peers', and can be taken.
+/// Starts the store, and returns its ports for clients and for S3. The port after the first is the peer port,
+/// which may already be in use.
 fn start_store(folder: &Path) -> (u16, u16, Process) {
     for _ in 0..20 {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
@@ -231,7 +232,7 @@ fn says(logs: &Path, name: &str, text: &str) -> bool {
     fs::read_to_string(logs.join(name).with_extension("log")).unwrap().contains(text)
 }
 
-/// A command for the tasks of a stage that hands its lines on once the test allows it.
+/// A command for the tasks of a stage that passes its lines on once the test allows it.
 pub struct Gate(TempDir);
 
 impl Gate {
@@ -239,7 +240,7 @@ impl Gate {
         Gate(folder(&[]))
     }
 
-    /// The first tasks need not wait, `free` of them. None waits for a test that has ended.
+    /// Returns the command. The first `free` tasks do not wait, and no task waits for a test that has ended.
     pub fn command(&self, free: usize) -> String {
         let gate = self.0.path().display();
         format!(
@@ -250,13 +251,13 @@ impl Gate {
         )
     }
 
-    /// Whether so many commands have begun, and the first ones ended.
+    /// Returns true if `began` commands have begun, and the first `ended` have ended.
     pub fn has(&self, began: usize, ended: usize) -> bool {
         let is_there = |name: String| self.0.path().join(name).exists();
         is_there(format!("began-{began}/executor")) && (1..=ended).all(|at| is_there(format!("ended-{at}")))
     }
 
-    /// The process that has started the command with this number.
+    /// Returns the id of the process that started command number `at`.
     pub fn executor(&self, at: usize) -> u32 {
         let id = fs::read_to_string(self.0.path().join(format!("began-{at}/executor"))).unwrap();
         id.trim().parse().unwrap()

@@ -42,14 +42,14 @@ fn sql_from_the_standard_input() {
         let text = |bytes| String::from_utf8(bytes).unwrap();
         (output.status.code(), text(output.stdout), text(output.stderr))
     };
-    // The last one needs no semicolon, and several can share a line.
+    // The last query needs no semicolon, and several can share a line.
     let (code, printed, errors) = answer(
         "SELECT name\nFROM a WHERE id = 2; SELECT 'a;\nb' AS text;\n-- ; \nSELECT count(*) AS n FROM a",
     );
     assert_eq!((code, errors.as_str()), (Some(0), ""), "{printed}");
     assert!(["| two  |", "| a;", "| 2 |"].iter().all(|part| printed.contains(part)), "{printed}");
 
-    // The others are answered, and a script learns of it.
+    // The other queries are answered, and a script can see the failure.
     let (code, printed, errors) = answer("SELECT nothing FROM a;\nSELECT count(*) AS n FROM a;\n");
     assert!(code == Some(1) && printed.contains("| 2 |"), "{printed}");
     assert!(
@@ -82,7 +82,7 @@ fn errors_are_one_line_and_an_exit_code() {
     assert_eq!(error, "quorate-compute: no store answers at http://127.0.0.1:1\n");
 }
 
-/// A limit on the size of files stands for a full disk: both let a write fail.
+/// A limit on the size of files simulates a full disk: both make a write fail.
 #[test]
 fn a_full_disk_leaves_no_output() {
     let folder = folder(&[("in", "some line\n".repeat(100_000).as_bytes())]);

@@ -22,7 +22,8 @@ impl Random {
     }
 }
 
-/// Pairs without any, with one, with one key, with a frequent key among others, with few and with many keys.
+/// Returns lists of pairs: empty, with one pair, with one key, with a frequent key among others, and with few
+/// and many keys.
 pub fn shapes(seed: u64) -> Vec<Vec<Pair>> {
     let mut random = Random(seed);
     let mut make = |count: usize, keys: u64, frequent: u64| -> Vec<Pair> {
@@ -38,7 +39,7 @@ pub fn shapes(seed: u64) -> Vec<Vec<Pair>> {
     vec![vec![], make(1, 9, 0), make(300, 1, 0), make(2000, 100, 90), make(500, 7, 0), make(10_000, 5000, 0)]
 }
 
-/// With more partitions than some data has records, and with one.
+/// Contexts with one partition, and with more partitions than some data has records.
 pub static CONTEXTS: LazyLock<[Context; 3]> = LazyLock::new(|| [1, 3, 8].map(with_partitions));
 
 pub fn with_partitions(partitions: usize) -> Context {
@@ -54,7 +55,7 @@ pub fn for_all(seed: u64, check: impl Fn(&Context, Vec<Pair>)) {
     }
 }
 
-/// Compares without order.
+/// Asserts that the records are equal, ignoring their order.
 #[track_caller]
 pub fn assert_same<T: Ord + Debug>(mut found: Vec<T>, expected: impl IntoIterator<Item = T>) {
     let mut expected: Vec<T> = expected.into_iter().collect();
@@ -68,7 +69,7 @@ pub fn assert_same<T: Ord + Debug>(mut found: Vec<T>, expected: impl IntoIterato
     );
 }
 
-/// A folder with these files.
+/// Creates a folder with these files.
 pub fn folder(files: &[(&str, &[u8])]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     for (name, content) in files {
@@ -77,12 +78,12 @@ pub fn folder(files: &[(&str, &[u8])]) -> TempDir {
     folder
 }
 
-/// A path below a folder, as a pattern.
+/// Returns a path below a folder, as a pattern.
 pub fn below(folder: &TempDir, name: &str) -> String {
     folder.path().join(name).to_str().unwrap().to_owned()
 }
 
-/// The names in a folder, hidden ones included.
+/// Returns the names in a folder, hidden ones included.
 pub fn names(folder: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(folder).unwrap();
     let mut names: Vec<String> =

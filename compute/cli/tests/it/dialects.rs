@@ -15,7 +15,8 @@ const COLUMNS: [&str; 8] = ["id", "amount", "code", "big", "day", "at", "note", 
 type Row =
     (i64, Option<f64>, Option<Text>, Option<Text>, Option<Text>, Option<Text>, Option<Text>, Option<bool>);
 
-/// Rows whose types show late: the first three quarters have no fractions, no leading zeros and no large numbers.
+/// Generates rows whose types only show late: the first three quarters have no fractions, no leading zeros
+/// and no large numbers.
 fn rows(seed: u64, count: i64, padding: usize) -> Vec<Row> {
     let mut random = Random(seed);
     let notes = [
@@ -54,7 +55,7 @@ fn rows(seed: u64, count: i64, padding: usize) -> Vec<Row> {
     (0..count).map(row).collect()
 }
 
-/// The values of a row as they are written. `Err` is text.
+/// Returns the values of a row as they are written. `Err` is text.
 fn values(row: &Row) -> [Option<Result<String, String>>; 8] {
     let (id, amount, code, big, day, at, note, flag) = row;
     let text = |value: &Option<Text>| value.as_ref().map(|text| Err(text.to_string()));
@@ -75,7 +76,7 @@ struct Csv {
     separator: char,
     end: &'static str,
     before: &'static str,
-    /// Behind each record.
+    /// The text after each record.
     after: &'static str,
     quotes_all: bool,
     escape: char,
@@ -148,7 +149,7 @@ fn utf16(text: &str) -> Vec<u8> {
 
 type Writer = Box<dyn Fn(&[Row], &[usize]) -> Vec<u8>>;
 
-/// All ways of writing, each with an extension.
+/// Returns all ways of writing, each with an extension.
 fn writers() -> Vec<(&'static str, Writer)> {
     let mut writers: Vec<(&str, Writer)> = vec![];
     for dialect in DIALECTS {

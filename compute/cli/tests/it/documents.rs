@@ -1,4 +1,4 @@
-//! The commands of docs/computing.md, run as they stand there.
+//! The commands of docs/computing.md, run exactly as written.
 
 use std::fs;
 use std::process::Command;
@@ -7,8 +7,8 @@ use crate::bucket::Bucket;
 use crate::cluster::Cluster;
 use crate::data::folder;
 
-/// In the place of other terminals, what runs until it is told to end runs in the background. Cargo's commands build the program
-/// and start a store, which are there.
+/// The script's preamble. Long-running commands run in the background instead of in other terminals. Cargo's
+/// commands would build the program and start a store, and both exist already.
 const READER: &str = r#"
 set -eu
 quorate-compute() {

@@ -7,7 +7,7 @@ use quorate_dataset::{Context, Dataset, Error, Text};
 
 use crate::data::{CONTEXTS, below, folder, names, with_partitions};
 
-/// The error of a dataset, which also must not leave an output.
+/// Returns the error of a dataset, and checks that it leaves no output.
 fn error_of(data: &Dataset<Text>) -> String {
     let folder = folder(&[]);
     let saved = data.save_as_text(below(&folder, "out")).unwrap_err();
@@ -108,7 +108,7 @@ fn commands_that_fail() {
 }
 
 fn is_running(pid: &str) -> bool {
-    // A process that nobody has waited for has a status, too.
+    // A zombie process has a status, too.
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     !status.is_empty() && !status.contains("State:\tZ")
 }
@@ -126,7 +126,8 @@ fn read_ids(file: &Path) -> Vec<String> {
     }
 }
 
-/// What a command has started is killed with it, but nobody can wait for it: the system may take a moment to end it.
+/// Asserts that the processes have ended. A command's children are killed with it, but cannot be waited for:
+/// the system may take a moment to end them.
 #[track_caller]
 fn assert_ended(pids: &[String]) {
     let start = Instant::now();
@@ -137,7 +138,7 @@ fn assert_ended(pids: &[String]) {
     }
 }
 
-/// A command that runs for long, and so does what it has started.
+/// Returns a dataset with a long-running command that also starts a long-running child.
 fn long_command(cx: &Context, file: &str) -> Dataset<Text> {
     let command =
         format!("sleep 1000 & echo \"$$ $!\" | tr ' ' '\\n' >{file}.new; mv {file}.new {file}; sleep 1000");
@@ -148,7 +149,7 @@ fn long_command(cx: &Context, file: &str) -> Dataset<Text> {
 fn no_process_stays_behind() {
     let cx = with_partitions(1);
     let folder = folder(&[]);
-    // A neighbour fails while the command runs.
+    // Another task fails while the command runs.
     let ids = folder.path().join("failed");
     let awaited = ids.clone();
     let fails = cx.parallelize([Text::new("y")]).map(move |_| {

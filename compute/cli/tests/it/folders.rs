@@ -1,4 +1,4 @@
-//! A folder is read whole, or what is left out is said.
+//! A folder is read whole, or the skipped files are reported.
 
 use crate::shell::Shell;
 

@@ -1,4 +1,4 @@
-//! Text files, cut anywhere.
+//! Text files, split at any offset.
 
 use quorate_dataset::Text;
 

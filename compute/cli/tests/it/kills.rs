@@ -11,7 +11,7 @@ use crate::data::{Random, folder};
 
 const EXECUTORS: usize = 3;
 
-/// So many tasks has each stage.
+/// The number of tasks in each stage.
 const PARTITIONS: usize = 4;
 
 fn texts() -> TempDir {
@@ -34,7 +34,8 @@ fn sorted(text: &str) -> Vec<&str> {
     lines
 }
 
-/// A job with a gate in its first stage, so that each executor has a part of that stage's output, and one in a later stage.
+/// A job with a gate in its first stage, so that each executor has a part of that stage's output, and one in
+/// a later stage.
 struct Scene {
     cluster: Cluster,
     job: &'static str,
@@ -75,7 +76,7 @@ impl Scene {
         }
     }
 
-    /// The executor that runs a stage's task with this number.
+    /// Returns the executor that runs a stage's task with this number.
     fn victim(&mut self, stage: usize, task: usize) -> &mut Process {
         let id = if stage == 0 { &self.first } else { &self.later }.executor(task);
         self.cluster.executors.iter_mut().find(|executor| executor.id() == id).unwrap()
@@ -99,7 +100,7 @@ impl Scene {
         let found = String::from_utf8(output.stdout).unwrap();
         assert_eq!(sorted(&found), sorted(&expected));
         assert!(expected.lines().count() > 3);
-        // Only what was lost: not the whole job, because records were counted twice.
+        // Only the lost work is repeated. The whole job would run again if records had been counted twice.
         assert!(!self.cluster.says("scheduler-0", "it runs again"));
         self.cluster.printed(&["lineage", &format!("{}-1", self.job)])
     }
@@ -157,7 +158,8 @@ fn two_executors_die() {
     assert!(scene.end().contains("computed again"));
 }
 
-/// As service managers do it: it is back before its lease has ended, and knows nothing of its tasks and data.
+/// The executor restarts as under a service manager: it is back before its lease has ended, and knows nothing
+/// of its tasks and data.
 #[test]
 fn an_executor_is_killed_and_started_again_at_its_port() {
     let mut scene = Scene::new("lengths");
@@ -177,12 +179,12 @@ fn all_executors_die() {
     scene.cluster.executors.iter_mut().for_each(|executor| executor.kill());
     assert_eq!(scene.cluster.scratch_folders(), EXECUTORS);
     scene.cluster.add_executor(&["--allow-commands"]);
-    // It has removed what the others left.
+    // The new executor has removed the folders that the others left.
     assert_eq!(scene.cluster.scratch_folders(), 1);
     assert!(scene.end().contains("computed again"));
 }
 
-/// Its lease ends, and others do its work. Then it goes on with what it did.
+/// The executor's lease ends, and others do its work. Then it resumes where it was frozen.
 #[test]
 fn an_executor_is_frozen_and_woken() {
     let mut scene = Scene::new("lengths");

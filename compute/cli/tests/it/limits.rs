@@ -9,7 +9,7 @@ use crate::data::{Random, below, folder};
 const MEMORY_BYTES: usize = 4 << 20;
 const RECORDS: u64 = 150_000;
 
-/// More than 20 MB of pairs with as many keys, each twice.
+/// Returns more than 20 MB of pairs with as many keys, each twice.
 fn pairs(cx: &Context) -> Dataset<(Text, u64)> {
     cx.parallelize(0..2 * RECORDS).map(|number| {
         let key = Random(number % RECORDS).below(u64::MAX);
@@ -71,7 +71,7 @@ fn sorting() {
     });
 }
 
-/// Eight thousand of these, a usual batch of the engine, are eight times the limit.
+/// Eight thousand of these records, a usual batch of the engine, are eight times the limit.
 #[test]
 fn long_records() {
     const RECORDS: u64 = 20_000;

@@ -38,7 +38,7 @@ impl MapReduce for Sum {
 
 #[test]
 fn reduces_all_values_of_a_key() {
-    // Not the shared contexts: their counters are also those of other tests.
+    // Do not use the shared contexts: other tests change their counters too.
     for (cx, pairs) in [1, 3, 8]
         .map(with_partitions)
         .iter()

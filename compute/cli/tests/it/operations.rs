@@ -1,4 +1,4 @@
-//! Every step and action against a naive twin on `Vec`.
+//! Every step and action against a naive model on `Vec`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn grouped(pairs: &[Pair]) -> BTreeMap<Text, Vec<u64>> {
 fn narrow_steps() {
     for_all(1, |cx, pairs| {
         let data = cx.parallelize(pairs.clone());
-        // They keep the order.
+        // These steps keep the order.
         assert_eq!(data.collect().unwrap(), pairs);
         let lengths = pairs.iter().map(|(key, value)| key.len() as u64 + value);
         assert_eq!(
@@ -148,7 +148,7 @@ fn actions() {
     });
 }
 
-/// A dataset that counts how often its records are made.
+/// Returns a dataset that counts how often its records are made.
 fn counted(cx: &Context) -> (quorate_dataset::Dataset<u64>, Arc<AtomicU64>) {
     let made = Arc::new(AtomicU64::new(0));
     let count = made.clone();

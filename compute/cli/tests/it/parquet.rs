@@ -1,4 +1,4 @@
-//! Parquet files keep their values, and are united as other files are.
+//! Parquet files keep their values, and are merged as other files are.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::shell::Shell;
 
 const ALL: &str = "SELECT * FROM t";
 
-/// A file with row groups of three rows.
+/// Returns a file with row groups of three rows.
 pub fn of_query(query: &str) -> Vec<u8> {
     let (schema, batches) = CONTEXTS[0].answer(query).unwrap();
     let properties = WriterProperties::builder().set_max_row_group_row_count(Some(3)).build();
@@ -23,7 +23,7 @@ pub fn of_query(query: &str) -> Vec<u8> {
     writer.into_inner().unwrap()
 }
 
-/// A column of times as Spark writes them, each a Julian day and nanoseconds.
+/// Returns a column of times as Spark writes them, each a Julian day and nanoseconds.
 fn of_int96(times: &[(u32, u64)]) -> Vec<u8> {
     let schema = Arc::new(parse_message_type("message spark { required int96 at; }").unwrap());
     let mut writer = SerializedFileWriter::new(vec![], schema, Arc::default()).unwrap();
@@ -36,7 +36,7 @@ fn of_int96(times: &[(u32, u64)]) -> Vec<u8> {
     writer.into_inner().unwrap()
 }
 
-/// A folder `d` with a file for each query.
+/// Creates a folder `d` with a file for each query.
 fn with_files(queries: &[&str]) -> Shell {
     let shell = Shell::new(&[]);
     queries

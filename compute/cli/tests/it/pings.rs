@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use crate::cluster::{Cluster, wait_until};
 use crate::data::{below, folder};
 
-/// Stands between a client and its store.
+/// A proxy between a client and its store.
 #[derive(Default)]
 struct Proxy {
     url: String,
     pings: Mutex<Vec<Instant>>,
     frames: AtomicUsize,
-    /// Whether it behaves like a machine without power: connections stay, and nothing comes back.
+    /// Whether the proxy behaves like a machine without power: connections stay, and nothing comes back.
     is_gone: AtomicBool,
 }
 
@@ -82,7 +82,7 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     let mut cluster = Cluster::start(env!("CARGO_BIN_EXE_quorate-compute").into(), 0);
     let proxies = [0, 1].map(|_| Proxy::start(cluster.url()));
     cluster.add_executor(&["--endpoints", &format!("{},{}", proxies[0].url, proxies[1].url)]);
-    // Its lease is renewed through the one with the traffic.
+    // The lease is renewed through the proxy that has the traffic.
     let frames = || proxies.each_ref().map(|proxy| proxy.frames.load(Ordering::Relaxed));
     let before = frames();
     std::thread::sleep(Duration::from_secs(4));
@@ -92,7 +92,7 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     std::thread::sleep(Duration::from_secs(8));
     assert!(!cluster.says("executor-0", "lost the connection"));
     assert!(!cluster.says("scheduler-0", "is gone"));
-    // Without any there is no lease.
+    // Without any reachable store there is no lease.
     proxies[1 - busy].is_gone.store(true, Ordering::Relaxed);
     let begun = Instant::now();
     wait_until("the executor has noticed", || cluster.says("executor-0", "lost the connection"));

@@ -1,5 +1,5 @@
-//! Files as people bring them, read by queries and datasets: every value is the one in the file, or there is an error that names
-//! the cause.
+//! Real-world files, read by queries and datasets: every value is the one in the file, or there is an error
+//! that names the cause.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -10,7 +10,7 @@ use quorate_dataset::{Context, Error, Text};
 use crate::data::{CONTEXTS, below, folder, with_partitions};
 use crate::examples::{compute, printed};
 
-/// Rows as text, with tabs between the values.
+/// Returns the rows of a query's answer as text, with tabs between the values.
 fn answer(cx: &Context, query: &str) -> Result<Vec<String>, Error> {
     Ok(cx.sql_as_text(query).collect()?.into_iter().map(String::from).collect())
 }
@@ -21,7 +21,8 @@ fn options(name: &str, value: &str) -> Options {
     options
 }
 
-/// Writes files into a folder, and compares what a query finds in a pattern of them, with several numbers of partitions.
+/// Writes files into a folder, and compares what a query finds in a pattern of them, with several numbers of
+/// partitions.
 #[track_caller]
 fn assert_finds(files: &[(&str, &str)], pattern: &str, query: &str, expected: &[&str]) {
     let folder = folder(&[]);
@@ -78,7 +79,7 @@ fn names_of_files_mean_what_they_say() {
     let people = "id,name\n1,Ada\n2,Bob\n";
     let both = ["1\tAda", "2\tBob"];
     assert_finds(&[("DATA.CSV", people)], "DATA.CSV", "SELECT * FROM t", &both);
-    // A pattern of its own would be data1.csv.
+    // Taken as a pattern, this name would match data1.csv.
     assert_finds(
         &[("data[1].csv", people), ("data1.csv", "id\n3\n")],
         "data[1].csv",
@@ -110,7 +111,7 @@ fn records_of_every_dialect() {
         "SELECT count(*), max(column_3) FROM t",
         &["3\t2026-01-07"],
     );
-    // So many that files are cut, and some cuts are within quotes.
+    // Enough rows that files are split, with some split points inside quotes.
     let text: String = (0..60_000).map(|id| format!("{id},\"a\n{id},b\"\n")).collect();
     assert_finds(
         &[("a.csv", &format!("id,text\n{text}"))],
@@ -140,7 +141,7 @@ fn faults_name_file_line_and_cause() {
         let error = cx.register_files("t", &below(&folder, file)).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }
-    // Lines of text are not looked at before they are read.
+    // Lines of text are not inspected before they are read.
     cx.register_files_with("t", &below(&folder, "latin.csv"), &options("format", "text")).unwrap();
     let error = answer(&cx, "SELECT * FROM t").unwrap_err().to_string();
     assert!(error.contains("latin.csv, line 2: the byte 0xE9 is no UTF-8"), "{error}");

@@ -1,4 +1,4 @@
-//! Inputs and outputs in a bucket of the store. What a disk gives is the expectation.
+//! Inputs and outputs in a bucket of the store. The results must equal those on a disk.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,7 @@ fn start() -> (Cluster, Bucket) {
     (cluster, bucket)
 }
 
-/// The processes' folder for temporary files cannot exist, so they share none.
+/// Starts a scheduler and executors. Their folder for temporary files cannot exist, so they share none.
 fn add_processes(cluster: &mut Cluster, scheduler_flags: &[&str], executors: usize) {
     cluster.variables.push(("TMPDIR", "/dev/null/none".into()));
     cluster.start_scheduler(scheduler_flags);
@@ -54,7 +54,7 @@ fn parquet<T: quorate_dataset::Row>(values: Vec<T>) -> Vec<u8> {
     fs::read(below(&folder, "out/part-00000.parquet")).unwrap()
 }
 
-/// The order within a part is that in which a shuffle has delivered.
+/// Returns all lines, sorted, because the order within a part depends on the shuffle.
 fn sorted<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
     let mut lines: Vec<&str> = texts.into_iter().flat_map(|text| text.lines()).collect();
     lines.sort_unstable();
@@ -158,7 +158,7 @@ fn tables_are_read_in_one_process_and_on_a_cluster() {
 fn a_cluster_needs_no_common_folder() {
     let (mut cluster, bucket) = start();
     bucket.put("links", "a\tb\na\tc\nb\tc\nc\ta\nd\tc\n");
-    // It persists its links.
+    // This job persists its links.
     let job = ["run", "page-rank", "s3://data/links", "--rounds", "2", "--partitions", "3"];
     let expected = cluster.printed(&job);
     add_processes(&mut cluster, &[], 2);
@@ -249,7 +249,7 @@ fn a_rename_whose_answer_is_lost_has_succeeded() {
 fn without_renames_an_output_is_read_only_with_its_mark() {
     let (mut cluster, bucket) = start();
     bucket.put("in", "a a\n");
-    // As a server does that ignores the query.
+    // Behave like a server that ignores the query string.
     disturb(&mut cluster, Fault::AnswersRenames("200 OK"));
     let query = ["sql", "SELECT line FROM t", "--format", "csv", "--partitions", "1", "--table"];
     cluster.printed(&[&query[..], &["t=s3://data/in", "--output", "s3://data/out/x"]].concat());
@@ -288,7 +288,7 @@ fn errors_name_their_cause() {
         check(&cluster, &["s3://data/in", "--output", output], cause);
     }
     check(&cluster, &["s3://data/in", "--output", "s3://data/in/", "--cluster"], "it exists already");
-    // Some of its tasks may have written their files.
+    // Some of this job's tasks may have written their files.
     let job = ["mapreduce", "--input", "s3://data/in", "--map", "cat", "--reduce", "exit 3"];
     cluster.error(&[&job[..], &["--output", "s3://data/in/out"]].concat());
     assert_eq!(bucket.names("in"), ["a"]);

@@ -1,4 +1,4 @@
-//! A cluster with a secret lets no stranger in.
+//! A cluster with a secret refuses clients that lack it.
 
 use ballista_core::client::BallistaClient;
 use ballista_core::serde::protobuf::PollWorkParams;
@@ -25,7 +25,8 @@ fn path(files: &Shell, name: &str) -> String {
     files.path(name).to_str().unwrap().to_owned()
 }
 
-/// Its processes have the secret, if there is one. Commands that start later do not.
+/// Starts a cluster whose processes have the secret, if there is one. Commands that start later do not have
+/// it.
 fn start(secret: Option<String>, executors: usize) -> Cluster {
     let mut cluster = Cluster::without_processes(env!("CARGO_BIN_EXE_quorate-compute").into());
     cluster.variables.extend(secret.map(|path| (VARIABLE, path)));
@@ -68,7 +69,7 @@ fn only_who_has_the_secret_submits_a_job() {
             .contains("at least 16 bytes")
     );
 
-    // What the client once wrote is written again.
+    // Replay a record that the client once wrote.
     let key = "/compute/jobs/mapreduce-3";
     let stored: Value = serde_json::from_str(&cluster.store(&["get", key, "--write-out", "json"])).unwrap();
     let submitted = (stored["kvs"][0]["create_revision"].as_i64().unwrap() + 1).to_string();
@@ -82,7 +83,8 @@ fn only_who_has_the_secret_submits_a_job() {
     assert_eq!(files.read("runs"), "\n");
 }
 
-/// What a scheduler answers to an executor that asks for work, and an executor to a request for a shuffle file.
+/// Returns, for a caller without the secret, a scheduler's answer to a request for work, and an executor's
+/// answer to a request for a shuffle file.
 fn ask_as_stranger(cluster: &Cluster) -> [String; 2] {
     let address = cluster.store(&["get", "--prefix", "/compute/scheduler", "--print-value-only"]);
     let scheduler = format!("http://127.0.0.1:{}", serde_json::from_str::<Value>(&address).unwrap()["port"]);
@@ -125,7 +127,7 @@ fn the_ports_answer_no_stranger() {
 fn an_open_port_is_said_at_the_start() {
     let files = files();
     for role in ["scheduler", "executor"] {
-        // It ends at the missing certificate, before it listens or connects.
+        // The process exits at the missing certificate, before it listens or connects.
         let warns = |flags: &[&str]| {
             files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("no authentication")
         };

@@ -48,10 +48,11 @@ fn examples_run_as_in_one_process() {
 #[test]
 fn every_step_gives_what_it_gives_in_one_process() {
     let cluster = Cluster::start(stages(), 2);
-    // Few and many keys, a frequent one, a record of more than a mebibyte, both ends of lines, and a last line without one.
+    // Few and many keys, a frequent one, a record of more than a mebibyte, both kinds of line ending, and a
+    // last line without one.
     let many: String = (0..2000).map(|number| format!("{} {number}\n", number % 90)).collect();
     let all = [&*many, &"same\n".repeat(500), &"a long line ".repeat(100_000), "\na\r\nb\n\nc"].concat();
-    // Most of its partitions are empty.
+    // Most partitions of the first input are empty.
     let data = [("one", "x"), ("all", &*all)];
     let folder = folder(&data.map(|(name, text)| (name, text.as_bytes())));
     for (name, _) in data {
@@ -107,13 +108,14 @@ fn executors_run_commands_only_if_they_are_allowed_to() {
     assert_eq!(names(folder.path()), ["in"]);
 }
 
-/// Their jobs would have other stages.
+/// Different builds would make different stages for the same job.
 #[test]
 fn different_builds_do_not_meet() {
     let mut cluster = Cluster::start(program(), 0);
     let folder = folder(&[("in", b"x\n" as &[u8])]);
     let other = folder.path().join("other-build");
-    // Not written by this process: a child that another test starts meanwhile would hold the file open, and it could not be run.
+    // This process does not write the copy: a child that another test starts meanwhile would hold the file
+    // open, and it could not be run.
     let mut copy = Command::new("sh");
     copy.args(["-c", r#"cp "$0" "$1" && printf ! >>"$1""#]).arg(program()).arg(&other);
     assert!(copy.status().unwrap().success());
@@ -157,7 +159,7 @@ fn cancelling_a_job_kills_its_commands() {
     let cluster = Cluster::start(program(), 1);
     let folder = folder(&[("in", b"x\n" as &[u8])]);
     let (input, id) = (below(&folder, "in"), below(&folder, "id"));
-    // It ends with the test's folder at the latest.
+    // The command ends when the test's folder is removed, at the latest.
     let map = format!("echo $$ >{id}.new; mv {id}.new {id}; while [ -e {id} ]; do sleep 0.1; done");
     let mut job =
         cluster.command(&["mapreduce", "--cluster", "--input", &input, "--map", &map, "--reduce", "cat"]);
@@ -221,13 +223,13 @@ fn keys_are_read_at_one_revision_and_written() {
         lines.sort();
         assert_eq!(lines, ["/in/a\tx y", "/in/b\ty"]);
     }
-    // Together they are larger than a transaction may be.
+    // Together these values are larger than a transaction may be.
     let large = "v".repeat(900_000);
     let folder = folder(&[("large", format!("a\t{large}\nb\t{large}\n").as_bytes())]);
     let copy = ["mapreduce", "--input", &below(&folder, "large"), "--map", "cat", "--reduce", "cat"];
     cluster.printed(&[&copy[..], &["--partitions", "1", "--output-keys", "/large/"]].concat());
     assert_eq!(cluster.store(&["get", "--prefix", "/large/", "--keys-only"]).split_whitespace().count(), 2);
-    // A revision that is gone.
+    // Compact, so that the revision is gone.
     cluster.store(&["compact", "2"]);
     let error = cluster.error(&["sql", "SELECT key FROM t", "--table", "t=keys@1:/in/", "--cluster"]);
     assert!(error.contains("required revision has been compacted"), "{error}");

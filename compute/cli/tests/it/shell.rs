@@ -1,4 +1,4 @@
-//! `quorate-compute` in a folder of files, as somebody types it there.
+//! `quorate-compute` in a folder of files, as a user runs it there.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 pub struct Shell(TempDir);
 
-/// What a command has said.
+/// The output of a command.
 #[derive(Debug)]
 pub struct Said {
     pub is_success: bool,
@@ -44,7 +44,8 @@ impl Shell {
         Said { is_success: result.status.success(), output, errors }
     }
 
-    /// Asks about the table `t`, if there is a pattern. Behind the pattern, options for reading can follow, with spaces between.
+    /// Runs a query, over the table `t` if there is a pattern. Options for reading may follow the pattern,
+    /// separated by spaces.
     pub fn sql(&self, pattern: &str, query: &str) -> Said {
         let mut words = pattern.split_whitespace();
         let table = words.next().map(|pattern| format!("--table=t={pattern}"));
@@ -58,7 +59,7 @@ impl Shell {
         )
     }
 
-    /// The answer, which comes without a warning.
+    /// Returns the answer, and asserts that there is no warning.
     #[track_caller]
     pub fn answer(&self, pattern: &str, query: &str) -> String {
         let said = self.sql(pattern, query);
@@ -66,7 +67,7 @@ impl Shell {
         said.output
     }
 
-    /// The answer, which comes with this warning.
+    /// Returns the answer, and asserts that it comes with this warning.
     #[track_caller]
     pub fn warned(&self, pattern: &str, query: &str, warning: &str) -> String {
         let said = self.sql(pattern, query);

@@ -29,7 +29,7 @@ fn commands_without_lines_do_not_start() {
 fn a_map_command_starts_for_each_file() {
     let many = "x\n".repeat(100_000);
     let folder = folder(&[("a", b"1\n2\n" as &[u8]), ("b", many.as_bytes()), ("c", b"3\n"), ("d", b"4")]);
-    // It need not read everything, and the next one begins all the same.
+    // A command need not read all its input; the next command starts regardless.
     let map = r#"read first; echo "$mapreduce_map_input_file	$first""#;
     let arguments = ["mapreduce", "--input", &below(&folder, ""), "--map", map, "--reduce", "cat"];
     let expected =
@@ -44,7 +44,7 @@ fn a_map_command_starts_for_each_file() {
     assert!(error.contains("ended with exit code 3; the last record it was given: \"x\""), "{error}");
 }
 
-/// Prints the variables that say the same wherever the task runs.
+/// Prints the variables that are the same wherever the task runs.
 const VARIABLES: &str = r#"cat >/dev/null
 echo "$mapreduce_task_is_map $mapreduce_task_partition ${mapreduce_map_input_file:-none} ${mapreduce_task_id#task_$mapreduce_job_id}""#;
 
@@ -106,7 +106,7 @@ fn variables_and_counters_on_a_cluster() {
     assert!(said.ends_with("words.long: 3\n"), "{said}");
 }
 
-/// `script` is a terminal for a command.
+/// `script` provides a terminal for the command.
 #[test]
 fn a_terminal_shows_how_a_job_gets_on() {
     let folder = folder(&[("a", b"x\n" as &[u8])]);

@@ -1,4 +1,4 @@
-//! Files of text give the answer that a careful person gets, or a message that names the cause.
+//! Text files give the answer that a careful person gets, or a message that names the cause.
 
 use crate::shell::Shell;
 
