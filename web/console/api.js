@@ -1,4 +1,4 @@
-// The store's API as JSON (`docs/etcd.md`, JSON over HTTP). Numbers of 64 bits are texts in it, and what is zero is left out.
+// The store's API as JSON (`docs/etcd/reference.md`, JSON over HTTP). Numbers of 64 bits are texts in it, and what is zero is left out.
 
 /** Milliseconds that an answer may take. */
 const TIMEOUT = 8000;

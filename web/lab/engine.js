@@ -1,5 +1,5 @@
 // The simulator as WebAssembly: a request as text goes in, lines of a trace come out. `proof/web/src/lib.rs` lists the
-// requests, `docs/trace.md` the events. Each world is an instance of its own, so a panic ends one world only.
+// requests, `docs/develop/trace.md` the events. Each world is an instance of its own, so a panic ends one world only.
 
 /**
  * An entry of a log: index, round, the node that created it, and what it holds.

@@ -1,4 +1,4 @@
-// Trace files of `quorate-lab sim` (docs/trace.md). A file names the command that repeats its run, so the page runs it again: every view
+// Trace files of `quorate-lab sim` (docs/develop/trace.md). A file names the command that repeats its run, so the page runs it again: every view
 // works, and the visitor can act in it. Another release may behave differently, so the beginning of both is compared.
 
 /** @import { TraceEvent, World } from "./engine.js" */

@@ -10,7 +10,7 @@ import { flags } from "../lab/settings.js";
 /** @import { Settings } from "../lab/settings.js" */
 
 const file = new URL("../lab/lab.wasm", import.meta.url);
-if (!existsSync(file)) throw new Error("web/lab/lab.wasm is missing: docs/lab.md says how to build it");
+if (!existsSync(file)) throw new Error("web/lab/lab.wasm is missing: docs/develop/web.md says how to build it");
 const module = new WebAssembly.Module(readFileSync(file));
 
 export const make = () => new World(module);

@@ -1,6 +1,6 @@
 // Makes the pictures of README: `npm run screenshots` in `web`.
 //
-// It takes a minute, in which the console's plots get something to show. It needs the lab's module (`docs/lab.md`), the binary
+// It takes a minute, in which the console's plots get something to show. It needs the lab's module (`docs/develop/web.md`), the binary
 // (`cargo build`), Chromium and pngquant. CHROMIUM, PNGQUANT and QUORATE name them, if they are elsewhere.
 
 import { execFileSync } from "node:child_process";

@@ -78,13 +78,7 @@ fn fill(tree: &Path, binary: &Path) -> Result<(), String> {
     for (source, destination, is_program) in FILES {
         copy(&root().join(source), &tree.join(destination), is_program)?;
     }
-    for page in
-        fs::read_dir(root().join("docs")).map_err(|error| format!("cannot read docs: {error}"))?.flatten()
-    {
-        if page.path().is_file() {
-            copy(&page.path(), &tree.join("share/doc/quorate/docs").join(page.file_name()), false)?;
-        }
-    }
+    copy_pages(&root().join("docs"), &tree.join("share/doc/quorate/docs"))?;
     for (shell, destination) in COMPLETIONS {
         write(&tree.join(destination), &capture(Command::new(&installed).args(["completions", shell]))?)?;
     }
@@ -96,6 +90,21 @@ fn fill(tree: &Path, binary: &Path) -> Result<(), String> {
     let pages = fs::read_dir(pages).map_err(|error| format!("no man pages: {error}"))?;
     compress.args(["--best", "--no-name"]).arg(libraries).args(pages.flatten().map(|page| page.path()));
     capture(&mut compress).map(drop)
+}
+
+/// Copies the Markdown files of a folder and of all folders below it.
+fn copy_pages(source: &Path, destination: &Path) -> Result<(), String> {
+    let entries = fs::read_dir(source).map_err(|error| format!("cannot read {}: {error}", source.display()));
+    for entry in entries?.flatten() {
+        let path = entry.path();
+        let installed = destination.join(entry.file_name());
+        if path.is_dir() {
+            copy_pages(&path, &installed)?;
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            copy(&path, &installed, false)?;
+        }
+    }
+    Ok(())
 }
 
 /// Packs the tree, whose service starts the program where it is unpacked.

@@ -24,7 +24,7 @@ pub fn run() -> Result<(), String> {
 
 fn pages() -> Result<(), String> {
     if let Some(missing) = PAGES_NEED.into_iter().find(|path| !root().join(path).exists()) {
-        println!("skipped: the tests of the pages need {missing}; docs/lab.md says how to make it");
+        println!("skipped: the tests of the pages need {missing}; docs/develop/web.md says how to make it");
         return Ok(());
     }
     match Command::new("npm").args(["--prefix", "web", "test"]).current_dir(root()).status() {

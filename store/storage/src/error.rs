@@ -25,7 +25,7 @@ pub enum StorageError {
     /// The content is damaged.
     #[error(
         "{path} is damaged ({what}): do not edit or delete it piecemeal; what it held is to be fetched from the other \
-         members, see docs/operating.md, \"A lost disk\""
+         members, see docs/operate/troubleshooting.md, \"A lost disk\""
     )]
     Damaged { path: PathBuf, what: String },
     /// Written by another release.

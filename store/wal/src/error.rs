@@ -70,7 +70,7 @@ pub enum WalError {
         "{file} is damaged at byte {offset} (frame {sequence}): {why}. What this member promised and stored \
          there cannot be told from the rest of the log, so the log is left as it is and this member does not \
          start. Keep a copy of the directory for examination, then let the peers restore it: start this \
-         member with --replace-lost-disk (docs/operating.md, \"A lost disk\")"
+         member with --replace-lost-disk (docs/operate/troubleshooting.md, \"A lost disk\")"
     )]
     Damaged {
         file: String,
@@ -92,13 +92,13 @@ pub enum WalError {
     #[error(
         "the superblock {file} cannot be trusted: {why}. This member does not start. Keep a copy of the \
          directory for examination, then let the peers restore it: start this member with \
-         --replace-lost-disk (docs/operating.md, \"A lost disk\")"
+         --replace-lost-disk (docs/operate/troubleshooting.md, \"A lost disk\")"
     )]
     Superblock { file: String, why: String },
     /// Another release wrote the log. Nothing was changed.
     #[error(
         "{file} is of level {found}, this release can do level {known} and the one before: start the node with the release that \
-         wrote it, or with the next one after that (docs/upgrading.md)"
+         wrote it, or with the next one after that (docs/operate/upgrading.md)"
     )]
     Level {
         file: String,

@@ -48,8 +48,8 @@ const PHRASES: [(&str, &str); 7] = [
     ("the rooms", "the crates"),
     ("the defaults of this house", "the default settings"),
     ("answers whether", "returns true if"),
-    ("compatibility notes", "a section of docs/etcd.md"),
-    ("ETCD.md", "a section of docs/etcd.md"),
+    ("compatibility notes", "a section of docs/etcd/reference.md"),
+    ("ETCD.md", "a section of docs/etcd/reference.md"),
     ("STORE.md", "a document of this tree"),
 ];
 
@@ -116,6 +116,6 @@ mod tests {
             }
             assert_eq!(found("CHANGELOG.md", phrase), []);
         }
-        assert_eq!(found("docs/a.md", "// Answers Whether.\ndocs/etcd.md"), [1]);
+        assert_eq!(found("docs/a.md", "// Answers Whether.\ndocs/etcd/reference.md"), [1]);
     }
 }

@@ -34,7 +34,13 @@ fn commands_run_as_documented() {
         fs::create_dir(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
-    let page = include_str!("../../../../docs/computing.md");
+    let page = concat!(
+        include_str!("../../../../docs/compute/README.md"),
+        include_str!("../../../../docs/compute/files.md"),
+        include_str!("../../../../docs/compute/datasets.md"),
+        include_str!("../../../../docs/compute/mapreduce.md"),
+        include_str!("../../../../docs/compute/cluster.md"),
+    );
     let blocks = page.split("```sh\n").skip(1).map(|block| block.split_once("```").unwrap().0);
     let script = READER.to_owned() + &blocks.collect::<String>();
     let mut reader = Command::new("bash");

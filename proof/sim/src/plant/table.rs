@@ -181,11 +181,11 @@ bugs! {
         "a write is executed twice";
     /// The level is raised before all nodes can do the next.
     LevelNotAsked: "level-not-asked", ANY,
-        "docs/upgrading.md: a command waits for its level",
+        "docs/operate/upgrading.md: a command waits for its level",
         "a member cannot read a committed command";
     /// A forwarded message gets another name when it is sent again.
     ForwardRenamed: "forward-renamed", RAFT,
-        "docs/raft.md: a forwarded message counts once",
+        "docs/learn/raft.md: a forwarded message counts once",
         "a write is executed twice";
     /// One member keeps the keys of a revoked lease.
     RevokeOnOneNode: "revoke-keeps-keys", ANY,
@@ -229,39 +229,39 @@ bugs! {
         "a read misses an acknowledged transaction";
     /// Some keyspaces take the other branch of a transaction than the one that was decided.
     BranchChosenAlone: "branch-chosen-alone", ANY,
-        "docs/transactions.md: nobody sees a part of a transaction",
+        "docs/etcd/transactions.md: nobody sees a part of a transaction",
         "a transaction writes in some of its keyspaces only";
     /// The permission to delete is not checked.
     RightUnchecked: "right-unchecked", ANY,
-        "docs/etcd.md: users and roles",
+        "docs/etcd/reference.md: users and roles",
         "a user deletes keys of others";
     /// The quota is not told that the store grows.
     QuotaOutdated: "quota-outdated", ANY,
-        "docs/etcd.md: maintenance",
+        "docs/etcd/reference.md: maintenance",
         "a write beyond the quota";
     /// A move is reported as complete before the group has its new members.
     MoveSettledEarly: "move-settled-early", ANY,
-        "docs/keyspaces.md: a replica leaves when the others are complete",
+        "docs/etcd/keyspaces.md: a replica leaves when the others are complete",
         "a voter removes its data";
     /// A report that a move is complete names only the members, as below level 5.
     MoveWithoutGeneration: "move-without-generation", ANY,
-        "docs/keyspaces.md: a report settles one move",
+        "docs/etcd/keyspaces.md: a report settles one move",
         "a voter removes its data";
     /// A node removes a replica as soon as its own copy of the directory does not name it.
     OldDirectoryFollowed: "old-directory-followed", ANY,
-        "docs/keyspaces.md: a replica leaves when the others are complete",
+        "docs/etcd/keyspaces.md: a replica leaves when the others are complete",
         "a voter removes its data";
     /// A keyspace begins with the data of a deleted one.
     DeletedDataRevived: "deleted-data-revived", ANY,
-        "docs/keyspaces.md: a keyspace is deleted with all its data",
+        "docs/etcd/keyspaces.md: a keyspace is deleted with all its data",
         "members that differ";
     /// A group at rest does not notice that a connection has ended.
     RestsThroughReset: "rests-through-reset", ANY,
-        "docs/keyspaces.md: at rest",
+        "docs/etcd/keyspaces.md: quiescence",
         "a dead leader is not replaced";
     /// A group at rest does not wake for a member that campaigns.
     RestsThroughCampaign: "rests-through-campaign", ANY,
-        "docs/keyspaces.md: at rest",
+        "docs/etcd/keyspaces.md: quiescence",
         "a member stays without a leader";
     /// A participant sends its Yes before it is durable.
     YesForgotten: "yes-forgotten", ATOMIC,
@@ -297,11 +297,11 @@ bugs! {
         "two conflicting transactions commit";
     /// A transaction prepares at or below the closed timestamp.
     BelowClosed: "below-closed", ATOMIC,
-        "docs/commit.md: closed timestamps",
+        "docs/learn/commit.md: closed timestamps",
         "a snapshot with half of a transaction";
     /// A transaction commits at a timestamp below that of one of its participants.
     CommitsEarlier: "commits-earlier", ATOMIC,
-        "docs/commit.md: the commit timestamp is the latest prepare timestamp",
+        "docs/learn/commit.md: the commit timestamp is the latest prepare timestamp",
         "a snapshot with half of a transaction";
     /// Three-phase commit terminates by timeouts alone.
     ClassicalTermination: "classical-termination", THREE_PHASE,
@@ -337,7 +337,7 @@ bugs! {
         "a lookup returns the wrong node";
     /// A node deletes transferred keys without waiting for the acknowledgement.
     KeysUnanswered: "keys-unanswered", CHORD,
-        "docs/chord.md: a host keeps keys until they are acknowledged",
+        "docs/learn/chord.md: a host keeps keys until they are acknowledged",
         "a key is lost";
 }
 

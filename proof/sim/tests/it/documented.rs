@@ -11,7 +11,7 @@ fn row(class: FaultClass) -> String {
 
 #[test]
 fn every_fault_class_is_documented() {
-    let page = include_str!("../../../../docs/checking.md");
+    let page = include_str!("../../../../docs/develop/checking.md");
     let (_, section) = page.split_once("\n## Faults\n").expect("a section about faults");
     let (section, _) = section.split_once("\n## ").expect("another section");
     let documented: Vec<&str> = section.lines().filter(|line| line.starts_with("| `")).collect();

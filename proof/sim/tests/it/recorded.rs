@@ -94,7 +94,7 @@ fn time_never_goes_back_and_received_messages_were_sent() {
 
 #[test]
 fn every_kind_is_documented() {
-    let page = include_str!("../../../../docs/trace.md");
+    let page = include_str!("../../../../docs/develop/trace.md");
     let mut kinds: BTreeSet<&str> = BTreeSet::new();
     for seed in 0..12 {
         let mut collect = |entry: &TraceEntry| {
@@ -105,6 +105,6 @@ fn every_kind_is_documented() {
     kinds.insert(TraceEvent::Log { text: String::new() }.kind());
     assert!(kinds.len() >= 17, "{kinds:?}");
     for kind in kinds {
-        assert!(page.contains(&format!("| `{kind}` |")), "docs/trace.md does not describe {kind:?}");
+        assert!(page.contains(&format!("| `{kind}` |")), "docs/develop/trace.md does not describe {kind:?}");
     }
 }

@@ -196,7 +196,7 @@ fn ambiguous_refusals() {
 
 #[test]
 fn the_documented_errors_exist() {
-    let page = include_str!("../../../../docs/etcd.md");
+    let page = include_str!("../../../../docs/etcd/reference.md");
     let (_, section) = page.split_once("\n## Errors\n").unwrap();
     let (section, _) = section.split_once("\n## ").unwrap();
     let rows: Vec<(&str, &str)> = section

@@ -134,7 +134,7 @@ fn the_help_of_a_command_is_about_it() {
 
 /// The rows of the table in `docs/client.md`: a command of etcdctl, and ours.
 fn table() -> Vec<(&'static str, &'static str)> {
-    let page = include_str!("../../../../docs/client.md");
+    let page = include_str!("../../../../docs/etcd/command-line.md");
     let rows = page.lines().skip_while(|line| !line.starts_with("| etcdctl |")).skip(2);
     let cells = rows.map_while(|line| {
         let mut cells = line.strip_prefix("| ")?.strip_suffix(" |")?.splitn(2, " | ");
@@ -213,7 +213,8 @@ fn no_command_of_etcdctl_is_forgotten() {
         let names = commands(&help);
         assert!(names.len() > 40, "{help}");
         for name in names {
-            assert!(table.iter().any(|(theirs, _)| *theirs == name), "docs/client.md does not have `{name}`");
+            let is_listed = table.iter().any(|(theirs, _)| *theirs == name);
+            assert!(is_listed, "docs/etcd/command-line.md does not have `{name}`");
         }
     });
 }

@@ -295,8 +295,8 @@ mod tests {
 
     #[test]
     fn the_page_of_flags_is_up_to_date() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/flags.md");
-        let page = std::fs::read_to_string(page).expect("docs/flags.md");
-        assert!(page == markdown(), "docs/flags.md is outdated: run `cargo xtask flags`");
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/flags.md");
+        let page = std::fs::read_to_string(page).expect("docs/operate/flags.md");
+        assert!(page == markdown(), "docs/operate/flags.md is outdated: run `cargo xtask flags`");
     }
 }

@@ -118,10 +118,15 @@ fn read_along(script: &str) -> Option<String> {
 
 /// Runs all shell commands of a page. `meanwhile`: what its reader does before the block that has this text.
 fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
-    let blocks = blocks(page);
+    run_pages(&[page], meanwhile);
+}
+
+/// The same for pages that continue each other, in one shell.
+fn run_pages(pages: &[&str], meanwhile: &[(&str, &str)]) {
+    let blocks = pages.iter().flat_map(|page| blocks(page).into_iter().map(move |block| (page, block)));
     let mut script = String::new();
     let mut done = 0;
-    for Block { line, text, .. } in blocks.iter().filter(|block| block.language == "sh") {
+    for (page, Block { line, text, .. }) in blocks.filter(|(_, block)| block.language == "sh") {
         for (_, before) in meanwhile.iter().filter(|(part, _)| text.contains(part)) {
             script += &format!("\n{before}\n");
             done += 1;
@@ -132,7 +137,7 @@ fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
         // What runs in the background is ready before a reader goes on.
         script += &format!("\n: {page}:{line}\n{}\nwait\n", text.join("\n"));
     }
-    assert_eq!(done, meanwhile.len(), "{page} has other commands now");
+    assert_eq!(done, meanwhile.len(), "{pages:?} have other commands now");
     read_along(&script);
 }
 
@@ -144,7 +149,7 @@ fn readme() {
 /// The settings of the first machine, as they are for all three.
 #[test]
 fn install() {
-    let blocks = blocks("docs/install.md");
+    let blocks = blocks("docs/operate/install.md");
     let settings = &blocks.iter().find(|block| block.text.contains("ETCD_NAME=a")).expect("settings").text;
     let packaged = fs::read_to_string(root().join("packaging/debian/default")).expect("settings");
     for line in settings.lines() {
@@ -169,7 +174,7 @@ fn install() {
 #[test]
 fn backups() {
     let before = "quorate dev\nquorate keyspace create tenant-7\nquorate put greeting hello";
-    run_page("docs/backups.md", &[("snapshot save backup.db", before)]);
+    run_page("docs/operate/backups.md", &[("snapshot save backup.db", before)]);
 }
 
 #[test]
@@ -180,7 +185,7 @@ fn client() {
         quorate dev
     "#;
     let folders = "mkdir -p ~/.local/share/bash-completion/completions ~/.zfunc ~/.config/fish/completions";
-    run_page("docs/client.md", &[("put greeting hello", before), ("completions bash", folders)]);
+    run_page("docs/etcd/command-line.md", &[("put greeting hello", before), ("completions bash", folders)]);
 }
 
 #[test]
@@ -191,12 +196,13 @@ fn operating() {
         while kill -0 "$lost" 2>/dev/null; do sleep 0.1; done
         rm -r data/b
     "#;
-    run_page("docs/operating.md", &[("--replace-lost-disk", lose_disk)]);
+    let pages = ["docs/operate/README.md", "docs/operate/troubleshooting.md"];
+    run_pages(&pages, &[("--replace-lost-disk", lose_disk)]);
 }
 
 #[test]
 fn keyspaces() {
-    run_page("docs/keyspaces.md", &[]);
+    run_page("docs/etcd/keyspaces.md", &[]);
 }
 
 #[test]
@@ -205,7 +211,7 @@ fn files() {
         return println!("SKIPPED: rclone is not installed");
     }
     let own_settings = "unset ${!AWS_*} ${!RCLONE_*} XDG_CONFIG_HOME; export AWS_EC2_METADATA_DISABLED=true";
-    run_page("docs/files.md", &[("rclone config create q", own_settings)]);
+    run_pages(&["docs/s3/README.md", "docs/s3/operating.md"], &[("rclone config create q", own_settings)]);
 }
 
 #[test]
@@ -216,12 +222,12 @@ fn transactions() {
         quorate keyspace create stock
         quorate --keyspace stock put apples 5
     ";
-    run_page("docs/transactions.md", &[("quorate txn", before)]);
+    run_page("docs/etcd/transactions.md", &[("quorate txn", before)]);
 }
 
 #[test]
 fn security() {
-    run_page("docs/security.md", &[("user add root", "quorate dev")]);
+    run_page("docs/operate/security.md", &[("user add root", "quorate dev")]);
 }
 
 /// The output of each of the first programs.
@@ -243,7 +249,7 @@ const LANGUAGES: &[[&str; 3]] = &[
 
 #[test]
 fn first_programs() {
-    let blocks = blocks("docs/client.md");
+    let blocks = blocks("docs/etcd/README.md");
     // Cargo puts the example beside the tests: `cargo test` builds both, `cargo test --test it` the tests alone.
     let tests = std::env::current_exe().expect("a path");
     let example = tests.ancestors().nth(2).expect("a build folder").join("examples/first");
@@ -251,7 +257,7 @@ fn first_programs() {
         let program = blocks.iter().find(|block| block.language == *language).expect(language);
         if *language == "rust" {
             let (_, example) = include_str!("../../examples/first.rs").split_once("\n\n").expect("a heading");
-            assert_eq!(program.text, example, "docs/client.md");
+            assert_eq!(program.text, example, "docs/etcd/README.md");
         }
         let script = format!(
             "EXAMPLE='{}'\nif ! ( {is_installed} ) >/dev/null; then echo missing; exit; fi\n\

@@ -202,7 +202,7 @@ impl Folder {
             if !disk.probe()? && !state.is_probed {
                 tracing::warn!(
                     "the file system of {} cannot punch holes, so deleted objects give their space back only when all blocks in their \
-                     pack of 1 GiB are gone: use ext4, XFS or another one that can (docs/sizing.md)",
+                     pack of 1 GiB are gone: use ext4, XFS or another one that can (docs/operate/sizing.md)",
                     self.path.display()
                 );
             }

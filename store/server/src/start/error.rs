@@ -75,7 +75,7 @@ pub enum StartError {
     /// A later release has written the data.
     #[error(
         "{directory} is of a cluster at level {level}, and this release can do level {known} at most: start the release that the other \
-         members run (docs/upgrading.md); the data are intact"
+         members run (docs/operate/upgrading.md); the data are intact"
     )]
     Level { directory: PathBuf, level: u32, known: u32 },
     /// Another protocol wrote the log.

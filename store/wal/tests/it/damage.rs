@@ -100,7 +100,7 @@ fn a_refusal_names_place_proof_and_remedy() {
     let text = open(&disk).map(|_| ()).unwrap_err().to_string();
     assert!(text.contains("memory/wal-0000000000000001.log is damaged at byte 1536 (frame 4)"), "{text}");
     assert!(text.contains("start this member with --replace-lost-disk"), "{text}");
-    assert!(text.contains("docs/operating.md, \"A lost disk\""), "{text}");
+    assert!(text.contains("docs/operate/troubleshooting.md, \"A lost disk\""), "{text}");
 }
 
 #[test]
