@@ -146,6 +146,32 @@ fn readme() {
     run_page("README.md", &[]);
 }
 
+/// Each line to paste in the table of uses is a command of the page that its row links to.
+#[test]
+fn uses() {
+    let readme = fs::read_to_string(root().join("README.md")).expect("README.md");
+    let rows: Vec<&str> = readme.lines().filter(|line| line.contains("`<br>`")).collect();
+    assert!(!rows.is_empty(), "README.md has no table of uses");
+    for row in rows {
+        let (_, link) = row.split_once("](").expect("a link");
+        let (page, cells) = link.split_once(')').expect("a link");
+        let blocks = blocks(page);
+        for command in cells.split('`').skip(1).step_by(2) {
+            assert!(blocks.iter().any(|block| block.text.contains(command)), "{page} has no `{command}`");
+        }
+    }
+}
+
+#[test]
+fn first_key() {
+    run_page("docs/etcd/README.md", &[]);
+}
+
+#[test]
+fn read_levels() {
+    run_page("docs/etcd/consistency.md", &[("--consistency", "quorate dev\nquorate put greeting hello")]);
+}
+
 /// The settings of the first machine, as they are for all three.
 #[test]
 fn install() {
