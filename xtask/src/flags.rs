@@ -1,4 +1,4 @@
-//! `cargo xtask flags`: writes `docs/flags.md`, which the binary prints from its own table of flags.
+//! `cargo xtask flags`: writes `docs/operate/flags.md`, which the binary prints from its own table of flags.
 
 use std::fs;
 

@@ -6,7 +6,7 @@
 //! | `test` | builds | all tests, of this workspace and of `compute/`: [`test`] |
 //! | `fix` | writes | formats, generates, lowers the ratchet: [`fix`] |
 //! | `codegen` | writes, or reads with `--check` | the Rust of etcd's protobuf files: [`codegen`] |
-//! | `flags` | writes | `docs/flags.md`, which a test of `store/quorate` compares |
+//! | `flags` | writes | `docs/operate/flags.md`, which a test of `store/quorate` compares |
 //! | `fuzz` | writes below `target/` | decoders under a fuzzer: [`fuzz`] |
 //! | `lab` | writes below `target/` | the laboratory as a web page, and serves it: [`lab`] |
 //! | `package` | writes below `target/` | an archive and a Debian package: [`package`] |

@@ -1,5 +1,5 @@
-//! `cargo xtask test`: all tests of this workspace, of `compute/`, which is a workspace of its own, and of the
-//! pages in `web/`.
+//! `cargo xtask test`: all tests of this workspace, of `compute/`, which is a workspace of its own, and of
+//! the pages in `web/`.
 //!
 //! Tests that fail do not keep the others from running. Skipped tests are listed at the end.
 

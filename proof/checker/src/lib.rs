@@ -30,7 +30,7 @@
 //! | NoFracturedRead | [`isolation::fractured`] | transactions on registers | Bailis and others 2014, §3.1 |
 //! | NoLongFork | [`isolation::long_fork`] | transactions on registers | Sovran and others 2011, §3 |
 //! | AC1 … AC5 | [`atomic_commit`] | votes, decisions, failures, repairs | Bernstein, Hadzilacos and Goodman 1987, §7.3 |
-//! | NoOrphanLock, OneRevision, ToldIsDurable | [`atomic_commit`] | locks, revisions, answers | `docs/commit.md` |
+//! | NoOrphanLock, OneRevision, ToldIsDurable | [`atomic_commit`] | locks, revisions, answers | `docs/learn/commit.md` |
 //! | ChordRing | [`chord_ring`] | nodes of a ring | Zave 2017 |
 //!
 //! Zab's other properties have other names here: PrefixConsistency is LogMatching; PrimaryIntegrity is

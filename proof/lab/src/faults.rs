@@ -1,8 +1,8 @@
 //! `quorate-lab faults`: faults against three real processes, and the verdict.
 //!
 //! Needs the `quorate` binary: build both with `cargo build --release -p quorate -p quorate-lab`. See
-//! `docs/checking.md`, "Real processes", and the modules of `quorate_harness` that carry the names of the
-//! commands.
+//! `docs/develop/checking.md`, "Real processes", and the modules of `quorate_harness` that carry the names of
+//! the commands.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

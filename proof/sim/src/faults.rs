@@ -3,7 +3,7 @@
 //! A class is one row of [`with_fault_classes`]. The row names the class and describes it, says how often
 //! runs have it, which counters report it, and what brings it about. Everything else is derived from the row:
 //! the class's name in `--faults`, its number `faults.NAME` in `--set`, its counters in the summary, the call
-//! of its function. A test compares the list in `docs/checking.md` with this table.
+//! of its function. A test compares the list in `docs/develop/checking.md` with this table.
 //!
 //! To add a class, add a row and write its function. There are three kinds of classes:
 //!

@@ -1,7 +1,7 @@
 //! The messages between sites, and their encoding.
 //!
-//! `docs/commit.md` has a table of senders and receivers. A message refers to state that is applied at its
-//! sender, and so stays true. Decoding never panics.
+//! `docs/learn/commit.md` has a table of senders and receivers. A message refers to state that is applied at
+//! its sender, and so stays true. Decoding never panics.
 
 use alloc::vec::Vec;
 

@@ -8,8 +8,8 @@
 //! Each slot of the log is one instance of Paxos. One leader runs phase 1 for all slots from the first that
 //! it does not know to be chosen, and then phase 2 slot by slot, until a greater ballot preempts it.
 //!
-//! `docs/paxos.md` maps the papers' terms to types and lists all messages. The rules on which safety depends
-//! are the methods of [`Rules`].
+//! `docs/learn/paxos.md` maps the papers' terms to types and lists all messages. The rules on which safety
+//! depends are the methods of [`Rules`].
 //!
 //! # What is added to the papers
 //!

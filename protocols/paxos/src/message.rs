@@ -2,7 +2,7 @@
 //!
 //! One variant per message with exactly its own fields. Every message carries a ballot: that of the
 //! leadership, sought or held, which it is about, or, in a refusal, the one its sender has promised.
-//! `docs/paxos.md` has a table of all messages.
+//! `docs/learn/paxos.md` has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, layout};

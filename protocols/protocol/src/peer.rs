@@ -8,7 +8,7 @@
 //!
 //! While a message is in flight to a replicating peer, new proposals wait and go out as one message when the
 //! answer arrives; a second message is only put in flight when it is full. Measured, this beats a wide window
-//! wherever a round trip costs no more than an fsync (docs/raft.md), and when the link is long the full
+//! wherever a round trip costs no more than an fsync (docs/learn/raft.md), and when the link is long the full
 //! messages widen the window by themselves.
 //!
 //! # Invariants

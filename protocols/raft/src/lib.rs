@@ -4,8 +4,8 @@
 //! (2014), cited as §n; Ongaro's dissertation "Consensus: Bridging Theory and Practice" (2014), cited as
 //! dissertation §n. The TLA+ names of the safety properties are those of the dissertation's appendix B.
 //!
-//! `docs/raft.md` maps the paper's terms to types and lists all messages. The rules on which safety depends
-//! are the methods of [`Rules`].
+//! `docs/learn/raft.md` maps the paper's terms to types and lists all messages. The rules on which safety
+//! depends are the methods of [`Rules`].
 //!
 //! # Example
 //!

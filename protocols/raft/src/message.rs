@@ -1,7 +1,8 @@
 //! Raft's messages and their encoding.
 //!
 //! One variant per message with exactly its own fields. Every message carries its sender's term, except a
-//! PreVote, whose term is the one its sender *would* campaign in. `docs/raft.md` has a table of all messages.
+//! PreVote, whose term is the one its sender *would* campaign in. `docs/learn/raft.md` has a table of all
+//! messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{ClientMessage, Entry, Index, LogId, Membership, layout};

@@ -5,8 +5,8 @@
 //! fast leader election and for differences of the implementation; Hunt and others, "ZooKeeper: wait-free
 //! coordination for internet-scale systems" (2010). Incidents are cited by the number of ZooKeeper's issue.
 //!
-//! `docs/zab.md` maps the papers' terms to types and lists all messages. The rules on which safety depends
-//! are the methods of [`Rules`].
+//! `docs/learn/zab.md` maps the papers' terms to types and lists all messages. The rules on which safety
+//! depends are the methods of [`Rules`].
 //!
 //! # Sessions
 //!

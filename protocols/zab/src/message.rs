@@ -1,7 +1,7 @@
 //! Zab's messages and their encoding.
 //!
 //! One variant per message with exactly its own fields. Every message carries an epoch: the one its sender
-//! leads or follows in, or the last one it has accepted. `docs/zab.md` has a table of all messages.
+//! leads or follows in, or the last one it has accepted. `docs/learn/zab.md` has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, NodeId, layout};

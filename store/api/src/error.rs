@@ -2,7 +2,7 @@
 //!
 //! gRPC has seventeen codes and etcd many more errors, so its clients distinguish them by the *text*. The Go
 //! client and Patroni compare whole strings, others search for a part. So the texts below are part of the
-//! protocol, exactly as in etcd (`docs/etcd.md`, Errors).
+//! protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
 //!
 //! Two codes look like mistakes and are kept, since etcd sends them: `too many requests` and
 //! `not enough started members` arrive as `Unknown` (its table has other codes, but its server does not map

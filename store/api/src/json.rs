@@ -1,4 +1,4 @@
-//! Messages as JSON, as etcd's gateway writes and reads them (`docs/etcd.md`, JSON over HTTP).
+//! Messages as JSON, as etcd's gateway writes and reads them (`docs/etcd/reference.md`, JSON over HTTP).
 //!
 //! Both directions convert between JSON and protobuf's wire format, guided by the [schema](crate::schema): no
 //! message has code of its own. [`to_protobuf`] is as tolerant as the gateway's many clients need,

@@ -1,4 +1,4 @@
-//! Decides whether a write may be proposed, given the store's quota and the alarms (`docs/etcd.md`,
+//! Decides whether a write may be proposed, given the store's quota and the alarms (`docs/etcd/reference.md`,
 //! Maintenance).
 //!
 //! The quota covers the size of the store after the last applied entry, plus the writes that this member has

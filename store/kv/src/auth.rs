@@ -1,4 +1,4 @@
-//! Users, roles and permissions (`docs/etcd.md`, Users and roles).
+//! Users, roles and permissions (`docs/etcd/reference.md`, Users and roles).
 //!
 //! [`Auth`] is part of the replicated state. Commands change it ([`AuthChange`]), and every command is
 //! checked against it when it is applied, on behalf of its [`Principal`]. So a permission that was revoked

@@ -4,7 +4,7 @@
 //! (zero and empty). The replicated log contains [`Command`]s; a [`Range`] on its own is a read and never
 //! enters it.
 //!
-//! Source: etcd's `rpc.proto`, release 3.7; the rules are in `docs/etcd.md`.
+//! Source: etcd's `rpc.proto`, release 3.7; the rules are in `docs/etcd/reference.md`.
 
 use alloc::boxed::Box;
 use alloc::string::String;

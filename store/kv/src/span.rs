@@ -1,4 +1,4 @@
-//! A range of keys, resolved from etcd's convention (`docs/etcd.md`, Key ranges).
+//! A range of keys, resolved from etcd's convention (`docs/etcd/reference.md`, Key ranges).
 
 use crate::command::KeyRange;
 

@@ -2,7 +2,7 @@
 //!
 //! [`State::apply`] executes one command of the replicated log and is the only way to change the contents.
 //! Its result depends on the state and the command alone, so members that apply the same log agree. Reads
-//! take `&self`. Source: `docs/etcd.md`.
+//! take `&self`. Source: `docs/etcd/reference.md`.
 //!
 //! Terms: a *main revision* is one write transaction of the whole store, *sub* one change within it. A key's
 //! *version* is a field of its record (the number of puts since its creation); its *versions* are its records

@@ -1,8 +1,8 @@
 //! An order-statistic B+tree: the map from keys to their index entries.
 //!
 //! etcd returns the exact number of live keys in a range, also when only a page of it is returned
-//! (`docs/etcd.md`, Range), so counting must not visit each key. Each inner node stores, per child, the
-//! number of *live* keys below it; the count of a range is then the difference of two ranks, each one
+//! (`docs/etcd/reference.md`, Range), so counting must not visit each key. Each inner node stores, per child,
+//! the number of *live* keys below it; the count of a range is then the difference of two ranks, each one
 //! descent. A second weight counts the *stale* keys, those with versions that a compaction may remove, so
 //! that a compaction finds them without visiting every key.
 //!

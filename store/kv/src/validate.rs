@@ -1,6 +1,6 @@
 //! Validation that does not need the state, done by the API before a command is proposed.
 //!
-//! Source: `docs/etcd.md`, Range, Put and DeleteRange, Txn. The order of checks decides which of
+//! Source: `docs/etcd/reference.md`, Range, Put and DeleteRange, Txn. The order of checks decides which of
 //! several errors a client sees, and is etcd's.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -190,7 +190,7 @@ impl<'a> Deletes<'a> {
 }
 
 /// Returns the keys that a list of operations may change, unless they violate the duplicate rule
-/// (`docs/etcd.md`, Limits and duplicate keys).
+/// (`docs/etcd/reference.md`, Limits and duplicate keys).
 ///
 /// Puts in nested transactions are compared with the deletions of this level and of earlier nested
 /// transactions, not with those of later ones. The two branches of one nested transaction may put the same

@@ -4,7 +4,7 @@
 //! behind a pointer: 48 bytes for a key with one version. The newest version has all fields but the value, so
 //! a put does not read the previous record, and a listing of keys reads none.
 //!
-//! Source: `docs/etcd.md`, Revisions. A *generation* of a key runs from the put that created it
+//! Source: `docs/etcd/reference.md`, Revisions. A *generation* of a key runs from the put that created it
 //! to its tombstone; `create` and `version` belong to the newest generation and mean nothing behind a
 //! tombstone.
 //!
@@ -117,7 +117,7 @@ impl Versions {
     /// Returns the oldest versions that a compaction at `compact` removes, at most `most`, ascending.
     ///
     /// That is everything older than the newest version at or before `compact`, and that one as well if it
-    /// is a tombstone, unless it stands exactly at `compact` (`docs/etcd.md`, Compaction).
+    /// is a tombstone, unless it stands exactly at `compact` (`docs/etcd/reference.md`, Compaction).
     pub fn garbage(&self, compact: i64, most: usize) -> Vec<Revision> {
         let Some(newest) = self.at(compact) else { return Vec::new() };
         let end = match newest {

@@ -3,7 +3,7 @@
 //! One thread of the host owns the [`Hub`]. It passes in the changes of applied commands in order
 //! ([`Hub::publish`]) and the requests of clients, and calls [`Hub::catch_up`] to read history for lagging
 //! watchers. Responses collect in an outbox that the host drains and writes to the streams. Source:
-//! `docs/etcd.md`, Watch.
+//! `docs/etcd/reference.md`, Watch.
 //!
 //! Terms. A *stream* carries many *watchers*. A watcher is *synced* when every relevant change up to the
 //! hub's published revision is in the outbox, and *lagging* otherwise: it started in the past, or its stream

@@ -1,4 +1,4 @@
-//! The first program of docs/client.md: put, get, watch, and a lock.
+//! The first program of docs/etcd/README.md: put, get, watch, and a lock.
 
 use etcd_client::{Client, Error, LockOptions, WatchOptions};
 

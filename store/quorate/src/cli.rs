@@ -63,7 +63,8 @@ enum Verb {
     Manual(manual::Manual),
 }
 
-/// Commands of etcdctl that do not exist here, and what to do instead. `docs/client.md` has the whole table.
+/// Commands of etcdctl that do not exist here, and what to do instead. `docs/etcd/command-line.md` has the
+/// whole table.
 const INSTEAD: [(&str, &str); 4] = [
     ("check", "`quorate bench put` measures a cluster"),
     (

@@ -1,9 +1,10 @@
 //! The flags of `quorate serve`: etcd's names and syntax, in one table.
 //!
-//! Source: etcd's command line (`docs/etcd.md`, "Flags"), which follows Go's `flag` package. One or two
-//! dashes; `--flag=value` or `--flag value`; a boolean is `--flag` or `--flag=false`, never `--flag false`;
-//! the last of several wins. Every flag has an environment variable: `ETCD_` and its name in capitals with
-//! `_` for `-`. A flag on the command line takes precedence over it, and an empty variable counts as unset.
+//! Source: etcd's command line (`docs/etcd/reference.md`, "Flags"), which follows Go's `flag` package. One or
+//! two dashes; `--flag=value` or `--flag value`; a boolean is `--flag` or `--flag=false`, never
+//! `--flag false`; the last of several wins. Every flag has an environment variable: `ETCD_` and its name in
+//! capitals with `_` for `-`. A flag on the command line takes precedence over it, and an empty variable
+//! counts as unset.
 //!
 //! [`Effect`] separates flags that are harmless to ignore from those that are not. Manifests written for etcd
 //! carry many flags that tune something that does not exist here; they are accepted with a warning. A flag

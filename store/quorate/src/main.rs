@@ -7,7 +7,7 @@
 //! | `get`, `put`, `lock`, `member` and all others of a client | [`verbs`], over [`quorate_client`] |
 //! | `snapshot restore` | [`restore`] |
 //! | `bench` | [`quorate_bench`] |
-//! | `manual`, hidden | [`manual`]: man pages and `docs/flags.md` |
+//! | `manual`, hidden | [`manual`]: man pages and `docs/operate/flags.md` |
 //!
 //! The simulator, the search and all measurements are in the binary `quorate-lab`, in `proof/lab`.
 

@@ -1,5 +1,5 @@
-//! `quorate manual`: the man pages, and `docs/flags.md`, generated from the definitions that parse the
-//! command line.
+//! `quorate manual`: the man pages, and `docs/operate/flags.md`, generated from the definitions that parse
+//! the command line.
 //!
 //! The command is hidden: `cargo xtask package` and `cargo xtask flags` call it. It is in the binary, which
 //! it makes less than 1 % larger, because nothing else knows all commands. So a package describes the binary

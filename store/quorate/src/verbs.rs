@@ -1,4 +1,5 @@
-//! The client commands. Names, flags and output are etcdctl's; `docs/client.md` lists what differs.
+//! The client commands. Names, flags and output are etcdctl's; `docs/etcd/command-line.md` lists what
+//! differs.
 //!
 //! Results go to standard output ([`output`]), messages to standard error. The exit codes are in
 //! [`quorate_client`]'s errors.

@@ -1,4 +1,4 @@
-//! The S3 protocol over the object store. docs/s3.md is its reference.
+//! The S3 protocol over the object store. docs/s3/reference.md is its reference.
 //!
 //! The library `s3s`, which no other crate names, verifies signatures and reads and writes XML. A request
 //! passes these modules in turn:

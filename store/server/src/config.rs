@@ -3,7 +3,7 @@
 //! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it and reads
 //! nothing but the value: no file, no clock, and the name service only if a member's two lists of peer URLs
 //! differ in their hosts. Only [`Config::has_run`] reads the disk. The flags and the refusals are etcd's
-//! (`docs/etcd.md`, Flags).
+//! (`docs/etcd/reference.md`, Flags).
 //!
 //! Invariants of a valid configuration:
 //!

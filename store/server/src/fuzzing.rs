@@ -1,7 +1,8 @@
 //! Fuzz targets: the decoders that untrusted input reaches, each as a function of the input bytes.
 //!
 //! Compiled only for this crate's tests, which replay every input that ever found a bug, and with the feature
-//! `fuzzing` for the fuzzer in `fuzz/`. `docs/checking.md` says how to run it and how to add a target.
+//! `fuzzing` for the fuzzer in `fuzz/`. `docs/develop/checking.md` says how to run it and how to add a
+//! target.
 //!
 //! An input is as close to what is sent as possible. Where a checksum or a signature guards a decoder, the
 //! target computes it, since a fuzzer cannot.

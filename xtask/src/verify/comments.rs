@@ -1,8 +1,8 @@
 //! No doc comment only repeats the name of its item.
 //!
-//! Found are comments of one line whose words all occur in the name below, articles and prepositions aside. A comment
-//! says what the name does not; one that cannot is left out. The derive macros of `clap` print comments as help texts, so
-//! files that use them are exempt.
+//! Found are comments of one line whose words all occur in the name below, articles and prepositions aside. A
+//! comment says what the name does not; one that cannot is left out. The derive macros of `clap` print
+//! comments as help texts, so files that use them are exempt.
 
 use crate::finding::Finding;
 use crate::scan::{Source, words};

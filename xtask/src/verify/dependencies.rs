@@ -1,13 +1,15 @@
-//! Crates depend on each other in one direction, pure crates are pure, and one file per host names the protocols.
+//! Crates depend on each other in one direction, pure crates are pure, and one file per host names the
+//! protocols.
 //!
-//! [`EDGES`] is the architecture: adding an edge changes it, and a review should treat it so. Dev-dependencies are
-//! unrestricted, except that the workspace's manifest declares each version once.
+//! [`EDGES`] is the architecture: adding an edge changes it, and a review should treat it so.
+//! Dev-dependencies are unrestricted, except that the workspace's manifest declares each version once.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
 use crate::tree::{CRATE_FOLDERS, Tree};
 
-/// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product lists them.
+/// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product
+/// lists them.
 const EDGES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("synod", &["protocol"]),
@@ -62,8 +64,8 @@ const PURE: [&str; 12] = [
     "files",
 ];
 
-/// JavaScript finds functions by their names, and an attribute that keeps a name counts as unsafe code. So this crate has `deny`,
-/// with one exception for the file that has them.
+/// JavaScript finds functions by their names, and an attribute that keeps a name counts as unsafe code. So
+/// this crate has `deny`, with one exception for the file that has them.
 const EXPORTING: &str = "web";
 
 /// Libraries that pure crates may use.

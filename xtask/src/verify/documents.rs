@@ -1,11 +1,12 @@
 //! Links, paths and commands in documents must exist.
 //!
-//! Checked in every Markdown file: relative links and their anchors; paths in backticks that begin with a folder of this
-//! workspace; commands of the binaries and of `cargo xtask`, in backticks and in code blocks. In Rust files:
-//! paths in backticks in comments. `ARCHITECTURE.md` must list every crate.
+//! Checked in every Markdown file: relative links and their anchors; paths in backticks that begin with a
+//! folder of this workspace; commands of the binaries and of `cargo xtask`, in backticks and in code blocks.
+//! In Rust files: paths in backticks in comments. `ARCHITECTURE.md` must list every crate.
 //!
-//! Caveats: of Markdown, only fenced blocks, code spans, inline links and `#` headings are read. Only the first word of
-//! a command is checked, not its flags. The changelog may name paths and commands that are gone.
+//! Caveats: of Markdown, only fenced blocks, code spans, inline links and `#` headings are read. Only the
+//! first word of a command is checked, not its flags. The changelog may name paths and commands that are
+//! gone.
 
 use crate::COMMANDS;
 use crate::finding::Finding;

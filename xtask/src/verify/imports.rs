@@ -1,10 +1,11 @@
 //! Imports inside a crate form layers, not circles.
 //!
-//! Three rules. At most [`LARGEST_CYCLE`] files may import each other in a circle. The folders of a crate's `src` never
-//! do. The folders of the server have an order ([`LAYERS`]), and imports point down it.
+//! Three rules. At most [`LARGEST_CYCLE`] files may import each other in a circle. The folders of a crate's
+//! `src` never do. The folders of the server have an order ([`LAYERS`]), and imports point down it.
 //!
-//! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It leads to the file
-//! that defines the item: re-exports are followed. A path into a module's own children is none, nor is one in tests.
+//! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It leads
+//! to the file that defines the item: re-exports are followed. A path into a module's own children is none,
+//! nor is one in tests.
 //!
 //! Caveats: a glob import leads to the named module only, and macros are read as ordinary code.
 

@@ -1,7 +1,8 @@
 //! One word for one thing: the field's term, not a private one.
 //!
-//! [`IDENTIFIERS`] are names that the code once had, with the term that replaced each; [`PHRASES`] are turns of speech
-//! that comments and documents do without. The changelog is a record of the past and keeps its words.
+//! [`IDENTIFIERS`] are names that the code once had, with the term that replaced each; [`PHRASES`] are turns
+//! of speech that comments and documents do without. The changelog is a record of the past and keeps its
+//! words.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};

@@ -1,8 +1,8 @@
 //! Nothing in the tree names the machine it was written on, or a host that is not ours to name.
 //!
-//! A path below somebody's home means nothing elsewhere. A link is worth keeping only if its host will be there
-//! in years; so hosts are listed here, one by one. Hosts that cannot be real (loopback, `example.org`, names
-//! without a dot, addresses) are free: tests and examples need them.
+//! A path below somebody's home means nothing elsewhere. A link is worth keeping only if its host will be
+//! there in years; so hosts are listed here, one by one. Hosts that cannot be real (loopback, `example.org`,
+//! names without a dot, addresses) are free: tests and examples need them.
 
 use crate::finding::Finding;
 use crate::tree::Tree;
@@ -17,7 +17,8 @@ const PLACES: [&str; 5] = [
 ];
 
 /// Hosts that may be linked to.
-// The last three are in names of formats: of every SVG file, of the copyright of a Debian package, and of S3's XML.
+// The last three are in names of formats: of every SVG file, of the copyright of a Debian package, and of
+// S3's XML.
 const HOSTS: [&str; 6] =
     ["github.com", "docs.rs", "www.apache.org", "www.w3.org", "www.debian.org", "s3.amazonaws.com"];
 

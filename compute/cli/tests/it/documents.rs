@@ -1,4 +1,4 @@
-//! The commands of docs/computing.md, run exactly as written.
+//! The commands of docs/compute/, run exactly as written.
 
 use std::fs;
 use std::process::Command;

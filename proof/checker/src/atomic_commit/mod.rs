@@ -1,7 +1,7 @@
 //! Atomic commitment: properties AC1 to AC5, and those of locks, revisions and client outcomes.
 //!
 //! Source: Bernstein, Hadzilacos and Goodman, "Concurrency Control and Recovery in Database Systems" (1987),
-//! §7.3, for AC1 to AC5; `docs/commit.md` for the others.
+//! §7.3, for AC1 to AC5; `docs/learn/commit.md` for the others.
 //!
 //! | property | file | fed with |
 //! |---|---|---|

@@ -1,9 +1,9 @@
 //! Property **OneRevision**: a transaction has exactly one revision at each participant, and each revision
 //! belongs to one transaction.
 //!
-//! Source: etcd gives each transaction one revision (`docs/etcd.md`, Revisions), and so must a transaction
-//! over several sites. All replicas of a site must report the same one; a replica may report it more than
-//! once.
+//! Source: etcd gives each transaction one revision (`docs/etcd/reference.md`, Revisions), and so must a
+//! transaction over several sites. All replicas of a site must report the same one; a replica may report it
+//! more than once.
 
 use super::Txn;
 use crate::Violation;

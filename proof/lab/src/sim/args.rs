@@ -49,7 +49,7 @@ pub(crate) struct SimArgs {
     /// Seconds to spend on finding a smaller run that fails as the first one does; 0 for none
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     shrink: u64,
-    /// Write all that happens to this file, as JSON lines (docs/trace.md)
+    /// Write all that happens to this file, as JSON lines (docs/develop/trace.md)
     #[arg(long, value_name = "FILE", requires = "seed")]
     pub(super) trace: Option<String>,
     /// Print each seed and the digest of its run, and nothing else

@@ -75,8 +75,8 @@ impl Follower {
     }
 }
 
-/// Returns true once moves have generations. Until then, `docs/upgrading.md` asks operators not to move
-/// replicas back and forth.
+/// Returns true once moves have generations. Until then, `docs/operate/upgrading.md` asks operators not to
+/// move replicas back and forth.
 pub fn may_move_freely(directory: &Directory, env: &Env) -> bool {
     directory.iter().all(|(_, listed)| listed.generation > 0)
         || env.plant == Some(Plant::MoveWithoutGeneration)

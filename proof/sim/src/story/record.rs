@@ -1,7 +1,8 @@
 //! Trace files: JSON lines, one for each event, between a header and an end.
 //!
-//! `docs/trace.md` describes the format. A change of the format increments [`FORMAT_VERSION`]. Numbers that
-//! may exceed 2^53, the greatest that every JSON reader represents exactly, are written as strings.
+//! `docs/develop/trace.md` describes the format. A change of the format increments [`FORMAT_VERSION`].
+//! Numbers that may exceed 2^53, the greatest that every JSON reader represents exactly, are written as
+//! strings.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,5 @@
-//! `docs/checking.md` lists exactly the fault classes of the simulator, each as its table describes it.
+//! `docs/develop/checking.md` lists exactly the fault classes of the simulator, each as its table describes
+//! it.
 
 use quorate_sim::FaultClass;
 

@@ -154,7 +154,7 @@ fn changing_voters_without_the_joint_step_is_caught() {
     Bug::SkipsJoint.fails_chaos(&properties);
 }
 
-/// This bug does no harm here, either: docs/zab.md explains why. The script shows the difference.
+/// This bug does no harm here, either: docs/learn/zab.md explains why. The script shows the difference.
 #[test]
 fn changing_before_the_last_change_is_committed_is_seen() {
     let early = "expected members 1 1 2 3 learners 4, but it is '1 2 from 1 2 3'";

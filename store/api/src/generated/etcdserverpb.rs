@@ -856,7 +856,7 @@ pub struct StatusResponse {
     /// The member's release.
     #[prost(string, tag = "1001")]
     pub release: ::prost::alloc::string::String,
-    /// The level of the cluster, and the highest that the member can do: see docs/upgrading.md.
+    /// The level of the cluster, and the highest that the member can do: see docs/operate/upgrading.md.
     #[prost(uint32, tag = "1002")]
     pub level: u32,
     #[prost(uint32, tag = "1003")]

@@ -1,4 +1,4 @@
-//! Permissions of commands and reads (`docs/etcd.md`, Users and roles).
+//! Permissions of commands and reads (`docs/etcd/reference.md`, Users and roles).
 //!
 //! A command is checked when it is applied. A read is checked together with the state that it reads, so no
 //! change of permissions comes between the two. While authentication is off, either costs one comparison.

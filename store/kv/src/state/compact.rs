@@ -1,4 +1,4 @@
-//! Compaction (`docs/etcd.md`, Compaction).
+//! Compaction (`docs/etcd/reference.md`, Compaction).
 //!
 //! A compaction has two parts. The *logical* one happens when its command is applied: from then on no older
 //! revision can be read. The *physical* one removes superseded records from the index and the storage. The

@@ -35,7 +35,7 @@ pub struct HashingKv {
 
 impl<S: Storage> State<S> {
     /// Returns the checksum of all records up to a revision. It is equal on members with equal contents, and
-    /// in an etcd with the same history (`docs/etcd.md`, Maintenance).
+    /// in an etcd with the same history (`docs/etcd/reference.md`, Maintenance).
     ///
     /// It includes all records after the compact revision, and of earlier ones those that a compaction at the
     /// *hashed* revision would keep. If no key was live at that revision, it includes the earlier records

@@ -1,4 +1,4 @@
-//! Leases and their attached keys (`docs/etcd.md`, Leases).
+//! Leases and their attached keys (`docs/etcd/reference.md`, Leases).
 //!
 //! The replicated state has a lease's granted time to live and no clock. The leader's host decides *when* a
 //! lease has expired, and then proposes to revoke it.

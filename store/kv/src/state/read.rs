@@ -1,4 +1,4 @@
-//! Reads of key ranges (`docs/etcd.md`, Range).
+//! Reads of key ranges (`docs/etcd/reference.md`, Range).
 //!
 //! At the newest revision, the index has everything but the values: the count is a difference of two ranks,
 //! filters and sorting by anything but the value read no record, and a page reads only the records it

@@ -1,4 +1,4 @@
-//! Transactions (`docs/etcd.md`, Txn).
+//! Transactions (`docs/etcd/reference.md`, Txn).
 //!
 //! A transaction runs in three steps, so that no change has to be undone:
 //! 1. *decide*: evaluate the conditions of the whole tree on the state before it, also those of nested

@@ -1,4 +1,4 @@
-//! Puts and removals (`docs/etcd.md`, Put and DeleteRange).
+//! Puts and removals (`docs/etcd/reference.md`, Put and DeleteRange).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

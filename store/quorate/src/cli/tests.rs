@@ -133,7 +133,7 @@ fn the_help_of_a_command_is_about_it() {
     assert!(help("quorate --help").contains("--cacert"));
 }
 
-/// Returns the rows of the table in `docs/client.md`: a command of etcdctl, and ours.
+/// Returns the rows of the table in `docs/etcd/command-line.md`: a command of etcdctl, and ours.
 fn table() -> Vec<(&'static str, &'static str)> {
     let page = include_str!("../../../../docs/etcd/command-line.md");
     let rows = page.lines().skip_while(|line| !line.starts_with("| etcdctl |")).skip(2);

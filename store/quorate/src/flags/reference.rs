@@ -1,4 +1,4 @@
-//! The table of flags as a text: `quorate serve --help`, its man page, and `docs/flags.md`.
+//! The table of flags as a text: `quorate serve --help`, its man page, and `docs/operate/flags.md`.
 
 use std::fmt::Write;
 
@@ -205,7 +205,7 @@ fn value(kind: Kind) -> &'static str {
     }
 }
 
-/// Returns the text of `docs/flags.md`.
+/// Returns the text of `docs/operate/flags.md`.
 pub(crate) fn markdown() -> String {
     let mut out = String::from(
         "# Flags of `quorate serve`\n\n\

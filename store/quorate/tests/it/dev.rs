@@ -215,7 +215,7 @@ fn id(name: &str, endpoints: &str) -> String {
     member.split(',').next().expect("an id").to_owned()
 }
 
-/// Removes a member, as docs/keyspaces.md says.
+/// Removes a member, as docs/etcd/keyspaces.md says.
 fn remove(name: &str, endpoints: &str) {
     let id = id(name, endpoints);
     ok(&["node", "drain", &id, "--endpoints", endpoints]);

@@ -12,8 +12,8 @@ use crate::http::{Exchange, Response, ask, get, post};
 /// Recorded answers of etcd 3.5.1: a request, then the body, status and content type.
 const RECORDED: &str = include_str!("gateway/recorded.txt");
 
-/// Where this differs from etcd 3.5.1 on purpose (`docs/etcd.md`, JSON over HTTP): request, status, and a
-/// part of the body.
+/// Where this differs from etcd 3.5.1 on purpose (`docs/etcd/reference.md`, JSON over HTTP): request, status,
+/// and a part of the body.
 const DIFFERENCES: &[(&str, u16, &str)] = &[
     // Newer releases have more fields.
     ("/v3/maintenance/status {}", 200, r#""storageVersion":"3."#),

@@ -1,4 +1,4 @@
-//! The console: a page for operators under `/console/` (`docs/console.md`).
+//! The console: a page for operators under `/console/` (`docs/operate/console.md`).
 //!
 //! The console's files are in the binary. All that it shows comes from the [gateway](super::gateway),
 //! `/metrics` and `/version`, with the rights of the user who views it, so this module needs no permission

@@ -1,4 +1,4 @@
-//! The JSON gateway: every RPC as `POST /v3/…` (`docs/etcd.md`, JSON over HTTP).
+//! The JSON gateway: every RPC as `POST /v3/…` (`docs/etcd/reference.md`, JSON over HTTP).
 //!
 //! A request becomes a gRPC call to the same services, so that it passes the same admission checks, and the
 //! answer becomes JSON. The [schema](quorate_api::schema) of the proto files drives the conversion; only the

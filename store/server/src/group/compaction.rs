@@ -1,8 +1,9 @@
 //! Automatic compaction.
 //!
-//! Both modes and their rules are etcd's (`docs/etcd.md`, Compaction). *Periodic* keeps a span of time: the
-//! revision is sampled, and history older than the sample from that long ago is compacted. *Revision* keeps a
-//! number of revisions. Only the leader proposes, and a compaction that has already happened counts as done.
+//! Both modes and their rules are etcd's (`docs/etcd/reference.md`, Compaction). *Periodic* keeps a span of
+//! time: the revision is sampled, and history older than the sample from that long ago is compacted.
+//! *Revision* keeps a number of revisions. Only the leader proposes, and a compaction that has already
+//! happened counts as done.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

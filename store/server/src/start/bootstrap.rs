@@ -14,7 +14,7 @@
 //! Every question has a timeout, and nothing has changed on disk when one fails.
 //!
 //! An initial member that has lost its directory and reaches no other one does start anew, as in etcd
-//! (`docs/operating.md`). Only consensus on which members have taken part would prevent that. As initial
+//! (`docs/operate/README.md`). Only consensus on which members have taken part would prevent that. As initial
 //! members start at different times, it would take a decision for each of them, by acceptors that are durable
 //! before there is a log, and that answer for as long as a member may come back.
 //!

@@ -134,8 +134,9 @@ impl Node {
             for (group, (has_led, asked)) in groups.iter().zip(&mut transfers) {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
-                // There is no successor for a moment after each CheckQuorum, until the followers are heard again.
-                // The last target is then asked again: it may be campaigning, so writes taken now would be lost.
+                // There is no successor for a moment after each CheckQuorum, until the followers are heard
+                // again. The last target is then asked again: it may be campaigning, so writes taken now
+                // would be lost.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!("transferring the leadership to member {:x}", target.0);

@@ -1,4 +1,4 @@
-//! Values that are read when they are asked for, under etcd's names (`docs/etcd.md`, Metrics).
+//! Values that are read when they are asked for, under etcd's names (`docs/etcd/reference.md`, Metrics).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,5 +1,5 @@
-//! Another kind of group, by the recipe in `docs/changing.md`: a log of records that are numbered as they are
-//! appended.
+//! Another kind of group, by the recipe in `docs/develop/changing.md`: a log of records that are numbered as
+//! they are appended.
 //!
 //! This file is the whole kind. Real members order, store, place and move it.
 
