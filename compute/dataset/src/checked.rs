@@ -24,7 +24,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum::apply;
 
-use crate::decimals::{exact_cast, is_inexact};
+use crate::decimals::{exact_cast, is_inexact, median_type};
 use crate::error::Error;
 use crate::extreme::extreme;
 
@@ -37,12 +37,21 @@ pub enum Checked {
     Negate,
     /// See [`exact_cast`]. The second argument is a null of the wanted type.
     Cast,
+    /// Like `Cast`, but a value that does not fit becomes null.
+    TryCast,
+    /// Converts an integer or a decimal to a double, and fails if it is zero.
+    Divisor,
+    /// Converts a value to its [`median_type`].
+    MedianOperand,
     /// Passes a value through, and fails if it contains NaN or infinity.
     Finite,
 }
 
-const NAMES: [(Checked, &str); 7] = [
+const NAMES: [(Checked, &str); 10] = [
     (Checked::Cast, "exact_cast"),
+    (Checked::TryCast, "exact_try_cast"),
+    (Checked::Divisor, "checked_divisor"),
+    (Checked::MedianOperand, "median_operand"),
     (Checked::Add, "checked_add"),
     (Checked::Subtract, "checked_subtract"),
     (Checked::Multiply, "checked_multiply"),
@@ -94,7 +103,7 @@ impl AnalyzerRule for Arithmetic {
                 // back.
                 let keeps_casts = matches!(expression, Expr::GroupingSet(_));
                 let rewritten = expression.transform_up(|part| match part {
-                    Expr::Cast(_) if keeps_casts => Ok(Transformed::no(part)),
+                    Expr::Cast(_) | Expr::TryCast(_) if keeps_casts => Ok(Transformed::no(part)),
                     part => Ok(checked(part, &schema)),
                 })?;
                 Ok(rewritten.update_data(|expression| name.restore(expression)))
@@ -124,6 +133,12 @@ fn checked(expression: Expr, schema: &DFSchema) -> Transformed<Expr> {
         {
             Transformed::yes(Checked::Cast.function().call(vec![*cast.expr, Expr::Literal(null, None)]))
         }
+        Expr::TryCast(cast)
+            if cast.expr.get_type(schema).is_ok_and(|from| is_inexact(&from, cast.field.data_type()))
+                && let Ok(null) = ScalarValue::try_from(cast.field.data_type()) =>
+        {
+            Transformed::yes(Checked::TryCast.function().call(vec![*cast.expr, Expr::Literal(null, None)]))
+        }
         Expr::AggregateFunction(mut call)
             if let Some(function) = extreme(call.func.name())
                 && call.params.args.iter().all(|operand| {
@@ -152,6 +167,9 @@ impl ScalarUDFImpl for Function {
                 format!("{} {operator} {}", left.schema_name(), right.schema_name())
             }
             (None, [operand]) if self.0 == Checked::Negate => format!("(- {})", operand.schema_name()),
+            (None, [operand]) if matches!(self.0, Checked::Divisor | Checked::MedianOperand) => {
+                operand.schema_name().to_string()
+            }
             _ => format!("{}({})", self.name(), schema_name_from_exprs(arguments)?),
         })
     }
@@ -161,18 +179,26 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
-        Ok(types[usize::from(self.0 == Checked::Cast)].clone())
+        Ok(match self.0 {
+            Checked::Cast | Checked::TryCast => types[1].clone(),
+            Checked::Divisor => DataType::Float64,
+            Checked::MedianOperand => median_type(&types[0]),
+            _ => types[0].clone(),
+        })
     }
 
     fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
-        let (fields, is_cast) = (arguments.arg_fields, self.0 == Checked::Cast);
-        let is_nullable =
-            fields[0].is_nullable() || !is_cast && fields.iter().any(|field| field.is_nullable());
-        Ok(Arc::new(Field::new(self.name(), fields[usize::from(is_cast)].data_type().clone(), is_nullable)))
+        let fields = arguments.arg_fields;
+        let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
+        let is_nullable = match self.0 {
+            Checked::Cast => fields[0].is_nullable(),
+            _ => fields.iter().any(|field| field.is_nullable()),
+        };
+        Ok(Arc::new(Field::new(self.name(), self.return_type(&types)?, is_nullable)))
     }
 
     fn is_strict(&self) -> bool {
-        self.0 != Checked::Cast
+        !matches!(self.0, Checked::Cast | Checked::TryCast)
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -183,9 +209,12 @@ impl ScalarUDFImpl for Function {
             Checked::Multiply => apply(&values[0], &values[1], numeric::mul),
             Checked::ShiftLeft => shift_left(&arrays()?).map(ColumnarValue::Array).map_err(Into::into),
             Checked::Negate => numeric::neg(&arrays()?[0]).map(ColumnarValue::Array).map_err(Into::into),
-            Checked::Cast => exact_cast(&values[0].to_array(arguments.number_rows)?, arguments.return_type())
-                .map(ColumnarValue::Array)
-                .map_err(Into::into),
+            Checked::Cast | Checked::TryCast | Checked::MedianOperand => {
+                let operand = values[0].to_array(arguments.number_rows)?;
+                let converted = exact_cast(&operand, arguments.return_type(), self.0 == Checked::TryCast);
+                converted.map(ColumnarValue::Array).map_err(Into::into)
+            }
+            Checked::Divisor => divisor(&arrays()?[0]).map(ColumnarValue::Array).map_err(Into::into),
             Checked::Finite => check_finite(&arrays()?[0]).map(|()| values[0].clone()),
         };
         result.map_err(|error| match error.find_root() {
@@ -224,7 +253,17 @@ fn shift_left(operands: &[ArrayRef]) -> Result<ArrayRef, ArrowError> {
         .map_err(|_| overflow("a result of <<".into()))
 }
 
+fn divisor(values: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let doubles = exact_cast(values, &DataType::Float64, false)?;
+    let has_zero = doubles.as_primitive::<Float64Type>().iter().any(|value| value == Some(0.0));
+    if has_zero { Err(ArrowError::DivideByZero) } else { Ok(doubles) }
+}
+
 fn check_finite(values: &ArrayRef) -> Result<()> {
+    // The child array of a slice of lists also has the items of the lists that were cut off.
+    if let Some(lists) = values.as_list_opt::<i32>() {
+        return lists.iter().flatten().try_for_each(|list| check_finite(&list));
+    }
     if !values.data_type().is_floating() {
         return values
             .to_data()

@@ -12,9 +12,13 @@ use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type};
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr};
+use datafusion::logical_expr::planner::{
+    ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr,
+};
 use datafusion::logical_expr::{Expr, ExprSchemable, expr_fn};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, NotEq};
+
+use crate::checked::Checked;
 
 /// Converts decimals to doubles where they are divided, or compared with doubles, which may be NaN.
 #[derive(Debug)]
@@ -38,19 +42,40 @@ impl ExprPlanner for Decimals {
         if !is_mixed || !types.iter().all(DataType::is_numeric) || !types.iter().any(DataType::is_decimal) {
             return Ok(PlannerResult::Original(binary));
         }
-        Ok(PlannerResult::Original(RawBinaryExpr {
-            left: as_double(binary.left),
-            right: as_double(binary.right),
-            op: binary.op,
-        }))
+        // Only a division of doubles gives infinity.
+        let right = match binary.op == Divide && !types.iter().any(DataType::is_floating) {
+            true => Checked::Divisor.function().call(vec![binary.right]),
+            false => as_double(binary.right),
+        };
+        Ok(PlannerResult::Original(RawBinaryExpr { left: as_double(binary.left), right, op: binary.op }))
     }
 
-    /// Computes `median` on doubles, because the median of two decimals can need another digit.
     fn plan_aggregate(&self, mut call: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
         if call.func.name() == "median" {
-            call.args = call.args.into_iter().map(as_double).collect();
+            call.args = call.args.into_iter().map(median_operand).collect();
         }
         Ok(PlannerResult::Original(call))
+    }
+
+    fn plan_window(&self, mut call: RawWindowExpr) -> Result<PlannerResult<RawWindowExpr>> {
+        if call.func_def.name() == "median" {
+            call.args = call.args.into_iter().map(median_operand).collect();
+        }
+        Ok(PlannerResult::Original(call))
+    }
+}
+
+/// The operand's type is not known yet, so a function chooses the conversion.
+fn median_operand(operand: Expr) -> Expr {
+    Checked::MedianOperand.function().call(vec![operand])
+}
+
+/// Returns the type in which a median is computed. The mean of the two middle values can need another digit.
+pub fn median_type(operand: &DataType) -> DataType {
+    match operand {
+        DataType::Decimal128(_, 0) => DataType::Decimal128(38, 1),
+        number if number.is_numeric() => DataType::Float64,
+        other => other.clone(),
     }
 }
 
@@ -63,22 +88,46 @@ pub fn is_inexact(from: &DataType, to: &DataType) -> bool {
 }
 
 /// Casts a decimal to the nearest double, or a double to the decimal that it prints as.
-pub fn exact_cast(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
-    /// Doubles hold exactly all integers up to the first number, and all powers of ten up to the second
-    /// exponent.
+///
+/// # Errors
+/// A value does not fit, unless `is_safe` asks for a null instead.
+pub fn exact_cast(values: &ArrayRef, to: &DataType, is_safe: bool) -> Result<ArrayRef, ArrowError> {
+    /// Doubles hold all whole numbers up to 2^53 exactly, and all powers of ten up to 10^22.
     const EXACT: (u128, i8) = (1 << 53, 22);
-    let strict = CastOptions { safe: false, ..CastOptions::default() };
+    let options = CastOptions { safe: is_safe, ..CastOptions::default() };
+    if !is_inexact(values.data_type(), to) {
+        return cast_with_options(values, to, &options);
+    }
     let Some(decimals) = values.as_primitive_opt::<Decimal128Type>() else {
+        let doubles = values.as_primitive::<Float64Type>();
+        if !is_safe {
+            doubles.iter().flatten().try_for_each(|value| check_not_tiny(value, to))?;
+        }
         // Rust prints no exponent.
-        let texts: StringArray =
-            values.as_primitive::<Float64Type>().iter().map(|value| Some(value?.to_string())).collect();
-        return cast_with_options(&texts, to, &strict);
+        let texts: StringArray = doubles.iter().map(|value| Some(value?.to_string())).collect();
+        return cast_with_options(&texts, to, &options);
     };
     let scale = decimals.scale();
     if scale > EXACT.1 || decimals.values().iter().any(|value| value.unsigned_abs() > EXACT.0) {
-        return cast_with_options(&cast(values, &DataType::Utf8)?, to, &strict);
+        return cast_with_options(&cast(values, &DataType::Utf8)?, to, &options);
     }
     let power = 10i128.pow(scale as u32) as f64;
     let doubles: Float64Array = decimals.unary(|value| value as i64 as f64 / power);
     Ok(Arc::new(doubles))
+}
+
+/// DataFusion unites doubles and decimals as decimals of one fixed scale. Refuses a double of which that
+/// would leave few digits, or none.
+fn check_not_tiny(value: f64, to: &DataType) -> Result<(), ArrowError> {
+    const UNITED_SCALE: i8 = 15;
+    const TINY: f64 = 1e-9;
+    let digits = || value.to_string().split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    if matches!(to, DataType::Decimal128(_, UNITED_SCALE))
+        && value.abs() < TINY
+        && digits() > UNITED_SCALE as usize
+    {
+        let remedy = "CAST the decimals that it is combined with AS DOUBLE";
+        return Err(ArrowError::CastError(format!("{value:e} would lose its digits as a decimal: {remedy}")));
+    }
+    Ok(())
 }

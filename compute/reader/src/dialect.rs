@@ -88,6 +88,8 @@ impl Reading {
                 4
             }
             _ if self.width > 1 && self.dialect.separator == b',' => 3,
+            // A table with a header follows lines that are not a title. Reading the file will name the line.
+            _ if self.width > 1 && self.is_regular && self.lines().is_surely_header(self.first) => 3,
             _ if self.width > 1 => 1,
             _ => 2,
         }

@@ -61,6 +61,8 @@ fn copy_replaces_and_adds_only_if_it_is_told_to() {
     shell.refused("a.csv", "COPY t TO 'out/' STORED AS CSV", "the folder has files already");
     shell.answer("a.csv", "COPY t TO 'out/' STORED AS CSV OPTIONS ('append' 'true')");
     assert_eq!(shell.answer("out", ALL), "id\n1\n1\n");
+    shell.refused("a.csv", "COPY t TO 'new/report[1].csv'", "COPY cannot write a name with");
+    shell.answer("", "COPY (SELECT * FROM (VALUES ([1.5]), (['NaN'::DOUBLE])) LIMIT 1) TO 'first.json'");
     shell.refused("", "COPY (SELECT 'NaN'::DOUBLE AS x) TO 'nan.json'", "COPY cannot write NaN as JSON");
     shell.refused(
         "",

@@ -46,6 +46,55 @@ fn prices_are_the_same_as_decimals_and_as_doubles() {
 }
 
 #[test]
+fn a_long_integer_keeps_its_digits() {
+    let ids = "id\n123456789012345678901\n123456789012345678902\n123456789012345678904\n";
+    let shell = Shell::new(&[("ids.csv", ids)]);
+    for filter in
+        ["id = 123456789012345678902", "id IN (123456789012345678902, 1)", "id > 123456789012345678902"]
+    {
+        assert_eq!(shell.answer("ids.csv", &format!("SELECT count(*) AS n FROM t WHERE {filter}")), "n\n1\n");
+    }
+    assert_eq!(shell.answer("ids.csv", "SELECT median(id) AS m FROM t"), "m\n123456789012345678902.0\n");
+}
+
+#[test]
+fn a_median_has_the_digit_that_it_needs_and_is_not_made_of_times() {
+    let shell = Shell::new(&[("a.csv", "p,n,at\n1.10,1,2026-01-01T00:00:00\n1.15,2,2026-01-01T00:00:05\n")]);
+    let medians = shell.answer("a.csv", "SELECT median(p), median(n) FROM t");
+    assert_eq!(medians, "median(t.p),median(t.n)\n1.125,1.5\n");
+    assert_eq!(shell.answer("a.csv", "SELECT median(p) OVER () AS m FROM t"), "m\n1.125\n1.125\n");
+    shell.refused("a.csv", "SELECT median(at) FROM t", "median");
+}
+
+#[test]
+fn conversions_of_decimals_hide_no_loss() {
+    let shell = Shell::new(&[("a.csv", "p,x\n0.00,1e-20\n1.50,3.5\n")]);
+    shell.refused("a.csv", "SELECT avg(1 / p) FROM t", "Divide by zero");
+    let guarded = "SELECT sum(CASE WHEN p <> 0 THEN 3 / p END) AS s FROM t";
+    assert_eq!(shell.answer("a.csv", guarded), "s\n2.0\n");
+    shell.refused("a.csv", "SELECT x FROM t UNION ALL SELECT p FROM t", "1e-20 would lose its digits");
+    let casts = "SELECT TRY_CAST(1.005 AS DECIMAL(10, 2)) AS a, TRY_CAST(1e20 AS DECIMAL(10, 2)) AS b";
+    assert_eq!(shell.answer("", casts), "a,b\n1.01,\n");
+}
+
+#[test]
+fn an_empty_column_is_a_number_only_where_the_query_needs_one() {
+    let shell = Shell::new(&[("a.csv", "id,e,g\n1,,\n")]);
+    let query = "SELECT coalesce(g, '007') AS code, sum(e) AS s FROM t GROUP BY 1";
+    assert_eq!(shell.answer("a.csv", query), "code,s\n007,\n");
+}
+
+#[test]
+fn two_tables_with_semicolons_are_not_one_column() {
+    let shell = Shell::new(&[
+        ("two.csv", "a;b\n1;2\n3;4\n\nc;d;e\n5;6;7\n8;9;10\n11;12;13\n"),
+        ("bank.csv", "Account;123\n2026-01-01;opened\n\nday;text;sum\n2026-01-01;x;5\n2026-01-02;y;6\n"),
+    ]);
+    shell.refused("two.csv", ALL, "line 5: there are 3 fields instead of 2");
+    shell.refused("bank.csv", ALL, "line 4: there are 3 fields instead of 2");
+}
+
+#[test]
 fn a_guess_at_the_header_is_said() {
     let shell = Shell::new(&[
         ("years.csv", "item,2026\na,5\n"),
@@ -180,19 +229,19 @@ fn declared_columns_change_no_value() {
         let format = file.rsplit('.').next().unwrap();
         format!("CREATE EXTERNAL TABLE u ({columns}) STORED AS {format} LOCATION '{file}'; SELECT * FROM u")
     };
-    shell.refused("", &ask("p BIGINT", "a.json"), "a.json, line 2: \"1.75\" is no bigint");
+    shell.refused("", &ask("p BIGINT", "a.json"), "a.json, line 2: \"1.75\" is not of type bigint");
     assert_eq!(shell.answer("", &ask("p DECIMAL(4, 2)", "a.json")), "p\n2.00\n1.75\n");
     shell.refused("", &ask("q INT", "a.json"), "it has none of the declared columns, but p, other");
     shell.refused(
         "",
         &ask("id INT, price DECIMAL(4, 2)", "a.csv"),
-        "a.csv, line 2: \"1.255\" is no decimal(4, 2)",
+        "a.csv, line 2: \"1.255\" is not of type decimal(4, 2)",
     );
     assert_eq!(shell.answer("", &ask("id INT, price REAL", "a.csv")), "id,price\n7,1.255\n");
     shell.refused(
         "",
         &ask("id INT, day DATE", "bare.csv"),
-        "bare.csv, line 1: \"2026-01-05 10:00\" is no date",
+        "bare.csv, line 1: \"2026-01-05 10:00\" is not of type date",
     );
     assert_eq!(
         shell.answer("", &ask("id INT, day VARCHAR", "bare.csv")),

@@ -83,7 +83,7 @@ impl<T: Row> Reader<Vec<T>> for ListReader<T> {
     fn open(columns: &[ArrayRef], at: &mut usize) -> Result<Self> {
         let column = columns.get(*at).and_then(|column| column.as_any().downcast_ref::<ListArray>());
         let lists =
-            column.ok_or_else(|| DataFusionError::Execution(format!("column {at} is no list")))?.clone();
+            column.ok_or_else(|| DataFusionError::Execution(format!("column {at} is not a list")))?.clone();
         *at += 1;
         let items = match lists.values().as_any().downcast_ref::<StructArray>() {
             Some(structs) if T::width() > 1 => T::Reader::open(structs.columns(), &mut 0)?,

@@ -58,6 +58,11 @@ pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan>
         };
         // The engine takes the target for a URL, so this is where it writes.
         let url = ListingTableUrl::parse(&copy.output_url)?;
+        if url.get_glob().is_some() {
+            return Err(
+                failed(io::Error::other("COPY cannot write a name with *, ? or [; --output can")).into()
+            );
+        }
         let root = if url.scheme() == "file" { "/".to_owned() } else { url.object_store().to_string() };
         check(&Path::new(&root).join(url.prefix().as_ref()), allowed).map_err(failed)?;
         Ok(Transformed::yes(LogicalPlan::Copy(with_finite_numbers(copy)?)))

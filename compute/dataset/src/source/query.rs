@@ -16,7 +16,9 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::{CopyToSource, Statement};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{
+    self, CastKind, ExactNumberInfo, Expr, Ident, Value, visit_expressions_mut,
+};
 
 use crate::source::copy;
 use crate::source::explain::{explain, is_unknown_name, mentions};
@@ -27,12 +29,32 @@ use crate::source::inputs::Inputs;
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     let state = session.state();
     let mut statement = state.sql_to_statement(query, &state.config().options().sql_parser.dialect)?;
+    for_each_expression(&mut statement, &mut keep_long_integer);
     let allowed = copy::take_options(&mut statement)?;
     let plan = match state.statement_to_plan(statement.clone()).await {
         Ok(plan) => plan,
         Err(error) => Failed::new(session, statement).await?.plan_again(error).await?,
     };
     session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
+}
+
+/// Turns an integer literal beyond 64 bits into a decimal. As a double it would equal its neighbours.
+fn keep_long_integer(expression: &mut Expr) {
+    const MAX_DIGITS: usize = 38;
+    if let Expr::Value(literal) = expression
+        && let Value::Number(digits, _) = &literal.value
+        && digits.len() <= MAX_DIGITS
+        && digits.bytes().all(|byte| byte.is_ascii_digit())
+        && digits.parse::<u64>().is_err()
+    {
+        *expression = Expr::Cast {
+            kind: CastKind::Cast,
+            data_type: ast::DataType::Decimal(ExactNumberInfo::PrecisionAndScale(digits.len() as u64, 0)),
+            expr: Box::new(Expr::value(Value::SingleQuotedString(digits.clone()))),
+            array: false,
+            format: None,
+        };
+    }
 }
 
 /// A statement that the engine cannot plan as written.
@@ -97,11 +119,27 @@ impl Failed {
             let is_number = |(at, _): &(usize, &String)| choice.checked_shr(*at as u32).unwrap_or(0) & 1 == 0;
             let numbers: Vec<String> =
                 names.iter().enumerate().filter(is_number).map(|(_, name)| name.clone()).collect();
-            if let Ok(plan) = self.plan_with(|table| Some(table.with_empty_numbers(&numbers))).await {
-                return Ok(Some(plan));
+            if let Ok(plan) = self.plan_with_numbers(&numbers).await {
+                return Ok(Some(self.plan_with_fewer_numbers(plan, numbers).await));
             }
         }
         Ok(None)
+    }
+
+    /// Turns each empty column back into text if the statement does not need it as a number. A needless
+    /// number would convert the texts that it is compared or combined with.
+    async fn plan_with_fewer_numbers(&self, mut plan: LogicalPlan, mut numbers: Vec<String>) -> LogicalPlan {
+        for name in numbers.clone() {
+            let fewer: Vec<String> = numbers.iter().filter(|other| **other != name).cloned().collect();
+            if let Ok(better) = self.plan_with_numbers(&fewer).await {
+                (plan, numbers) = (better, fewer);
+            }
+        }
+        plan
+    }
+
+    async fn plan_with_numbers(&self, empty_columns: &[String]) -> Result<LogicalPlan> {
+        self.plan_with(|table| Some(table.with_empty_numbers(empty_columns))).await
     }
 
     /// Plans the statement with some tables replaced by others.

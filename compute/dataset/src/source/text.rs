@@ -62,7 +62,7 @@ fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
     let files = concurrently(paths, |path| {
         let failed = |error: &dyn std::fmt::Display| unreadable(format!("{}: {error}", path.display()));
         let bytes = size(path).map_err(|error| failed(&error))?;
-        let name = path.to_str().ok_or_else(|| failed(&"the name is no valid UTF-8"))?;
+        let name = path.to_str().ok_or_else(|| failed(&"the name is not valid UTF-8"))?;
         let coding = Coding::detect(path, None).map_err(|error| failed(&error))?;
         Ok::<_, DataFusionError>((name.to_owned(), bytes, coding.is_plain()))
     })?;
@@ -124,7 +124,7 @@ fn for_each_line(block: &[u8], mut each: impl FnMut(usize, &[u8]) -> Flow) -> Fl
 
 fn invalid(step: Step, path: &str, at: u64, line: &[u8]) -> Error {
     let cause =
-        format!("{path}: the line at byte {at} is no valid UTF-8, which iconv can make of other encodings");
+        format!("{path}: the line at byte {at} is not valid UTF-8, which iconv can make of other encodings");
     Error::Step { step, cause, record: Some(beginning(&String::from_utf8_lossy(line))) }
 }
 
