@@ -5,7 +5,7 @@ use std::fs;
 use crate::cargo::output;
 use crate::tree::root;
 
-const PAGE: &str = "docs/operate/flags.md";
+pub const PAGE: &str = "docs/operate/flags.md";
 
 pub fn write() -> Result<(), String> {
     let page = output(&["run", "--quiet", "--package", "quorate", "--", "manual"])?;

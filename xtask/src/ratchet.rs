@@ -94,7 +94,7 @@ fn parse(text: &str) -> Result<Sizes, Finding> {
         };
         let entry = entry.and_then(|(item, lines)| Some((item, lines.parse().ok()?)));
         let Some((item, lines)) = entry else {
-            let what = format!("\"{line}\" is no entry");
+            let what = format!("\"{line}\" is not an entry");
             return Err(Finding::new(
                 TABLE,
                 at + 1,

@@ -47,7 +47,7 @@ impl Tree {
                 if read {
                     self.enter(&entry.path(), &format!("{path}/"))?;
                 }
-            } else if !path.ends_with(LOCKS) {
+            } else if read && !path.ends_with(LOCKS) {
                 // A file that is not text (such as recorded bytes) is known by path only.
                 if let Ok(text) = fs::read_to_string(entry.path()) {
                     self.texts.insert(path.clone(), text);

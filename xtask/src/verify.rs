@@ -7,6 +7,7 @@
 //! | files and functions stay small, and what is not may only shrink | [`ratchet`] |
 //! | every module opens with an essay; no half-done code | [`style`] |
 //! | no doc comment only repeats a name | [`comments`] |
+//! | comments and documents are at most 110 columns wide | [`width`] |
 //! | the code and the documents use the field's terms | [`vocabulary`] |
 //! | nothing names the machine it was written on, or a stranger's host | [`words`] |
 //! | links, paths and commands named in documents exist | [`documents`] |
@@ -21,6 +22,7 @@ mod documents;
 mod imports;
 mod style;
 mod vocabulary;
+mod width;
 mod words;
 
 use crate::finding::Finding;
@@ -30,13 +32,14 @@ use crate::{codegen, ratchet};
 /// A rule: a function from the tree to its violations.
 type Check = fn(&Tree) -> Vec<Finding>;
 
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 9] = [
     dependencies::check,
     imports::check,
     ratchet::check,
     style::check,
     comments::check,
     vocabulary::check,
+    width::check,
     words::check,
     documents::check,
 ];

@@ -17,7 +17,7 @@ const TYPES: [(&str, &str); 6] = [
 ];
 
 /// The timeout of an idle connection: a browser keeps connections open that it does not use.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Errors
 /// The port is taken.
@@ -34,7 +34,7 @@ pub fn until_stopped(folder: &Path, port: u16) -> Result<(), String> {
 }
 
 fn answer(folder: &Path, mut socket: TcpStream) -> std::io::Result<()> {
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     let mut request = String::new();
     let mut lines = BufReader::new(socket.try_clone()?);
     lines.read_line(&mut request)?;

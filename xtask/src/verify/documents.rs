@@ -113,7 +113,7 @@ fn links(tree: &Tree, path: &str, part: &Part<'_>) -> Vec<Finding> {
     let broken = targets.filter(|target| !target.contains(':') && !leads_somewhere(tree, path, target));
     broken
         .map(|target| {
-            Finding::new(path, part.line, format!("the link to {target} leads nowhere"), "mend or remove it")
+            Finding::new(path, part.line, format!("the link to {target} leads nowhere"), "fix or remove it")
         })
         .collect()
 }

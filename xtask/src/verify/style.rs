@@ -32,7 +32,7 @@ fn file(path: &str, text: &str) -> Vec<Finding> {
         });
     }
     let ignored = source.code.match_indices("#[ignore").map(|(at, _)| at);
-    ignored.for_each(|at| found(at, "a test is ignored".into(), "mend it, or remove it"));
+    ignored.for_each(|at| found(at, "a test is ignored".into(), "fix it, or remove it"));
     for mark in MARKS {
         let marks = words(&source.comments, mark);
         marks.for_each(|at| {

@@ -1,96 +1,84 @@
-//! One word for one thing: the field's term, not a private one.
+//! Comments and documents use plain English and the field's terms, not private ones.
 //!
-//! [`IDENTIFIERS`] are names that the code once had, with the term that replaced each; [`PHRASES`] are turns
-//! of speech that comments and documents do without. The changelog is a record of the past and keeps its
-//! words.
+//! The check knows the phrases that tend to come back. Text in backticks quotes code, and is exempt.
 
 use crate::finding::Finding;
-use crate::scan::{Source, line_of, words};
+use crate::scan::{Source, words};
 use crate::tree::Tree;
 
-/// Names that are gone, and the terms to use.
-const IDENTIFIERS: [(&str, &str); 31] = [
-    ("heeds", "is_state_current"),
-    ("heeds_what_was_held", "votes_with_lost_entries"),
-    ("asks_first", "pre_vote"),
-    ("lead_on", "tick_leader"),
-    ("hands_over", "is_transferring"),
-    ("refilled", "on_entries_restored"),
-    ("may_stand", "may_campaign"),
-    ("LetGo", "Compacted"),
-    ("TakeOver", "CampaignInstead"),
-    ("outdone", "preempted"),
-    ("flying", "in_flight"),
-    ("Ear", "ConsensusHandle"),
-    ("Consenter", "ConsensusClient"),
-    ("Roll", "ClusterView"),
-    ("hearsay", "unconfirmed_peers"),
-    ("Steward", "MembershipReconciler"),
-    ("attend", "run_until"),
-    ("Beginning", "Bootstrap"),
-    ("Hearing", "InboundConnection"),
-    ("Track", "GroupLog"),
-    ("disown", "record_reset"),
-    ("Deed", "FaultAction"),
-    ("Seat", "SiteReplica"),
-    ("take_wheel", "update_driver"),
-    ("fn lacks", "has_lost_entries"),
-    ("fn claim", "last_known_id"),
-    ("fn advise", "reconcile"),
-    ("fn inform", "serve_unknown_peer"),
-    ("fn stands", "members_applied"),
-    ("fn void", "record_truncation"),
-    ("fn prefer", "transfer_by_priority"),
-];
-
-/// Phrases in comments and documents, and what to write. One without capitals is found in any case.
-const PHRASES: [(&str, &str); 7] = [
-    ("take stock", "CheckQuorum"),
-    ("the rooms", "the crates"),
-    ("the defaults of this house", "the default settings"),
+/// Phrases in lower case, and what to write instead.
+const PHRASES: [(&str, &str); 9] = [
+    ("whoever", "the noun: the client, member or thread that"),
+    ("is no", "is not a"),
+    ("mend", "fix or repair"),
+    ("mends", "fixes or repairs"),
+    ("mended", "fixed or repaired"),
+    ("is level with", "has caught up with"),
+    ("stops in order", "stops gracefully"),
+    ("stopped in order", "stopped gracefully"),
     ("answers whether", "returns true if"),
-    ("compatibility notes", "a section of docs/etcd/reference.md"),
-    ("ETCD.md", "a section of docs/etcd/reference.md"),
-    ("STORE.md", "a document of this tree"),
 ];
 
-/// A record of the past, the style guide with its examples, and this file.
-const EXEMPT: [&str; 3] = ["CHANGELOG.md", "STYLE.md", "xtask/src/verify/vocabulary.rs"];
+/// Idioms that contain one of the phrases and are good English.
+const IDIOMS: [&str; 5] = ["there is no", "is no longer", "is no more", "is no better", "is no wider"];
+
+/// The style guide and this file have the phrases as examples.
+const EXEMPT: [&str; 2] = ["STYLE.md", "xtask/src/verify/vocabulary.rs"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (path, text) in tree.texts().filter(|(path, _)| !EXEMPT.iter().any(|exempt| path.starts_with(exempt)))
-    {
+    for (path, text) in tree.texts().filter(|(path, _)| !EXEMPT.contains(path)) {
         if path.ends_with(".md") {
             findings.extend(phrases(path, text));
         } else if path.ends_with(".rs") {
-            let source = Source::new(text);
-            findings.extend(phrases(path, &source.comments));
-            findings.extend(identifiers(path, &source.code));
+            findings.extend(phrases(path, &Source::new(text).comments));
         }
     }
     findings
 }
 
-fn identifiers(path: &str, code: &str) -> Vec<Finding> {
-    let found = IDENTIFIERS.iter().flat_map(|(old, new)| words(code, old).map(move |at| (at, old, new)));
-    found
-        .map(|(at, old, new)| {
-            Finding::new(path, line_of(code, at), format!("`{old}` is no term"), format!("say {new}"))
-        })
-        .collect()
-}
-
 fn phrases(path: &str, text: &str) -> Vec<Finding> {
+    let prose = Prose::new(text);
     let mut findings = Vec::new();
-    for (at, line) in text.lines().enumerate() {
-        let lower = line.to_lowercase();
-        let found = PHRASES.iter().filter(|(phrase, _)| line.contains(phrase) || lower.contains(phrase));
-        findings.extend(found.map(|(phrase, new)| {
-            Finding::new(path, at + 1, format!("\"{phrase}\" is private language"), format!("write {new}"))
-        }));
+    for (phrase, better) in PHRASES {
+        for at in words(&prose.text, phrase) {
+            let what = format!("\"{phrase}\" is not plain English");
+            findings.push(Finding::new(path, prose.line_of(at), what, format!("write {better}")));
+        }
     }
     findings
+}
+
+/// A text as one line in lower case, so that a phrase is found across a line break. Code and idioms are left
+/// out.
+struct Prose {
+    text: String,
+    /// The offset in `text` at which each line begins.
+    starts: Vec<usize>,
+}
+
+impl Prose {
+    fn new(original: &str) -> Prose {
+        let mut prose = Prose { text: String::new(), starts: Vec::new() };
+        let mut is_in_code_block = false;
+        for line in original.lines() {
+            prose.starts.push(prose.text.len());
+            let line = line.trim().trim_start_matches(['/', '!']).trim_start();
+            is_in_code_block ^= line.starts_with("```");
+            if !is_in_code_block {
+                prose.text += &line.split('`').step_by(2).collect::<Vec<_>>().join("`").to_lowercase();
+                prose.text.push(' ');
+            }
+        }
+        for idiom in IDIOMS {
+            prose.text = prose.text.replace(idiom, &"-".repeat(idiom.len()));
+        }
+        prose
+    }
+
+    fn line_of(&self, at: usize) -> usize {
+        self.starts.partition_point(|start| *start <= at)
+    }
 }
 
 #[cfg(test)]
@@ -102,21 +90,19 @@ mod tests {
     }
 
     #[test]
-    fn every_identifier_is_found() {
-        for (old, _) in IDENTIFIERS {
-            assert_eq!(found("store/a/src/b.rs", &format!("//! Essay.\n{old}(x);\n")), [2], "{old}");
-        }
-        assert_eq!(found("store/a/src/b.rs", "// Ear\nlet heed = \"LetGo\"; Early; void();"), []);
-    }
-
-    #[test]
     fn every_phrase_is_found() {
         for (phrase, _) in PHRASES {
             for path in ["docs/a.md", "store/a/src/b.rs"] {
-                assert_eq!(found(path, &format!("// See {phrase}.\n")), [1], "{phrase}");
+                assert_eq!(found(path, &format!("// First.\n// See {phrase}.\n")), [2], "{phrase}");
             }
-            assert_eq!(found("CHANGELOG.md", phrase), []);
         }
-        assert_eq!(found("docs/a.md", "// Answers Whether.\ndocs/etcd/reference.md"), [1]);
+        assert_eq!(found("store/a/src/b.rs", "/// This Is\n/// no URL.\n"), [1]);
+    }
+
+    #[test]
+    fn idioms_and_code_are_exempt() {
+        let text = "There\nis no leader, and it is no\nlonger `mend`.\n```\nmend\n```\nIt is not amended.";
+        assert_eq!(found("docs/a.md", text), []);
+        assert_eq!(found("store/a/src/b.rs", "fn mend() {}"), []);
     }
 }

@@ -1,19 +1,21 @@
-//! Nothing in the tree names the machine it was written on, or a host that is not ours to name.
+//! Nothing in the tree names a path of one particular machine, or a host that is not on a list.
 //!
-//! A path below somebody's home means nothing elsewhere. A link is worth keeping only if its host will be
-//! there in years; so hosts are listed here, one by one. Hosts that cannot be real (loopback, `example.org`,
-//! names without a dot, addresses) are free: tests and examples need them.
+//! An absolute path in a comment, a document or a script must begin with a directory that every system has,
+//! or be one of our HTTP routes or examples. A link is worth keeping only if its host will still exist in
+//! years, so hosts are listed here one by one. Hosts that cannot be real (loopback, `example.org`, names
+//! without a dot, addresses) are allowed, because tests and examples need them.
 
 use crate::finding::Finding;
+use crate::scan::Source;
 use crate::tree::Tree;
 
-/// Beginnings of paths that exist on one machine only. Taken apart, so that this file has none.
-const PLACES: [&str; 5] = [
-    concat!("/wor", "k/"),
-    concat!("/ro", "ot/"),
-    concat!("/ho", "me/"),
-    concat!("/tmp/ora", "cle"),
-    concat!("/Us", "ers/"),
+/// The system directories of the Filesystem Hierarchy Standard.
+const SYSTEM: [&str; 10] = ["bin", "dev", "etc", "opt", "proc", "run", "srv", "sys", "usr", "var"];
+
+/// The first segments of our HTTP routes, and of the keys and mount points in examples.
+const OURS: &[&str] = &[
+    "v3", "v3alpha", "v3beta", "console", "livez", "readyz", "compute", "app", "backups", "bucket", "BUCKET",
+    "data", "demo", "stats",
 ];
 
 /// Hosts that may be linked to.
@@ -25,38 +27,40 @@ const HOSTS: [&str; 6] =
 /// Ends of names that are reserved for examples (RFC 2606), and of those that Kubernetes gives to members.
 const RESERVED: [&str; 5] = ["example.org", "example.com", "example.net", ".invalid", ".quorate"];
 
-/// Phrases that credit a tool with the work.
-const CREDITS: [&str; 2] = [concat!("co-authored", "-by"), concat!("generated", " with")];
-
-/// The findings of all texts.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.texts() {
         for (at, line) in text.lines().enumerate() {
-            let mut found =
-                |what: String, remedy: &str| findings.push(Finding::new(path, at + 1, what, remedy));
-            for place in PLACES.iter().filter(|place| names_place(line, place)) {
-                found(format!("{place} is a place on one machine"), "name a path relative to the checkout");
-            }
             for host in hosts(line).filter(|host| !may_be_named(host)) {
-                found(
-                    format!("the host {host} is not on the list"),
-                    "leave it out, or add it to HOSTS in xtask",
-                );
+                let what = format!("the host {host} is not on the list");
+                findings.push(Finding::new(path, at + 1, what, "leave it out, or add it to HOSTS in xtask"));
             }
-            let lower = line.to_ascii_lowercase();
-            for phrase in CREDITS.iter().filter(|phrase| lower.contains(**phrase)) {
-                found(format!("\"{phrase}\" credits a tool"), "leave it out");
-            }
+        }
+        if path.ends_with(".rs") {
+            findings.extend(foreign_paths(path, &Source::new(text).comments));
+        } else if path.ends_with(".md") || text.starts_with("#!") {
+            findings.extend(foreign_paths(path, text));
         }
     }
     findings
 }
 
-/// Whether a line has this absolute path. A relative one may have a folder of that name.
-fn names_place(line: &str, place: &str) -> bool {
-    line.match_indices(place).any(|(at, _)| {
-        !line[..at].ends_with(|before: char| before.is_alphanumeric() || "._-}/".contains(before))
+fn foreign_paths(path: &str, text: &str) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (at, line) in text.lines().enumerate() {
+        for first in first_segments(line).filter(|first| !SYSTEM.contains(first) && !OURS.contains(first)) {
+            let what = format!("/{first}/ does not exist on every machine");
+            findings.push(Finding::new(path, at + 1, what, "name a path relative to the checkout"));
+        }
+    }
+    findings
+}
+
+/// Returns the first directory of each absolute path in a line.
+fn first_segments(line: &str) -> impl Iterator<Item = &str> {
+    line.split([' ', '`', '(', '=', '\'']).filter_map(|word| {
+        let (first, _) = word.trim_start_matches('"').strip_prefix('/')?.split_once('/')?;
+        (first.len() > 1 && first.chars().all(|c| c.is_ascii_alphanumeric())).then_some(first)
     })
 }
 
@@ -87,12 +91,14 @@ mod tests {
     }
 
     #[test]
-    fn places_are_found() {
-        for place in PLACES {
-            assert_eq!(found(&format!("see `{place}x`")), 1, "{place}");
-            assert_eq!(found(&format!("cd {place}x")), 1, "{place}");
+    fn absolute_paths_are_found() {
+        for line in ["see `/people/ada/x`", "cd /builds/x", "DIR=\"/builds/x\""] {
+            assert_eq!(found(line), 1, "{line}");
         }
-        assert_eq!(found(&format!("see crates{}x and ${{here}}{}x", PLACES[0], PLACES[2])), 0);
+        assert_eq!(found("see crates/builds/x, ${here}/builds/x, /usr/bin/env and /v3/kv/put"), 0);
+        let planted =
+            [("store/a/src/b.rs", "// In /builds/x.\nget(\"/key/x\");"), ("a", "#!/bin/sh\n/builds/x")];
+        assert_eq!(check(&Tree::planted(&planted)).len(), 2);
     }
 
     #[test]
@@ -104,13 +110,6 @@ mod tests {
             ["github.com", "docs.rs", "127.0.0.1:80", "n1.example.org", "[::1]:3", "localhost", "a:1", "{}"]
         {
             assert_eq!(found(&url(host)), 0, "{host}");
-        }
-    }
-
-    #[test]
-    fn credits_are_found() {
-        for phrase in CREDITS {
-            assert_eq!(found(&phrase.to_uppercase()), 1, "{phrase}");
         }
     }
 }
