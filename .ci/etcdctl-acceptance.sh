@@ -294,7 +294,7 @@ cluster() {
     same 'endpoint hashkv, members agree' 1 "$hashes"
 }
 
-# A learner that never starts changes nothing for the others; whoever answers, they all see the same. etcd drops a
+# A learner that never starts changes nothing for the others; every member gives the same answer. etcd drops a
 # change that comes while it is not quite done with the one before, hence the pauses.
 members() {
     local added id rows tries

@@ -20,7 +20,7 @@ rounds=${ROUNDS:-3}
 work=$(mktemp -d)
 pids=()
 finish() {
-    # One that has ended already is no mistake.
+    # One that has ended already is not an error.
     [ ${#pids[@]} -eq 0 ] || kill "${pids[@]}" 2>/dev/null || true
     wait 2>/dev/null || true
     rm -rf "$work"

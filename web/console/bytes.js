@@ -48,7 +48,7 @@ export function isText(bytes) {
 }
 
 /**
- * These bytes for people: their text, or with what is no text, or not seen, as `\x00`.
+ * These bytes for people: their text, or with invalid or invisible bytes as `\x00`.
  *
  * @param {Uint8Array} bytes
  */

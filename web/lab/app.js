@@ -35,7 +35,7 @@ function connectTime(page) {
     event.preventDefault();
     key();
   });
-  // Whoever clicks does not mean the space bar to click again.
+  // A user who clicks does not want the space bar to click again.
   addEventListener("click", ({ detail, target }) => {
     const pressed = detail > 0 && target instanceof Element ? target.closest("button, [role=button]") : null;
     if (pressed instanceof HTMLElement || pressed instanceof SVGElement) pressed.blur();

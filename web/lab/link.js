@@ -59,7 +59,7 @@ export function parse(hash) {
     return value >= 0 ? value : otherwise;
   };
   const at = parts.has("at") ? Math.min(Math.max(Math.round(Number(text("at")) * 1000) || 0, 0), LATEST_US) : undefined;
-  // Whoever pastes the whole command means its flags.
+  // If a whole command is pasted, only its flags count.
   const flags = text("flags")?.replace(/^.*\bsim\s+/, "").trim();
   const protocol = text("protocol") ?? "";
   const isKnown = protocol === "all" || Object.hasOwn(PROTOCOLS, protocol);

@@ -1,13 +1,13 @@
 // A run: a world, what the visitor did in it and when, and its history. Equal flags and acts give equal runs.
 //
-// Whoever acts in the past changes the future: the world is run again from its seed, with all acts up to that moment.
+// An action in the past changes the future: the world is run again from its seed, with all acts up to that moment.
 
 import { History } from "./history.js";
 
 /** @import { World } from "./engine.js" */
 
 /**
- * `what` is a request of the module, such as `crash 3`. In it `leader` stands for whoever leads at that moment.
+ * `what` is a request of the module, such as `crash 3`. In it `leader` stands for the node that leads at that moment.
  * @typedef {{ t: number, what: string }} Act
  */
 

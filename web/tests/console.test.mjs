@@ -115,7 +115,7 @@ test("names and values are text, whatever they contain", async () => {
   assert.equal(await page.title(), "Quorate console");
 });
 
-test("bytes that are no text are shown, and stay what they are", async () => {
+test("bytes that are not text are shown, and stay what they are", async () => {
   const key = Buffer.from([0x62, 0x69, 0x6e, 0xff, 0x00]).toString("base64");
   const put = { method: "POST", body: JSON.stringify({ key, value: "AP8NCg==" }) };
   assert.equal((await fetch(`${url}/v3/kv/put`, put)).status, 200);

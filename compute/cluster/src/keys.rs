@@ -92,7 +92,7 @@ impl Reader {
                 for kv in answer.kvs() {
                     let Some((key, value)) = kv.key_str().ok().zip(kv.value_str().ok()) else {
                         let key = kv.key().escape_ascii();
-                        return Err(Error::new(format!("the key {key} or its value is no valid UTF-8")));
+                        return Err(Error::new(format!("the key {key} or its value is not valid UTF-8")));
                     };
                     out((Text::new(key), Text::new(value)));
                 }

@@ -290,7 +290,7 @@ impl Looking<'_> {
     }
 
     fn json(&self, mut file: FileLayout, head: &[u8], is_last: bool) -> Result<Look, Error> {
-        let Form::Json(arrangement) = file.form else { return Err(self.error(None, "it is no JSON")) };
+        let Form::Json(arrangement) = file.form else { return Err(self.error(None, "it is not JSON")) };
         let mut columns = Columns::default();
         if self.depth == Depth::Sample {
             self.objects(Buffer::new(head), arrangement, &mut columns, is_last)?;
@@ -381,7 +381,7 @@ struct Chosen {
 impl Chosen {
     fn check(&mut self, value: &str, push: fn(&mut Column, &str) -> bool) -> Result<(), String> {
         let fits = push(&mut self.column, value) && self.column.finish().is_ok();
-        if fits { Ok(()) } else { Err(format!("{} is no {}", quoted(value), self.name)) }
+        if fits { Ok(()) } else { Err(format!("{} is not of type {}", quoted(value), self.name)) }
     }
 }
 
@@ -401,7 +401,7 @@ fn arrangement(head: &[u8], is_last: bool) -> Arrangement {
 pub fn utf8(bytes: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(bytes).map_err(|error| {
         let byte = bytes[error.valid_up_to()];
-        format!("the byte 0x{byte:02X} is no UTF-8: say in which encoding the file is, for example encoding=windows-1252")
+        format!("the byte 0x{byte:02X} is not valid UTF-8: say in which encoding the file is, for example encoding=windows-1252")
     })
 }
 

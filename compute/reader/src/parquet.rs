@@ -45,9 +45,9 @@ fn metadata(path: &Path, bytes: u64) -> Result<Arc<ParquetMetaData>> {
         let is_packed = Coding::detect(path, None).is_ok_and(|coding| coding.compression.is_some());
         return Err(failure(match () {
             () if bytes == 0 => "the file is empty",
-            () if is_packed => "this is no Parquet file. It is compressed as a whole: unpack it",
+            () if is_packed => "this is not a Parquet file. It is compressed as a whole: unpack it",
             () if tail.ends_with(b"PARE") => "the file is encrypted",
-            () => "this is no Parquet file, or it is not complete: it does not end with PAR1",
+            () => "this is not a Parquet file, or it is not complete: it does not end with PAR1",
         }));
     };
     let length = u32::from_le_bytes([a, b, c, d]) as usize + 8;
@@ -202,7 +202,10 @@ fn constant(layout: &Layout, column: usize, text: &str, rows: usize) -> Result<A
     let column = &layout.columns[column];
     let mut value = Column::new(&column.seen, layout.notation, column.witness.is_none());
     if !value.push(text) {
-        return Err(failure(format!("{text:?} in the name of its folder is no {}", column.seen.type_name())));
+        return Err(failure(format!(
+            "{text:?} in the name of its folder is not of type {}",
+            column.seen.type_name()
+        )));
     }
     Ok(take(&value.finish()?, &UInt32Array::from_value(0, rows), None)?)
 }

@@ -242,7 +242,7 @@ fn faults_name_the_line() {
     }
     let chosen = files(&[b"id,name\n7,Ada\nNA,Bob\n"]);
     let error = look(&chosen.1, Format::Csv, &options("type.id=bigint"), Depth::All).unwrap_err();
-    assert!(error.line == Some(3) && error.cause == "\"NA\" is no bigint", "{error}");
+    assert!(error.line == Some(3) && error.cause == "\"NA\" is not of type bigint", "{error}");
     let error = read(&[b"id,name\n1,Ren\xe9\n"], Format::Csv, "").unwrap_err();
     assert!(error.line == Some(2) && error.cause.contains("encoding=windows-1252"), "{error}");
     assert_eq!(

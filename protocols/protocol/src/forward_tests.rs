@@ -49,7 +49,7 @@ impl Pair {
     /// Delivers a reply to the sender, and returns the proposals that it must propose again.
     fn answer(&mut self, message: ClientMessage) -> Vec<Bytes> {
         let ClientMessage::ForwardReply { upto, is_over } = message else {
-            panic!("{message:?} is no answer")
+            panic!("{message:?} is not an answer")
         };
         self.sender.answered(LEADER, upto, is_over)
     }

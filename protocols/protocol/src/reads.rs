@@ -146,7 +146,7 @@ mod tests {
         let show = |effect: Effect<()>| match effect {
             Effect::ReadFailed(id) => (id.0, None),
             Effect::ReadReady { id, index } => (id.0, Some(index.0)),
-            other => panic!("{other:?} is no effect of a read"),
+            other => panic!("{other:?} is not an effect of a read"),
         };
         out.into_iter().map(show).collect()
     }

@@ -305,7 +305,7 @@ async fn log_in(
     match connection.call(&request).await {
         Ok(answer) => {
             let token = answer.token.parse();
-            token.map(Some).map_err(|_| ClientError::Input("the server's token is no valid header".into()))
+            token.map(Some).map_err(|_| ClientError::Input("the server's token is not a valid header".into()))
         }
         Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
         Err(status) => Err(connection.refused(&status)),

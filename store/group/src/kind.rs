@@ -1,8 +1,7 @@
 //! A kind of group: its commands, and what they do.
 //!
 //! Every kind keeps its data in the multi-version store. So all have the same checkpoints, snapshots and
-//! hashes, and nothing below the [`Machine`](crate::Machine) knows kinds. `docs/develop/changing.md` says how
-//! to add one.
+//! hashes. `docs/develop/changing.md` says how to add a kind.
 
 use alloc::vec::Vec;
 

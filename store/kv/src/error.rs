@@ -95,7 +95,7 @@ impl fmt::Display for Error {
             Error::BadMemberUrls => "a member needs peer URLs",
             Error::PeerUrlExists => "another member has this peer URL",
             Error::TooManyLearners => "there are as many learners as allowed",
-            Error::MemberNotLearner => "the member is no learner",
+            Error::MemberNotLearner => "the member is not a learner",
             Error::NotEnoughStarted => "the change would leave no quorum of started voters",
             Error::RootUserMissing => "there is no user root",
             Error::RootRoleMissing => "the user root does not have the role root",

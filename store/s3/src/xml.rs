@@ -227,7 +227,7 @@ fn resolve(name: &str) -> Result<Cow<'static, str>, String> {
         Some(Cow::Owned(char::from_u32(code)?.into()))
     };
     let resolved = resolve_xml_entity(name).map(Cow::Borrowed).or_else(character);
-    resolved.ok_or_else(|| format!("the XML refers to {}, which is no character", quoted(name.as_bytes())))
+    resolved.ok_or_else(|| format!("the XML refers to {}, which is not a character", quoted(name.as_bytes())))
 }
 
 /// Describes a syntax error in bounded length: the reader's error may quote a name of any length.

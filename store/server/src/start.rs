@@ -2,8 +2,8 @@
 //!
 //! In this order: the configuration is checked; [`bootstrap`] finds the member's identity; [`ports`] are
 //! bound; [`data_dir`] opens the log and the states; [`assembly`] puts everything together and starts the
-//! threads; [`keyspaces`] starts and stops the groups of keyspaces while the member runs. Every step that can
-//! fail comes before a thread runs or a peer has heard of the member.
+//! threads; [`keyspace_manager`] starts and stops the groups of keyspaces while the member runs. Every step
+//! that can fail comes before a thread runs or a peer has heard of the member.
 
 mod assembly;
 mod bootstrap;

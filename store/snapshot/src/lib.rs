@@ -52,7 +52,7 @@ pub enum SnapshotError {
     /// Reading or writing a snapshot failed.
     #[error("the snapshot: {0}")]
     Io(#[from] io::Error),
-    #[error("{path} is no snapshot of etcd, or is damaged: {what}")]
+    #[error("{path} is not an etcd snapshot, or is damaged: {what}")]
     Damaged { path: PathBuf, what: &'static str },
     /// The file has no hash: it was copied from a data directory instead of being saved.
     #[error("{path} has no hash at its end: if it is a copy of a member's file `db`, use --skip-hash-check")]

@@ -114,7 +114,7 @@ pub enum HelloError {
     )]
     Removed { by: u64, me: u64, cluster: u64 },
     /// The peer is a stranger, which may only ask questions.
-    #[error("the peer is no member (yet): it may only ask questions")]
+    #[error("the peer is not a member (yet): it may only ask questions")]
     Stranger,
     #[error("the peer's greeting is {0}: it is not a Quorate node, or the stream was damaged")]
     Malformed(#[from] Malformed),

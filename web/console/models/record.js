@@ -15,7 +15,7 @@ const TIMEOUT = 10_000;
 
 /** @typedef {import('./follow.js').Change} Change */
 
-/** A value that is being written, as a text, in hexadecimal if it is no text. @typedef {{ text: string, isHex: boolean, base: number }} Draft */
+/** A value that is being written, as a text, in hexadecimal if it is not text. @typedef {{ text: string, isHex: boolean, base: number }} Draft */
 
 export class KeyRecord {
   /**
@@ -151,7 +151,7 @@ export class KeyRecord {
     await this.#write(this.current?.revision ?? 0, { request_delete_range: { key: toBase64(this.key) } });
   }
 
-  /** The bytes of the draft; null if they are no hexadecimal digits. */
+  /** The bytes of the draft; null if they are not hexadecimal digits. */
   #bytes() {
     if (!this.draft) return null;
     return this.draft.isHex ? fromHex(this.draft.text) : fromText(this.draft.text);

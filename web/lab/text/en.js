@@ -158,7 +158,7 @@ export const words = {
   otherRelease: "Another release has written this trace. What you see is how this release behaves.",
   weather: "Weather", weathers: { calm: "calm", lossy: "loses 10 %", storm: "storm", busy: "busy clients" },
   theme: "Light or dark", themes: { auto: "◐ Auto", light: "○ Light", dark: "● Dark" },
-  hint: "Click a machine to crash or start it, a line to cut or mend it. Drag the time back and act there: the future changes. What runs here is the code of the server, compiled to WebAssembly.",
+  hint: "Click a machine to crash or start it, a line to cut or restore it. Drag the time back and act there: the future changes. What runs here is the code of the server, compiled to WebAssembly.",
   same: "The same seed and the same faults, under three protocols.",
   loading: "Loading…",
   failed: "The lab cannot start:",

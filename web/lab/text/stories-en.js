@@ -62,7 +62,7 @@ export const stories = {
       "Node 2 wants to lead. It has missed a lot, so it asks the others: “Promise to follow me, and tell me what you have accepted.”",
       "Node 1 promises, and says that it has accepted nothing. Here is the mistake: it has accepted x = 1.",
       "Node 2 believes that the place in the log is free, and puts an empty entry there. But x = 1 was chosen for this place. What is chosen must stay.",
-      "A client writes y = 2 at node 2 and is told: done. Whoever asks this leader for x gets nothing, although x = 1 was confirmed.",
+      "A client writes y = 2 at node 2 and is told: done. A client that asks this leader for x gets nothing, although x = 1 was confirmed.",
     ],
   },
   "broken-promise": {
@@ -161,7 +161,7 @@ export const stories = {
   "impatient-bank": {
     title: "The bank that lost patience",
     mistake: "A bank that has promised to take part decides alone when it hears nothing.",
-    rule: "Bernstein, Hadzilacos and Goodman, section 7.3: whoever has voted Yes may not decide alone. So two-phase commit can block.",
+    rule: "Bernstein, Hadzilacos and Goodman, section 7.3: a participant that has voted Yes may not decide alone. So two-phase commit can block.",
     steps: [
       "A client moves $30 from bank 1 to bank 2. Both must do their part, or neither. Bank 1 coordinates, and asks bank 2: can you do it?",
       "Bank 2 promises: yes. From now on it is bound by its word. It locks the account, and waits to hear what is decided.",

@@ -74,14 +74,14 @@ export const properties = {
   Bank: "No money appears or vanishes.",
   ChordRing: "Every node of the ring knows a living one that comes after it.",
   KeysFollow: "Each key is where everybody looks for it.",
-  LookupCorrect: "Whoever looks up a key finds the node that keeps it.",
+  LookupCorrect: "A lookup of a key finds the node that keeps it.",
 };
 
 export const worlds = {
   names: { "two-phase": "Two-phase commit", "three-phase": "Three-phase commit" },
   about: {
     raft: "The nodes elect a leader. It sends every write to the others, and counts who has stored it.",
-    paxos: "Whoever wants to lead asks the others for a promise. What a majority accepts is chosen.",
+    paxos: "A node that wants to lead asks the others for a promise. What a majority accepts is chosen.",
     zab: "The protocol of ZooKeeper. A new leader first brings a majority up to date, then it proposes.",
     "two-phase": "Each machine is a bank. A transfer changes two of them, or none. First all are asked, then one decides.",
     "three-phase": "One more step: nobody acts before all know that all agree. So the others can finish when one fails.",

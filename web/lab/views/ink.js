@@ -8,7 +8,7 @@ export class Ink {
     root.after(this.probe);
     /** @type {Map<string, string>} */
     this.known = new Map();
-    // Whoever switches to dark expects other colours at once.
+    // A user who switches to dark mode expects other colours at once.
     matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => this.known.clear());
     new MutationObserver(() => this.known.clear()).observe(document.documentElement, { attributeFilter: ["data-theme"] });
   }

@@ -61,7 +61,7 @@ fn invalid_utf_8() {
     for cx in &*CONTEXTS {
         let line = line!() + 1;
         let error = error_of(&cx.text_file(&below(&folder, "a")));
-        assert_tells(&error, "text_file", line, &["/a: the line at byte 5 is no valid UTF-8", "b\u{fffd}d"]);
+        assert_tells(&error, "text_file", line, &["/a: the line at byte 5 is not valid UTF-8", "b\u{fffd}d"]);
     }
 }
 

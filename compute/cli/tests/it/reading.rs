@@ -134,7 +134,7 @@ fn faults_name_file_line_and_cause() {
     for (file, cause) in [
         ("open.csv", "open.csv, line 3: a quote is opened and never closed"),
         ("wide.csv", "wide.csv, line 3: there are 3 fields instead of 2"),
-        ("latin.csv", "latin.csv, line 2: the byte 0xE9 is no UTF-8: say in which encoding"),
+        ("latin.csv", "latin.csv, line 2: the byte 0xE9 is not valid UTF-8: say in which encoding"),
         ("broken.json", "broken.json, line 2: expected value"),
         ("packed.parquet", "It is compressed as a whole: unpack it"),
     ] {
@@ -144,7 +144,7 @@ fn faults_name_file_line_and_cause() {
     // Lines of text are not inspected before they are read.
     cx.register_files_with("t", &below(&folder, "latin.csv"), &options("format", "text")).unwrap();
     let error = answer(&cx, "SELECT * FROM t").unwrap_err().to_string();
-    assert!(error.contains("latin.csv, line 2: the byte 0xE9 is no UTF-8"), "{error}");
+    assert!(error.contains("latin.csv, line 2: the byte 0xE9 is not valid UTF-8"), "{error}");
     let options = options("encoding", "windows-1252");
     cx.register_files_with("t", &below(&folder, "latin.csv"), &options).unwrap();
     assert_eq!(answer(&cx, "SELECT name FROM t").unwrap(), ["René"]);

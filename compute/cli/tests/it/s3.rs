@@ -277,7 +277,7 @@ fn errors_name_their_cause() {
     check(&cluster, &["s3://none/in"], &format!("cannot read s3://none/in: {endpoint} has no such bucket"));
     check(&cluster, &["s3://data/none"], "no file matches s3://data/none");
     check(&cluster, &["s3://data/in//a"], "no parts that are empty");
-    check(&cluster, &["s3://*/in"], "\"*\" is no name of a bucket");
+    check(&cluster, &["s3://*/in"], "\"*\" is not a bucket name");
     check(&cluster, &["s3://data/in", "--scratch", "s3://data/tmp"], "--scratch must be a folder on a disk");
     for (output, cause) in [
         ("s3://none/out", "has no such bucket"),

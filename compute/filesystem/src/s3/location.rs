@@ -42,7 +42,7 @@ impl Location {
             return Ok(None);
         }
         let text = path.to_str().and_then(|text| text.strip_prefix(SCHEME));
-        Self::parse(text.ok_or_else(|| io::Error::other("the name is no valid UTF-8"))?).map(Some)
+        Self::parse(text.ok_or_else(|| io::Error::other("the name is not valid UTF-8"))?).map(Some)
     }
 
     /// Parses `BUCKET/KEY`.
@@ -51,9 +51,7 @@ impl Location {
         let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
         if !bucket.starts_with(|first: char| first.is_ascii_alphanumeric()) || !bucket.chars().all(is_allowed)
         {
-            return Err(io::Error::other(format!(
-                "{bucket:?} is no name of a bucket: write s3://BUCKET/PATH"
-            )));
+            return Err(io::Error::other(format!("{bucket:?} is not a bucket name: write s3://BUCKET/PATH")));
         }
         let (key, server) = (parse_key(key)?, Server::get()?);
         Ok(Location { server, store: Arc::new(server.bucket(bucket)?), bucket: bucket.to_owned(), key })

@@ -68,7 +68,7 @@ impl Settings {
         };
         let url = Url::parse(&endpoint).ok().filter(is_usable).ok_or_else(|| {
             io::Error::other(format!(
-                "the endpoint {endpoint} is no URL: set AWS_ENDPOINT_URL to http(s)://HOST:PORT"
+                "the endpoint {endpoint} is not a URL: set AWS_ENDPOINT_URL to http(s)://HOST:PORT"
             ))
         })?;
         Ok(Settings { endpoint: url.as_str().trim_end_matches('/').to_owned(), region, credential })

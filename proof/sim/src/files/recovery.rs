@@ -209,7 +209,7 @@ impl World {
     fn check_handed_over(&self) -> Verdict {
         match self.stored().find(|(id, block)| !self.replicas(*block).contains(id)) {
             Some((id, block)) => {
-                Err(("Liveness", format!("member {id} keeps {block:?}, of which it is no replica")))
+                Err(("Liveness", format!("member {id} keeps {block:?}, of which it is not a replica")))
             }
             None => Ok(()),
         }

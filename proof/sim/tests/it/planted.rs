@@ -108,7 +108,7 @@ fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Optio
 
 /// Finds a bug by one of the properties that it violates.
 fn find(protocol: Protocol, plant: Plant, properties: &[&str], near: u64, set: &str) {
-    assert!(plant.protocols().contains(&protocol), "{} is no bug of {}", plant.name(), protocol.name());
+    assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());
     let mut plan = Plan::default();
     plan.set(set).expect("valid settings");
     let nodes = (set == PROMISES).then_some(3);

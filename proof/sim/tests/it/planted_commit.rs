@@ -45,7 +45,7 @@ fn options(protocol: Protocol, plant: Option<Plant>, sites: Sites, set: &str) ->
 
 /// Finds a bug by one of the properties that it violates.
 fn find(protocol: Protocol, plant: Plant, sites: Sites, properties: &[&str], near: u64, set: &str) {
-    assert!(plant.protocols().contains(&protocol), "{} is no bug of {}", plant.name(), protocol.name());
+    assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());
     let options = options(protocol, Some(plant), sites, set);
     let failure = first(&options, properties, near, NEAR)
         .or_else(|| first(&options, properties, 0, SEEDS))

@@ -31,7 +31,7 @@ fn parse(command: &str) -> Options {
             "--faults" => plan.allow(pair[1]).expect("classes"),
             "--set" => plan.set(pair[1]).expect("settings"),
             "--actions" => plan.enable_only(pair[1]).expect("actions"),
-            other => panic!("{other} is no flag"),
+            other => panic!("{other} is not a flag"),
         }
     }
     Options { plan, ..options }

@@ -444,7 +444,7 @@ pub struct TransactionCommitRequest {
     pub parts: ::prost::alloc::vec::Vec<TransactionPart>,
     #[prost(enumeration = "CommitProtocol", tag = "2")]
     pub protocol: i32,
-    /// Answer as soon as the transaction is committed, without results. The keyspaces carry it out a moment later, and whoever reads
+    /// Answer as soon as the transaction is committed, without results. The keyspaces carry it out a moment later, and a client that reads
     /// what it changes waits for that.
     #[prost(bool, tag = "3")]
     pub outcome_only: bool,

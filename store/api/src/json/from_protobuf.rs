@@ -108,7 +108,7 @@ fn values(
             Ok(())
         }
         (WireType::Varint, Kind::Message(_) | Kind::Bytes | Kind::String) => {
-            Err(Malformed("a number is no text".into()))
+            Err(Malformed("a number is not text".into()))
         }
         (WireType::Varint, kind) => {
             number(kind, decode_varint(data)?, out);

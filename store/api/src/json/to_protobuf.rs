@@ -222,7 +222,7 @@ impl<'de> Visitor<'de> for Value<'_> {
     /// Accepts a floating-point number as an integer, because some languages have no other numbers.
     fn visit_f64<E: serde_core::de::Error>(self, value: f64) -> Result<(), E> {
         if value.fract() != 0.0 || value.abs() > MAX_EXACT {
-            return Err(E::custom(format_args!("{value} is no exact integer, expected {self}")));
+            return Err(E::custom(format_args!("{value} is not an exact integer, expected {self}")));
         }
         self.integer(value as i128)
     }

@@ -260,7 +260,7 @@ proptest! {
             let expected = match command {
                 Command::Publish(publish) => twin.publish(publish).map(|()| Outcome::Publish),
                 Command::Member(change) => twin.change(change).map(|()| Outcome::Members(twin.sorted())),
-                other => panic!("{other:?} is no change of members"),
+                other => panic!("{other:?} is not a change of members"),
             };
             if expected.is_err() {
                 twin = before;

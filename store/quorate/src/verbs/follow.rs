@@ -44,8 +44,8 @@ pub(crate) struct Follow {
     from: From,
     #[command(flatten)]
     to: To,
-    /// Once the target is level, refuse all writes at the source, bring over what it has acknowledged, and
-    /// end
+    /// Once the target has caught up, refuse all writes at the source, bring over what it has acknowledged,
+    /// and end
     #[arg(long)]
     switch: bool,
 }
@@ -241,7 +241,7 @@ impl Following {
                     }
                     if !std::mem::replace(&mut was_level, true) {
                         say(&format!(
-                            "the target is level with the source at revision {newest}, and stays so; the same command with \
+                            "the target has caught up with the source at revision {newest}, and follows it; the same command with \
                              --switch moves the clients"
                         ));
                     }

@@ -18,8 +18,8 @@ pub(super) mod script;
 
 /// Do several things at once, if the comparisons hold
 ///
-/// Standard input has three parts, each ended by an empty line: comparisons, what is done if all hold, and what is done
-/// otherwise. For example:
+/// Standard input has three parts, each ended by an empty line: comparisons, what is done if all hold, and
+/// what is done otherwise. For example:
 ///
 ///   value("a") = "1"
 ///   version("b") > "0"
@@ -29,7 +29,8 @@ pub(super) mod script;
 ///
 ///   del a --prefix
 ///
-/// After a line `@NAME` come those for the keyspace NAME: then all keyspaces carry out the transaction, or none.
+/// After a line `@NAME` come those for the keyspace NAME: then all keyspaces carry out the transaction, or
+/// none.
 #[derive(Debug, Clone, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Txn {

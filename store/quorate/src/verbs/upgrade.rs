@@ -103,7 +103,8 @@ fn meaning(members: &[&pb::StatusResponse], held: bool) -> String {
     let rises = match (held, behind) {
         (true, _) => String::new(),
         (false, 0) => format!(" It is about to rise to {}.", level + 1),
-        (false, _) => format!(" It rises to {} once the {behind} others are upgraded.", level + 1),
+        (false, 1) => format!(" It rises to {} once 1 more member is upgraded.", level + 1),
+        (false, _) => format!(" It rises to {} once {behind} more members are upgraded.", level + 1),
     };
     format!("The cluster is at level {level}: members can go back to the release before.{rises}{hold}")
 }
@@ -120,7 +121,7 @@ mod tests {
             (
                 vec![&first, &status(3, 4)],
                 false,
-                "at level 3: members can go back to the release before. It rises to 4 once the 1",
+                "at level 3: members can go back to the release before. It rises to 4 once 1 more member is upgraded.",
             ),
             (vec![&old, &new], true, "at level 4: members can go back to the release before. It is held"),
             (

@@ -54,10 +54,7 @@ async fn a_snapshot_becomes_a_keyspace() {
     let mut client = Client::connect([&keyspace], None).await.expect("a client");
     assert_eq!(raw::hash_kv(&keyspace, 0).await, due, "every record and revision");
     let seen = watching.next().await.expect("an answer");
-    assert!(
-        seen.canceled && seen.compact_revision == 20,
-        "whoever watched has missed compacted changes: {seen:?}"
-    );
+    assert!(seen.canceled && seen.compact_revision == 20, "a watcher has missed compacted changes: {seen:?}");
     let lease = client.lease_time_to_live(77, Some(etcd_client::LeaseTimeToLiveOptions::new().with_keys()));
     let lease = lease.await.expect("the lease");
     assert!(

@@ -217,7 +217,7 @@ struct Follower(Process);
 impl Follower {
     fn start(from: &str, to: &str) -> Follower {
         let mut process = Process::start(quorate().args(["follow", "--from", from, "--to", to]));
-        process.says("is level with the source");
+        process.says("has caught up with the source");
         Follower(process)
     }
 

@@ -263,7 +263,7 @@ async fn damage_is_found_while_a_member_runs_and_repaired_by_a_restart() {
 
     cluster.shows(away, "quorate_wal_damaged_places 1");
     let said = cluster.log(away);
-    assert!(said.contains("restart this member while the others are well"), "{said}");
+    assert!(said.contains("restart this member while the others are healthy"), "{said}");
     cluster.stop(away);
     cluster.restart(away);
     cluster.shows(away, "quorate_log_repairing 0");

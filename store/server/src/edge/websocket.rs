@@ -69,7 +69,7 @@ pub async fn serve(State(node): State<Arc<NodeContext>>, mut request: Request, n
     }
     let key = headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| request.method() == http::Method::GET);
     let Some(key) = key else {
-        return (StatusCode::BAD_REQUEST, "this is no handshake for a WebSocket\n").into_response();
+        return (StatusCode::BAD_REQUEST, "this is not a WebSocket handshake\n").into_response();
     };
     let accepted = BASE64_STANDARD.encode(Sha1::new().chain_update(key).chain_update(KEY_SUFFIX).finalize());
     let protocols = headers.get(header::SEC_WEBSOCKET_PROTOCOL);

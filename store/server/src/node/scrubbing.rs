@@ -50,7 +50,7 @@ impl Scrubber {
         match wal.scrub(BYTES) {
             Ok(found) => found.iter().for_each(|damage| {
                 tracing::error!(
-                    "{damage}: restart this member while the others are well, and it fetches from them what is lost; if \
+                    "{damage}: restart this member while the others are healthy, and it fetches from them what is lost; if \
                      more is found damaged, replace the disk and start with --replace-lost-disk"
                 );
             }),

@@ -47,7 +47,7 @@ fn check_bucket_name(name: &str) -> Result<(), Status> {
     match quorate_s3::is_bucket_name(name) {
         true => Ok(()),
         false => Err(Status::invalid_argument(
-            "quorate: a bucket's name has 3 to 63 lower-case letters, digits, and hyphens or dots inside, and is no IP address",
+            "quorate: a bucket's name has 3 to 63 lower-case letters, digits, and hyphens or dots inside, and is not an IP address",
         )),
     }
 }

@@ -36,7 +36,7 @@ pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
     // Metrics ports are not checked: they are often meant to be public, and reveal no data.
     let data = config.listen_client_urls.iter().chain(&config.listen_client_http_urls);
     if let Some(url) = data.into_iter().find(|url| !url.is_secure()) {
-        tracing::warn!(%url, "clients are served in the clear, too: whoever reaches this port needs no certificate");
+        tracing::warn!(%url, "clients are served in the clear, too: a client at this port needs no certificate");
     }
     warn_of_weak_suites(config);
     let made = certificate(config, &config.client_tls, "client", &urls)?;

@@ -205,7 +205,7 @@ impl World {
         self.store = None;
         let store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
         let found = contents(&store);
-        assert!(allowed.contains(&found), "the state after a restart is no checkpoint's");
+        assert!(allowed.contains(&found), "the state after a restart is not that of a checkpoint");
         assert_eq!(store.size().in_use, in_use(&found));
         (self.disk, self.store) = (disk, Some(store));
         (self.begun, self.committed) = (None, None);

@@ -74,11 +74,7 @@ fn an_authority_must_have_signed_it() {
     assert_eq!(check(&alice, &[], &[&other, &ca]), Ok(()));
     let unknown: Error = CertificateError::UnknownIssuer.into();
     assert_eq!(check(&alice, &[], &[&other]), Err(unknown.clone()));
-    assert_eq!(
-        check(&alice, &[&ca], &[&other]),
-        Err(unknown.clone()),
-        "whoever shows it does not make it trusted"
-    );
+    assert_eq!(check(&alice, &[&ca], &[&other]), Err(unknown.clone()), "showing it does not make it trusted");
     assert_eq!(check(&alice, &[], &[&root("ca")]), Err(unknown.clone()), "another key under the same name");
     let mut changed = alice.to_vec();
     let at = changed.windows(5).position(|part| part == b"alice").expect("the name");
@@ -96,7 +92,7 @@ fn authorities_in_between_must_be_some() {
     let lowest = below(&between, authority(BasicConstraints::Unconstrained));
     check(&client_of(&lowest), &[&lowest, &between], &[&ca]).expect_err("one too many");
     let bob = below(&ca, params("bob", IsCa::NoCa));
-    check(&client_of(&bob), &[&bob], &[&ca]).expect_err("bob is no authority");
+    check(&client_of(&bob), &[&bob], &[&ca]).expect_err("bob is not an authority");
     check(&client_of(&bob), &[], &[&bob]).expect_err("not even if he is trusted");
     let mut usage = authority(BasicConstraints::Unconstrained);
     usage.key_usages = vec![KeyUsagePurpose::CrlSign];

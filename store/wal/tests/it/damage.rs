@@ -207,7 +207,7 @@ fn a_damaged_seal_does_not_affect_the_next_frame() {
         // The seal's header or its summary; then the start frame.
         let copy = disk.duplicate();
         assert!(copy.flip(FIRST, 4 * 512 + byte, 0));
-        assert_eq!(around(&copy, &model), (String::new(), Completeness::Whole), "that alone is no damage");
+        assert_eq!(around(&copy, &model), (String::new(), Completeness::Whole), "that alone is not damage");
         assert!(copy.flip(SECOND, 16, 0));
         let (said, _) = around(&copy, &model);
         assert!(said.contains("(frame 5)"), "{said}");

@@ -25,11 +25,11 @@ pub(super) fn compare(line: &str) -> Result<Compare, String> {
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        _ => return Err(format!("{operator} is no operator: use =, !=, > or <")),
+        _ => return Err(format!("{operator} is not an operator: use =, !=, > or <")),
     };
     let number = |radix| {
         let number = std::str::from_utf8(&value).ok().and_then(|text| i64::from_str_radix(text, radix).ok());
-        number.ok_or("the value is no number")
+        number.ok_or("the value is not a number")
     };
     let (target, union) = match target.trim() {
         "ver" | "version" => (CompareTarget::Version, TargetUnion::Version(number(10)?)),
@@ -37,7 +37,7 @@ pub(super) fn compare(line: &str) -> Result<Compare, String> {
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number(10)?)),
         "lease" => (CompareTarget::Lease, TargetUnion::Lease(number(16)?)),
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(value.into())),
-        _ => return Err(format!("{target} is no target: use value, version, create, mod or lease")),
+        _ => return Err(format!("{target} is not a target: use value, version, create, mod or lease")),
     };
     Ok(Compare {
         result: result as i32,
