@@ -81,7 +81,7 @@ impl<D: Disk> Pack<D> {
         Ok(Bytes::from_owner(data).slice(start - from..end - from))
     }
 
-    /// Rewrites a block that has passed its check in place, with its slot: after a failed sync the page cache
+    /// Rewrites in place a block that has passed its check, and its slot: after a failed sync the page cache
     /// can hold what the disk does not.
     pub fn rewrite(&self, location: Location, data: Bytes) -> io::Result<()> {
         let slot = self.read_slot(location.slot)?.ok_or(io::ErrorKind::InvalidData)?;

@@ -36,7 +36,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Reads a pack's table. Fails only if no part of it can be read.
+    /// Reads a pack's table. Fails if a read has failed and no block was found.
     pub fn read<D: Disk>(pack: &Pack<D>) -> io::Result<Table> {
         let (name, file_bytes) = (pack.name, pack.file.size()?);
         let present = u32::try_from(file_bytes / SLOT_BYTES as u64).unwrap_or(u32::MAX).min(name.slots);

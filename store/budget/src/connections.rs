@@ -89,8 +89,8 @@ impl Connections {
         }
     }
 
-    /// Admits a connection without evicting. Returns `None` if the port is full. That is logged the first
-    /// time, and again after a quarter of the port has been free.
+    /// Admits a connection without evicting. Returns `None` if the port is full or has too many strangers. A
+    /// full port is logged the first time, and again after a quarter of the port has been free.
     pub fn try_admit(self: &Arc<Self>) -> Option<Slot> {
         let mut state = self.state.lock();
         let is_full = state.open.len() >= state.limit;

@@ -121,7 +121,7 @@ impl Budget {
         }))
     }
 
-    /// Waits until the bytes are free, and meanwhile ends holders that have stalled. Needs a runtime with
+    /// Waits in line for the bytes, and meanwhile ends holders that have stalled. Needs a runtime with
     /// timers.
     ///
     /// # Errors
@@ -235,7 +235,7 @@ impl Lease {
         self.of_all.num_permits()
     }
 
-    /// Returns to the budget all bytes of the lease above `bytes`.
+    /// Shrinks the lease to `bytes`, and gives the rest back to the budget.
     pub fn shrink_to(&mut self, bytes: usize) {
         let excess = self.bytes().saturating_sub(bytes);
         self.of_strangers.iter_mut().chain([&mut self.of_all]).for_each(|permit| drop(permit.split(excess)));

@@ -215,7 +215,7 @@ pub struct Proposal {
     /// The proposing member, and that member's number for the proposal.
     pub origin: u64,
     pub request: u64,
-    /// The time of the proposal, since the Unix epoch.
+    /// The Unix time of the proposal.
     pub time_ms: u64,
     pub command: Command,
 }

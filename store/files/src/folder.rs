@@ -56,7 +56,7 @@ impl Label {
     }
 }
 
-/// What the data directory held when the member started.
+/// The state of the data directory when the member started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The data directory is new, or restored from a snapshot, and has not run.
@@ -69,7 +69,7 @@ pub enum Origin {
     Restarted { has_volumes: bool },
 }
 
-/// What the operator has allowed for this start.
+/// The exceptions that the operator has allowed for this start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consent {
     /// The member's folder is lost, and the member may start with an empty one.

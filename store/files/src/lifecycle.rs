@@ -25,7 +25,7 @@ pub struct Rule {
     pub smaller_than: Option<u64>,
     /// The latest version is deleted at this age.
     pub days: Option<u32>,
-    /// The latest version is deleted at this time, since the Unix epoch.
+    /// The Unix time at which the latest version is deleted, as an alternative to `days`.
     pub date_ms: Option<u64>,
     /// A delete marker is removed once it is the only version.
     pub removes_delete_markers: bool,

@@ -95,7 +95,7 @@ pub enum Response {
     Blocks(Vec<BlockId>),
     Volumes(Vec<u32>),
     Report(Report),
-    /// The member's time, since the Unix epoch.
+    /// The Unix time on the member's clock.
     Clock {
         wall_ms: u64,
     },

@@ -16,7 +16,7 @@ pub enum VersionId {
     Number(u64),
 }
 
-/// What a listing shows of a version.
+/// The fields of a version that a listing shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// A number that is greater for this version than for every earlier version of the key.

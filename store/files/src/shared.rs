@@ -74,7 +74,7 @@ impl Stale {
     }
 }
 
-/// What heartbeats and uploads have shown of a member, which may be this one.
+/// The condition of a member, which may be this one, as heartbeats and uploads have shown it.
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
     /// When the heartbeat that made the member suspected was sent.

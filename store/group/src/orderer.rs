@@ -164,8 +164,9 @@ impl<C: Consensus> Orderer<C> {
         self.start_reads(out);
     }
 
-    /// Takes a leader's next step towards the target, or quiesces the group, when a check is due. Returns the
-    /// status from before that step, for the host to publish. Call this after each batch of inputs.
+    /// Takes a leader's next step towards the target, or quiesces the group. Returns the status from before
+    /// that step, for the host to publish, or `None` if no check is due. Call this after each batch of
+    /// inputs.
     pub fn reconcile(
         &mut self,
         is_connected: impl Fn(NodeId) -> bool,

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | 1 | nothing: the client is anonymous |
 //! | 2 | the [`Principal`]: 1 is a member, 2 a user with its auth revision and name |
-//! | 3 | no request, but a [record of atomic commit](quorate_group::commits) |
+//! | 3 | not a request, but a [record of atomic commit](quorate_group::commits) |
 //!
 //! Invariants:
 //! 1. `decode_request(encode_request(o, r, c)) == (o, r, c)`.

@@ -75,7 +75,7 @@ impl<S: Storage> Resource for Data<S> {
         out.into_bytes()
     }
 
-    /// Returns nothing. Reads at a timestamp are not supported, because revisions have no timestamps.
+    /// Returns no data. Reads at a timestamp are not supported, because revisions have no timestamps.
     fn read(&self, _: Timestamp, _: &Bytes) -> Bytes {
         Bytes::new()
     }

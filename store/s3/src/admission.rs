@@ -132,8 +132,8 @@ pub async fn admit(
 }
 
 impl Ticket {
-    /// Creates a ticket without leases. The caller counts as unknown until the request is admitted: a proxy
-    /// sends requests of many callers on one connection.
+    /// Creates a ticket without leases. The caller counts as a stranger until the request is admitted: a
+    /// proxy sends requests of many callers on one connection.
     pub fn new(client: &Client, memory: &Memory) -> Ticket {
         let (_busy, leases) = (client.begin_request(), Mutex::default());
         client.set_standing(Standing::Stranger);

@@ -1,8 +1,8 @@
 //! The XML of requests, which is read whole or refused.
 //!
-//! The reader of `s3s` silently skips things, and a lifecycle rule that has lost its prefix empties a bucket.
-//! So it never sees what a client has sent. The document is compared with its [`schema`] and written again,
-//! with nothing but known elements, text, `&amp;` and `&lt;`.
+//! The reader of `s3s` silently drops parts of a document, and a lifecycle rule that has lost its prefix
+//! empties a bucket. So it never sees what a client has sent. The document is compared with its [`schema`]
+//! and written again, with nothing but known elements, text, `&amp;` and `&lt;`.
 //!
 //! | in a request | `s3s` would | here |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! The image of a state, which a snapshot transfers between nodes.
+//! The image of a state, which a snapshot transfers between members.
 //!
 //! A stream of blocks, each with a header of 16 bytes:
 //!
@@ -18,9 +18,9 @@
 //! block. A block has about [`BLOCK_BYTES`], or a single larger record. Sequence numbers and the counts at
 //! the end detect lost, duplicated and reordered blocks.
 //!
-//! [`encode`] and [`decode`] work on any [`Storage`], completely in memory: for simulated nodes and tests.
-//! Nodes with files stream with [`ImageReader`](crate::ImageReader) and [`ImageWriter`](crate::ImageWriter);
-//! the encoding is the same.
+//! [`encode`] and [`decode`] work on any [`Storage`], completely in memory: for simulated members and tests.
+//! Members with files stream with [`ImageReader`](crate::ImageReader) and
+//! [`ImageWriter`](crate::ImageWriter); the encoding is the same.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_kv::{LeaseId, Meta, Record, Revision, Storage};

@@ -246,8 +246,8 @@ impl ImageWriter {
         Ok(())
     }
 
-    /// Runs a transaction on the staged file. Only the last transaction is durable: until then, the file does
-    /// not have its final name.
+    /// Runs a transaction on the staged file. Only the last transaction is durable, because the file gets its
+    /// final name only after it.
     fn transact(
         &self,
         durability: Durability,

@@ -17,7 +17,7 @@
 //! new read handle. Reads never start a transaction and never wait for a commit.
 //!
 //! The directory has one [generation](generation): `state-<n>.redb`, named in `CURRENT`. An [`ImageWriter`]
-//! builds a snapshot from another node as the next generation, which then becomes the current one.
+//! builds a snapshot from another member as the next generation, which then becomes the current one.
 //!
 //! Invariants:
 //! 1. A reopened store has exactly the state as of one `begin_checkpoint`: records, leases and

@@ -199,7 +199,7 @@ fn a_certificate_can_be_its_own_authority() {
     check_own_authority(&own, &own.cert_file);
 }
 
-/// A power failure could leave empty files like these when they were not yet written atomically.
+/// A power failure can leave such files if they were not written atomically.
 #[test]
 fn a_damaged_certificate_of_our_own_is_made_again() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -109,7 +109,7 @@ pub enum WalError {
         /// The highest level that this release supports.
         known: u32,
     },
-    /// The log is another node's, another cluster's or another protocol's. Nothing was changed.
+    /// The log is another member's, another cluster's or another protocol's. Nothing was changed.
     #[error(
         "{dir} holds the log of {what} {found}, but this node is configured as {what} {wanted}: use the \
          data directory that belongs to it, or correct the configuration"

@@ -18,7 +18,7 @@ static PADDING: [u8; SECTOR as usize] = [0; SECTOR as usize];
 /// The position of a frame; part of its header's checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameAddress {
-    /// A value derived from the log's identity, so that a file of another node's log is never valid.
+    /// A value derived from the log's identity, so that a file of another member's log is never valid.
     pub salt: u32,
     pub segment: u64,
     /// The byte offset in the segment.

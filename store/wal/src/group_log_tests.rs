@@ -47,7 +47,7 @@ fn held_never_decreases_without_truncation() {
 }
 
 /// Zab, seed 612639: a log that had lost many entries was being refilled when a synchronisation truncated it.
-/// From then on the log reported that it had never held more, so its node could have helped elect a leader
+/// From then on the log reported that it had never held more, so its member could have helped elect a leader
 /// that lacked a committed entry.
 #[test]
 fn truncation_lowers_held_only_for_entries_the_log_has() {

@@ -1,6 +1,6 @@
-//! The write-ahead log of a node. A change is acknowledged only after it is durable here.
+//! The write-ahead log of a member. A change is acknowledged only after it is durable here.
 //!
-//! One log serves all consensus groups of a node. The operations that the cores request ([`WriteOp`]) are
+//! One log serves all consensus groups of a member. The operations that the cores request ([`WriteOp`]) are
 //! buffered by [`Wal::append`] and made durable by [`Wal::commit`]: everything buffered becomes *one* frame,
 //! with one vectored write and one fdatasync (group commit). The rest of this crate is about recovery: to
 //! find exactly what had been acknowledged before a crash, and to report it when that is impossible.
@@ -78,7 +78,7 @@
 //!
 //! A crash may leave the last frame half written. It was never acknowledged, so it is dropped. Bit rot, a bug
 //! or a disk that lies may damage any other frame. Such a frame *was* acknowledged, and dropping it would let
-//! this node deny a vote or an entry that others rely on. Both cases look alike, and one rule tells them
+//! this member deny a vote or an entry that others rely on. Both cases look alike, and one rule tells them
 //! apart:
 //!
 //! > Frame N+1 is written only after the fdatasync of frame N has returned.
@@ -111,8 +111,8 @@
 //! - *A write that the disk acknowledged and lost.* The old bytes fail the checksum or are zeros; the next
 //!   frame proves that there was one.
 //!
-//! Not detectable: damage in the very last frame if the node lost power before its seal reached the disk, or
-//! in the last frame and its seal at once.
+//! Not detectable: damage in the very last frame if the member lost power before its seal reached the disk,
+//! or in the last frame and its seal at once.
 //!
 //! # Reading around damage
 //!
@@ -245,5 +245,5 @@ pub use wal::{Metrics, Options, Position, Wal};
 #[doc(no_inline)]
 pub use quorate_protocol::{Recovered, WriteOp};
 
-/// The number of a consensus group; all groups of a node share its log.
+/// The number of a consensus group; all groups of a member share its log.
 pub type GroupId = u32;

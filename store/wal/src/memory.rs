@@ -1,7 +1,7 @@
 //! A disk in memory that simulates the faults of real disks, reproducibly.
 //!
 //! Used by this crate's tests and by the simulator. Handles are cheap to clone and share one disk; the
-//! simulator keeps one to cut the power ([`MemoryDisk::crash`]) under the node that holds another. There is
+//! simulator keeps one to cut the power ([`MemoryDisk::crash`]) under the member that holds another. There is
 //! no randomness here: a crash gets a function that picks a number below a bound, and faults come from a hook
 //! that sees every operation and returns an [`Injection`]. The caller seeds both.
 //!

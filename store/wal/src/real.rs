@@ -2,7 +2,7 @@
 //!
 //! Opening a [`RealDisk`] takes an exclusive `flock` on the directory itself, so there is no lock file that
 //! could be left behind: the kernel releases it when the process ends in whatever way. It also keeps two
-//! nodes of one process apart.
+//! members of one process apart.
 //!
 //! Extending a file allocates its blocks and then writes zeros over them. Allocation alone would leave
 //! "unwritten" extents, whose conversion is metadata that each fdatasync would have to journal. The zeros are

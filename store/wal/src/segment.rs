@@ -80,7 +80,7 @@ impl Segment {
     }
 }
 
-/// What is known about the segments before any of them has been read.
+/// The extent of the log, as known before any segment has been read.
 pub struct Extent {
     /// The numbers of the existing segments, in ascending order.
     pub numbers: Vec<u64>,

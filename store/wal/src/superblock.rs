@@ -32,7 +32,7 @@ pub const NEXT: &str = "superblock.tmp";
 
 const FILES: [&str; 2] = ["superblock-b", "superblock-a"];
 
-/// Identifies the writer of a log. No other node may open the log.
+/// Identifies the writer of a log. No other member may open the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: u64,
@@ -42,7 +42,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Returns the salt that is mixed into every frame's checksum, so that another node's segment is never
+    /// Returns the salt that is mixed into every frame's checksum, so that another member's segment is never
     /// valid.
     pub(crate) fn salt(&self) -> u32 {
         let sum = crc32c::crc32c(&self.cluster.to_le_bytes());

@@ -79,7 +79,7 @@ struct InFlight {
     changes: Vec<(GroupId, Change)>,
 }
 
-/// A node's write-ahead log. See the crate's documentation.
+/// A member's write-ahead log. See the crate's documentation.
 pub struct Wal<D: Disk> {
     pub(crate) disk: D,
     pub(crate) salt: u32,
@@ -139,8 +139,8 @@ impl<D: Disk> Wal<D> {
         Self::open_copy(disk, options, identity, applied, false)
     }
 
-    /// Like [`open_at`](Self::open_at), but refuses the only copy of a log if the device fails to read
-    /// entries that are needed.
+    /// Like [`open_at`](Self::open_at), but with `is_only_copy` it refuses the log if the device fails to
+    /// read entries that are needed.
     pub fn open_copy(
         disk: D,
         options: Options,
@@ -203,7 +203,7 @@ impl<D: Disk> Wal<D> {
         self.superblock.level()
     }
 
-    /// Records durably that the log may hold this level, so older releases refuse it. The level never falls.
+    /// Raises the level of data that the log may hold, durably, so older releases refuse it. Never lowers it.
     pub fn raise_level(&mut self, level: u32) -> Result<(), WalError> {
         self.check_failure()?;
         let raised = self.superblock.raise_level(level);

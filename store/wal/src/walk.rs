@@ -444,12 +444,12 @@ struct Search {
     sequence: u64,
     /// The summary must cover everything changed since this frame.
     since: u64,
-    /// The first frame found whose summary does not cover enough.
+    /// The first frame found whose summary is unreadable or does not cover that.
     witness: Option<Witness>,
 }
 
 impl Search {
-    /// Finds the first frame in a part of a segment whose summary covers enough.
+    /// Finds the first frame within `offsets` whose summary covers all changes since frame `since`.
     fn find<F: DiskFile>(
         &mut self,
         window: &mut Window<F>,

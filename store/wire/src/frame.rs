@@ -42,7 +42,7 @@ pub enum Kind {
     Response = 5,
     /// Asks for a pong.
     Ping = 6,
-    /// Returns a ping's token.
+    /// The answer to a ping, with its token.
     Pong = 7,
     /// The rest of the connection carries clients' calls.
     Tunnel = 8,

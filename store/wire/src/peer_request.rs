@@ -30,9 +30,9 @@ pub enum PeerRequest {
     InSync {
         id: u64,
     },
-    /// The sender was this member and lost its disk: requests a new identity. A repeated request gets the
-    /// same identity as before, as long as that identity still has the same URLs. Refused while the member is
-    /// connected: then it is running, and the request is a mistake.
+    /// Requests a new identity for the sender, which was the member `old` and has lost its disk. A repeated
+    /// request gets the same identity as before, as long as that identity still has the same URLs. Refused
+    /// while the member is connected: then it is running, and the request is a mistake.
     ReplaceLost {
         old: u64,
         /// The member's peer URLs, as a safeguard against mistakes, not as authentication.

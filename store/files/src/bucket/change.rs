@@ -193,7 +193,7 @@ impl<'a> Change<'a> {
     /// Checks that a blob may still be committed.
     ///
     /// # Errors
-    /// The blob is fenced, so members may have removed its blocks.
+    /// The blob is fenced and not listed, so members may have removed its blocks.
     pub fn check_fence(&self, id: BlobId) -> Result<(), Error> {
         match id.is_fenced(self.settings.epoch) && !self.before.is_listed(id) {
             true => Err(Error::UploadExpired),

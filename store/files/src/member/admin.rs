@@ -109,8 +109,8 @@ impl Files {
         answers
     }
 
-    /// Sends a request to all members, and waits until each is done. `is_done` gets a member's report from
-    /// the time of the request, and its latest report.
+    /// Sends a request to all members, and waits until each is done, has restarted or no longer answers.
+    /// `is_done` gets a member's report from the time of the request, and its latest report.
     async fn run_everywhere(&self, request: &Request, is_done: fn(&Report, &Report) -> bool) {
         for (member, asked) in self.ask_all(request).await {
             let Some(asked) = asked else { continue };

@@ -151,8 +151,9 @@ impl Files {
         Err(Error::Unconfirmed)
     }
 
-    /// Below level 6 a member cannot be asked to prepare. Returns true if the others have a copy of each
-    /// block, and either the member has no blocks or a new round of repair finds none missing at the others.
+    /// Returns true if the others have a copy of each block, and either the member has no blocks or a new
+    /// round of repair finds none missing at the others. This is used below level 6, where a member cannot be
+    /// asked to prepare.
     async fn are_others_complete(&self, member: u64) -> bool {
         self.repair_all().await;
         let reports = self.reports().await;

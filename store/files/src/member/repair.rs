@@ -57,7 +57,7 @@ pub(super) struct Known {
     pub silent_since_ms: Option<u64>,
 }
 
-/// What a member remembers from round to round.
+/// The state that repair keeps from round to round.
 #[derive(Default)]
 pub(super) struct Rounds {
     pub buckets: BTreeMap<u32, Known>,

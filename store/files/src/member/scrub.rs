@@ -53,7 +53,8 @@ impl Files {
         self.shared(|shared| shared.scrub.is_set)
     }
 
-    /// Scrubs a volume to the end of the position's turn, or until a full scrub is requested.
+    /// Scrubs a volume from `position` to its last block, which ends the turn, or until a full scrub is
+    /// requested.
     async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition) {
         if position.next.volume != volume {
             position.next = BlockId::first_of(volume);

@@ -22,7 +22,8 @@ fn grants() -> Vec<Grant> {
     }]
 }
 
-/// Refuses an ACL that names anyone but the owner. An ACL in the headers has been validated already.
+/// Refuses an ACL that names anyone but the owner. An ACL in the headers has been checked already, by
+/// `screen`.
 fn check_private(list: Option<AccessControlPolicy>) -> S3Result {
     let AccessControlPolicy { owner, grants } = list.unwrap_or_default();
     let is_owner =

@@ -69,8 +69,8 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
-    /// The check that the tags are unchanged. In a copy in place, both the tags that it writes and its
-    /// permission depend on the tags that it has read.
+    /// The check that the tags are unchanged. Only a copy in place has it, because both the tags that it
+    /// writes and its permission depend on the tags that it has read.
     tags_check: Option<Operation>,
     /// The verifier, if the copy reads and writes the bytes.
     verifier: Option<Verifier>,

@@ -24,8 +24,8 @@ fn resource(key: &str, is_folder: bool) -> Resource<'_> {
     if is_folder { Resource::Folder(key) } else { Resource::Object(key) }
 }
 
-/// Checks the rights for a rename, and returns its operation. A rename reads and deletes its source, and
-/// writes its destination. Tags move with the object.
+/// Checks the rights for a rename, and returns the bucket and the checked operation. A rename reads and
+/// deletes its source, and writes its destination. Tags move with the object.
 pub async fn prepare(
     rights: &Rights<'_>,
     (from, mut source): (&str, Condition),

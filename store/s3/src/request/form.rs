@@ -15,7 +15,7 @@ pub const MAX_FORM_BYTES: usize = 32 << 20;
 /// The maximum size of the fields before the file, as in S3.
 pub const MAX_FIELD_BYTES: usize = 20 << 10;
 
-/// What `${filename}` in the key stands for.
+/// The name of the uploaded file, which replaces `${filename}` in the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileName(pub String);
 

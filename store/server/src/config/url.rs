@@ -202,7 +202,7 @@ impl fmt::Display for Url {
     }
 }
 
-/// Returns true if two lists have the same URLs, in any order. An empty list equals no list.
+/// Returns true if two lists have the same URLs, in any order. Returns false if they are empty.
 pub fn same_urls(a: &[String], b: &[String]) -> bool {
     let set = |urls: &[String]| urls.iter().cloned().collect::<BTreeSet<String>>();
     !a.is_empty() && set(a) == set(b)

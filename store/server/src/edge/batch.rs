@@ -154,7 +154,7 @@ impl<R: Reply> Batch<R> {
     }
 
     /// Adds a call to the next run. Returns the reply if the services must handle the call instead: its
-    /// message is malformed (the gRPC library words that error), it has to wait until its token is valid
+    /// message is malformed (the gRPC library produces that error), it has to wait until its token is valid
     /// here, or it requests a consistency level.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some() || context.headers.contains_key(&CONSISTENCY) {

@@ -80,7 +80,7 @@ enum FrameAction {
 }
 
 impl Filter {
-    /// Process bytes from the client. Appends to `out` the bytes that can be passed on.
+    /// Processes bytes from the client. Appends to `out` the bytes that can be passed on.
     fn feed(&mut self, input: &[u8], out: &mut Vec<u8>) {
         if self.held.is_empty() {
             let done = self.process(input, out);

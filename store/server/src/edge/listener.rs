@@ -8,8 +8,9 @@
 //! Ports without gRPC speak HTTP/1 only. Client ports accept nothing before the member is
 //! [ready](crate::node::readiness).
 //!
-//! When a port's share of descriptors is used up, a connection that has sent nothing yet may be evicted for a
-//! new one. At the S3 ports that holds until a request has a valid signature.
+//! When a port's share of descriptors is used up, a connection that has not yet completed its handshake and
+//! begun its first request may be evicted for a new one. At the S3 ports that holds until a request has a
+//! valid signature.
 
 use std::convert::Infallible;
 use std::io;

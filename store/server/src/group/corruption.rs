@@ -116,7 +116,8 @@ impl Group {
             else {
                 continue;
             };
-            // Data at different revisions can have the same hash, so force a different key.
+            // Data at different revisions can have the same hash, so list a member that differs under another
+            // hash than ours.
             let hash = if is_equal { ours.hash } else { theirs.hash ^ u32::from(theirs.hash == ours.hash) };
             census.by_hash.entry(hash).or_default().push(node.0);
         }

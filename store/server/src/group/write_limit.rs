@@ -39,8 +39,8 @@ impl WriteLimit {
     }
 }
 
-/// Returns true if the limit applies to a command. Lease revocations, compactions and operators' commands are
-/// exempt.
+/// Returns true if the limit applies to a command. Only writes to keys and lease grants are limited: commands
+/// that only release resources, and those of operators, are exempt.
 fn is_limited(command: &Command) -> bool {
     matches!(
         command,

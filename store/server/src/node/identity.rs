@@ -30,7 +30,8 @@ pub fn member_id(peer_urls: &[Url], cluster_token: &str, added_at: Option<u64>) 
     first_eight(hash)
 }
 
-/// Returns the id of the cluster with these initial members, in any order. `write_quorum`: 0 for a majority.
+/// Returns the id of the cluster with these initial members, in any order. `write_quorum` is 0 for a
+/// majority.
 pub fn cluster_id(members: &[u64], write_quorum: u32) -> u64 {
     let mut sorted = members.to_vec();
     sorted.sort_unstable();

@@ -93,7 +93,7 @@ impl Caller<'_> {
     /// The call is addressed to a keyspace.
     fn check_change(&self, id: u64) -> Result<(), ApiError> {
         match self.check_cluster() {
-            // Answer as etcd does to clients that try a member that does not exist.
+            // As in etcd, report first that the member does not exist.
             Err(_) if self.members().get(id).is_none() => Err(ApiError::MemberNotFound),
             checked => checked,
         }

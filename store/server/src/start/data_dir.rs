@@ -138,8 +138,8 @@ pub fn restore(
     Ok(())
 }
 
-/// Creates the state of a keyspace that has never been here. Founding members get its first membership in
-/// `founding`; the others start without data, and get it from a leader.
+/// Creates the state of a keyspace that has never been here. `founding` is its first membership, if this
+/// member is a founder. Other members start empty, and a leader sends them the data.
 ///
 /// # Errors
 /// The disk has failed.

@@ -30,7 +30,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the errors of requests that could not be finished may take to reach their clients.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For how many heartbeats a former leader still tells the others which of their proposals it has not taken.
+/// The number of heartbeats for which a former leader still tells the others which of their proposals it has
+/// not taken.
 const FAREWELL_HEARTBEATS: u32 = 3;
 
 pub struct Node {
@@ -168,7 +169,8 @@ impl Node {
         if let Some(mut clients) = self.clients.take()
             && !runtime.block_on(clients.close(DRAIN_TIMEOUT))
         {
-            // There may be no majority. Waiting clients get an error before their connection closes.
+            // This happens without a majority, for example. Waiting clients get an error before their
+            // connection closes.
             tracing::warn!("requests have not finished within {DRAIN_TIMEOUT:?}, and fail");
             self.fail_requests();
             runtime.block_on(clients.close(ERROR_TIMEOUT));

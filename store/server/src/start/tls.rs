@@ -33,7 +33,7 @@ pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
         }
         return Ok(ClientTls::default());
     }
-    // Metrics ports are not checked: they are often meant to be public, and reveal no data.
+    // Metrics ports get no warning: they are often meant to be public, and reveal no data.
     let data = config.listen_client_urls.iter().chain(&config.listen_client_http_urls);
     if let Some(url) = data.into_iter().find(|url| !url.is_secure()) {
         tracing::warn!(%url, "clients are served in the clear, too: a client at this port needs no certificate");
@@ -49,8 +49,8 @@ pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
     Ok(ClientTls { clients: server(settings)?, s3: server(s3)? })
 }
 
-/// Returns the TLS settings for peer connections in both directions. Without a peer URL with TLS there are
-/// none.
+/// Returns the TLS settings for peer connections in both directions. They are empty if no peer URL has TLS
+/// and no TLS flag for peers is set.
 ///
 /// # Errors
 /// A file cannot be read or used.

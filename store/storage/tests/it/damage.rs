@@ -1,4 +1,4 @@
-//! Damage of a stopped node's state files: after any flipped bit, misplaced page or missing file, an opened
+//! Damage of a stopped member's state files: after any flipped bit, misplaced page or missing file, an opened
 //! store has exactly the data that was written, or reports damage.
 
 use std::fs;

@@ -19,7 +19,7 @@ const OPERATIONS: [Operation; 10] = [
     Operation::Sync,
 ];
 
-/// Runs one incarnation of a node: open, write over several segments, purge so that segments are reused and
+/// Runs one incarnation of a member: open, write over several segments, purge so that segments are reused and
 /// removed, seal, open again. `durable` has the acknowledged state, `ahead` the one being committed when an
 /// operation failed.
 fn life(disk: &MemoryDisk, durable: &mut Model, ahead: &mut Model) -> Result<(), WalError> {

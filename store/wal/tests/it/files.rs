@@ -248,7 +248,7 @@ fn any_bit_of_a_superblock_may_flip_when_all_segments_but_the_newest_are_purged(
     }
 }
 
-/// Checks the encoding of every kind of operation, in the log of a node with two groups.
+/// Checks the encoding of every kind of operation, in the log of a member with two groups.
 #[test]
 fn an_encoding_never_changes() {
     const FILES: [&str; 3] = ["superblock-a", "superblock-b", FIRST];

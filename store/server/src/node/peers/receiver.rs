@@ -74,7 +74,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let _tracked = peers.track(from, socket.socket());
     drop(handshake);
     // The peer may have been removed since the handshake, and its connections closed before this one was
-    // registered as its own.
+    // tracked under its id.
     if !peers.accepts(from) {
         return Err(removed(from));
     }

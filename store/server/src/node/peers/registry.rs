@@ -301,7 +301,7 @@ impl Peers {
         }
     }
 
-    /// Sets the handler for the tunnels that peers open. It stays set until the member stops.
+    /// Sets the handler for the tunnels that peers open. `None` removes it, when the member stops.
     pub fn set_tunnels(&self, purpose: Purpose, take: Option<TakeTunnel>) {
         self.tunnels.write()[purpose as usize] = take;
     }
