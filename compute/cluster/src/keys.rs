@@ -14,7 +14,7 @@ use tokio::runtime::Builder;
 use crate::error::Error;
 use crate::store::Access;
 
-/// The number of keys in a range that one task reads, page by page.
+/// The maximum number of keys in one range. A task reads a range page by page.
 const RANGE_KEYS: i64 = 10_000;
 
 /// The number of keys in one response.

@@ -165,7 +165,7 @@ fn signed(mut all: watch::Receiver<Keys>, secret: Secret) -> watch::Receiver<Key
     receiver
 }
 
-/// Removes from `records`, and refuses, the unfinished jobs that no holder of the secret has written.
+/// Refuses the unfinished jobs that are not signed with the secret, and removes them from `records`.
 async fn refuse_unsigned(store: &Client, secret: &Secret, records: &mut BTreeMap<String, (Record, Entry)>) {
     let is_unsigned = |id: &String, (record, entry): &mut (Record, Entry)| {
         !record.state.has_ended() && !Record::is_signed(id, entry, secret)

@@ -146,7 +146,7 @@ impl Secret {
         })
     }
 
-    /// Like `client`, for the connections that tasks make.
+    /// Configures a session so that its tasks connect as `client` does.
     pub fn configure(&self, config: SessionConfig) -> SessionConfig {
         config
             .with_ballista_use_tls(self.is_set())

@@ -1,4 +1,4 @@
-//! Runs a task on an executor: wraps Ballista's own execution, and adds what that lacks.
+//! Runs a task on an executor: wraps Ballista's own execution, and adds what it lacks.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -112,8 +112,8 @@ impl<T: 'static> Dataset<T> {
         self.then(step, Arc::new(flattened))
     }
 
-    /// Like [`flat_map`](Dataset::flat_map), but `f` emits each new record with `out(record)`. The new
-    /// records may be derived from borrows of its argument, and need not be collected first.
+    /// Like [`flat_map`](Dataset::flat_map), but `f` emits each new record with `out(record)`. So `f` can
+    /// iterate over data borrowed from its argument, and need not collect the new records first.
     #[track_caller]
     pub fn emit<U: 'static>(&self, f: impl Fn(T, &mut dyn FnMut(U)) + Send + Sync + 'static) -> Dataset<U> {
         self.emit_as(Step::here("emit"), move |record, out| {

@@ -112,7 +112,7 @@ pub struct FileOutput {
 }
 
 impl FileOutput {
-    /// Saves an output with one partition as a file, not as a folder.
+    /// Marks an output with one partition to be saved as a file, not as a folder.
     pub fn into_file(self) -> Self {
         FileOutput { is_file: true, ..self }
     }

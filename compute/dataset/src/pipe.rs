@@ -77,7 +77,7 @@ pub struct Lines {
     /// The command's standard input; `None` if the command has stopped reading.
     input: Option<BufWriter<ChildStdin>>,
     is_last: bool,
-    /// Whether the last command has ended, and no other will start.
+    /// Whether no command is running any more, and none will start.
     is_over: Arc<AtomicBool>,
     /// The last line, for error messages.
     last: Text,

@@ -27,7 +27,7 @@ pub struct SpillFolder {
 }
 
 impl SpillFolder {
-    /// Creates the value for a folder in `parent`, which must exist.
+    /// Prepares a spill folder in `parent`, which must exist. Nothing is created on disk yet.
     pub fn new(parent: PathBuf) -> Self {
         SpillFolder { parent, folder: Mutex::default() }
     }

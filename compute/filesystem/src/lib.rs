@@ -70,7 +70,7 @@ pub fn names_in(folder: &Path) -> io::Result<Vec<String>> {
 /// Returns the files of a folder, in order, without those whose names begin with `.` or `_`.
 ///
 /// # Errors
-/// An I/O error, or there is no such folder. In a bucket, an empty folder does not exist.
+/// An I/O error, or there is no such folder. A bucket has no empty folders.
 pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files: Vec<PathBuf> = match Location::of(folder)? {
         Some(location) => match &location.list()?.files[..] {

@@ -111,7 +111,7 @@ fn record(window: &[u8], dialect: Dialect, width: usize) -> Option<usize> {
     records.all(|other| other == first).then_some(first)
 }
 
-/// Returns where quotes end that were opened before the window.
+/// Returns the end of a quoted field that began before the window.
 fn closing_quote(window: &[u8], dialect: Dialect) -> Option<usize> {
     let mut at = 0;
     loop {

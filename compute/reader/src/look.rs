@@ -38,7 +38,7 @@ const SPOTS: u64 = 15;
 const SPOT_BYTES: u64 = 32 << 10;
 
 /// Infers the layout of files, several at a time. If a sample cannot be understood, the rest may explain it,
-/// so the whole file is examined.
+/// so all files are then examined in full.
 ///
 /// # Errors
 /// Names the file, the line and the cause.
@@ -217,8 +217,8 @@ impl Looking<'_> {
         Ok(())
     }
 
-    /// Returns the checker of values against a type that the user chose. After a sample, the readers check
-    /// instead, without a line number.
+    /// Returns a checker for the values of a column whose type the user chose. If only a sample is examined,
+    /// there is none: the readers check instead, and report no line number.
     fn chosen(&self, seen: Option<&Seen>) -> Option<Chosen> {
         let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;
         Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })

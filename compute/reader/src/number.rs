@@ -119,8 +119,8 @@ pub fn is_not_finite(text: &str) -> bool {
     matches!(unsigned, "NaN" | "nan" | "NAN" | "inf" | "Inf" | "INF" | "Infinity" | "infinity")
 }
 
-/// Returns the shape of a number written with a decimal point, or `None` if the text is not a number or is
-/// beyond the range of floating-point numbers.
+/// Returns the shape of a number, whose decimal separator (if any) is a point, or `None` if the text is not a
+/// number or is beyond the range of floating-point numbers.
 pub fn shape(text: &str) -> Option<Shape> {
     /// This many digits distinguish any two floating-point numbers.
     const FLOAT_DIGITS: usize = 17;

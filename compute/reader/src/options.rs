@@ -36,7 +36,7 @@ pub struct Notation {
     pub dates: Dates,
 }
 
-/// The options for reading a table. Any option that is `None` is inferred.
+/// The options for reading a table. A property of the files whose option is `None` is inferred.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Options {
     pub format: Option<Format>,

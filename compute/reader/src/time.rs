@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::options::Dates;
 
-/// The zone and precision that a set of times has in common.
+/// The zone and precision that a set of times needs.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Clock {
     /// Minutes east of Greenwich. None if the times have no zone.

@@ -187,7 +187,8 @@ impl<D: CoreAdapter> Run<D> {
         Ok(())
     }
 
-    /// Restarts all replicas that are down, then crashes a leader or isolates it with a slow clock.
+    /// If there is a leader, heals all links and restarts all replicas that are down. Then crashes that
+    /// leader, or isolates it with a slow clock.
     fn crash_or_isolate_leader(&mut self) {
         let Some(leader) = self.pick(&self.cluster.leaders()) else { return };
         self.cluster.network.heal(|_, _| true);

@@ -23,7 +23,7 @@ impl<D: CoreAdapter> Cluster<D> {
         self.step_with(id, event, None);
     }
 
-    /// Works like `step`, with the snapshot that the event's message carries staged.
+    /// Works like `step`. `staged` is the snapshot that the event's message carries, if any.
     pub(crate) fn step_with(&mut self, id: NodeId, event: Event<MessageOf<D>>, staged: Option<Image>) {
         let mut todo = VecDeque::from([event]);
         while let Some(event) = todo.pop_front() {

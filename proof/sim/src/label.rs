@@ -95,7 +95,7 @@ fn of_client(message: &ClientMessage, stamp: (&'static str, Value)) -> Label {
     }
 }
 
-/// Labels a chunk of a snapshot that no message follows.
+/// Labels a snapshot chunk that is not followed by a message.
 fn of_chunk(chunk: &SnapshotChunk) -> Label {
     let (from, bytes) = (chunk.offset, chunk.bytes.len() as u64);
     let fields = vec![("offset", from.into()), ("bytes", bytes.into()), ("last", chunk.last.into())];

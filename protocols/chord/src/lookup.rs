@@ -90,7 +90,7 @@ impl<R: Rules> Chord<R> {
         self.start_here(Lookup::new(Purpose::Finger(finger), key, Manner::Iterative), effects);
     }
 
-    /// Starts to join, with a lookup of this node's own identifier, through a node whose identifier is
+    /// Starts joining, with a lookup of this node's own identifier, through a node whose identifier is
     /// unknown.
     pub(crate) fn join(&mut self, through: NodeId, effects: &mut Effects) {
         if self.phase != Phase::Outside {

@@ -12,7 +12,7 @@ use crate::message::Token;
 /// Why a node queries another for its pointers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// The node joins as the receiver's successor.
+    /// This node joins as the receiver's successor.
     Join,
     /// Stabilisation: the receiver is the first successor.
     Successor,

@@ -142,7 +142,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Goes on with a transaction once all participants have voted Yes.
+    /// Continues a transaction once all participants have voted Yes.
     pub(crate) fn all_voted(&mut self, txn: TxnId, effects: &mut Effects) {
         let staged = self.state.ready.contains_key(&txn) || !R::tells_once_staged();
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };

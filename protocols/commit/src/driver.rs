@@ -84,7 +84,7 @@ impl<R: Rules> Driver<R> {
         state.has_locks() || state.unfinished() + self.waiting() > 0 || self.volatile.is_active()
     }
 
-    /// Returns transactions in doubt: prepared here, with an unknown decision.
+    /// Returns the transactions in doubt: those prepared here whose decision is unknown.
     pub fn in_doubt<S>(&self, state: &State<S>) -> impl Iterator<Item = InDoubt> {
         state.prepared.iter().map(|(txn, prepared)| InDoubt {
             txn: *txn,

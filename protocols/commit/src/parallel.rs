@@ -1,11 +1,11 @@
 //! Parallel commit, a form of two phases with one consensus round less before the client is told.
 //!
 //! Two phases make two things durable one after the other: the votes, then the decision. Here a record that
-//! the transaction is staged, and its participants ([`Record::Ready`]), becomes durable *while* the votes are
-//! collected. Once that record and all votes are durable, the transaction is committed: each of them is
-//! written once, so every observer comes to the same result. The driver tells the client at once, and records
-//! the decision afterwards. CockroachDB calls this parallel commits; Gray and Lamport's Paxos Commit (2006)
-//! saves the same round, with a consensus instance for each vote.
+//! marks the transaction as staged and lists its participants ([`Record::Ready`]) becomes durable *while* the
+//! votes are collected. Once that record and all votes are durable, the transaction is committed: each of
+//! them is written once, so every observer comes to the same result. The driver tells the client at once, and
+//! records the decision afterwards. CockroachDB calls this parallel commits; Gray and Lamport's Paxos Commit
+//! (2006) saves the same round, with a consensus instance for each vote.
 //!
 //! The price: the coordinator can no longer abort on its own. After the timeout, or when it takes over from
 //! an earlier driver, it queries all participants for their votes. A participant that has not voted first
@@ -31,7 +31,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Ready { txn, protocol, decision, participants, answers }, effects);
     }
 
-    /// Goes on once the staging record is durable. The votes may already be complete.
+    /// Continues a parallel commit once the staging record is durable. The votes may already be complete.
     pub(crate) fn on_staged(&mut self, txn: TxnId, effects: &mut Effects) {
         let decides = self.is_proposing(Subject::decision(txn));
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };

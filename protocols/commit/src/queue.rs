@@ -94,8 +94,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.locks_changed = false;
     }
 
-    /// Handles an applied record that conflicted with a lock unknown to its proposer, which a record of the
-    /// previous driver took.
+    /// Handles a record that conflicted with a lock when it was applied. A record of the previous driver took
+    /// that lock, so the proposer did not know of it.
     pub(crate) fn on_lock_conflict(
         &mut self,
         txn: TxnId,

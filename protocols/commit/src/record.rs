@@ -212,13 +212,13 @@ layout!(enum Record "commit record" {
 layout!(enum Decision "decision" { 0 => Abort, 1 => Commit { ts, first } });
 layout!(enum Reason "reason" { 0 => Conflict, 1 => Overloaded, 2 => Stale, 3 => Timeout, 4 => Fenced, 5 => Decided });
 
-/// Decodes a list of sites, of at most the maximum number of participants.
+/// Decodes a list of sites. Fails if there are more than a transaction may have participants.
 pub(crate) fn decode_sites(input: &mut Reader) -> Result<Vec<SiteId>, Malformed> {
     let sites: Vec<SiteId> = input.list()?;
     if sites.len() > PARTICIPANTS { Err(Malformed("too many participants")) } else { Ok(sites) }
 }
 
-/// Decodes the sites' answers, of at most the maximum number of participants.
+/// Decodes the sites' answers, with the same limit as `decode_sites`.
 pub(crate) fn decode_answers(input: &mut Reader) -> Result<Vec<(SiteId, Bytes)>, Malformed> {
     let answers: Vec<(SiteId, Bytes)> = input.list()?;
     if answers.len() > PARTICIPANTS { Err(Malformed("too many answers")) } else { Ok(answers) }

@@ -151,7 +151,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return send(effects, from, txn, Body::Decision(finished.decision));
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
-            // This site must have voted, and it would remember a commit until the coordinator knows of it.
+            // This site must have voted, but has forgotten the transaction. It would remember a commit until
+            // the coordinator knows of it.
             if self.state.is_stale::<R>(txn) && from == txn.coordinator {
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }

@@ -94,7 +94,8 @@ impl<R: Rules> Consensus for Paxos<R> {
 
     fn step(&mut self, event: Event<Message>, out: &mut Effects<Message>) {
         self.node.write_recovery(out);
-        // This runs before the event, so that a step commits entries under the membership that it ends with.
+        // This runs before the event, so that the entries which a step commits are committed under the
+        // membership in force at its end.
         self.advance_change(out);
         match event {
             Event::Tick => self.tick(out),

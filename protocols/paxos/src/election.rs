@@ -92,7 +92,7 @@ impl<R: Rules> Paxos<R> {
 
     /// Answers a PreVote. An acceptor refuses if it has compacted entries that the candidate would need,
     /// because a node that knows more must lead. It reports the compaction, unless its disk has lost entries,
-    /// so that it may not lead either.
+    /// in which case it cannot lead either.
     pub(crate) fn pre_vote(&mut self, from: NodeId, ballot: Ballot, commit: Index, out: Out) {
         if self.node.rejects_campaign(from) {
             return;
@@ -139,8 +139,8 @@ impl<R: Rules> Paxos<R> {
         if !known && !R::may_promise(self.promised, ballot) {
             return self.answer_stale(from, out);
         }
-        // This also applies to a ballot that is already promised: part of the report may have been lost
-        // since.
+        // A node with lost entries does not answer, even for a ballot that it has already promised: part of
+        // its report may have been lost since.
         if !self.has_complete_log() {
             return;
         }

@@ -21,12 +21,12 @@ use crate::core::{Out, Paxos, RoleState};
 use crate::message::Body;
 use crate::rules::Rules;
 
-/// The most ranges of slots accepted out of order that are remembered for a peer. Further ranges count as not
-/// accepted.
+/// The maximum number of ranges, accepted out of order, that the leader remembers for a peer. Further ranges
+/// count as not accepted.
 const MAX_AHEAD: usize = 64;
 
-/// The most no-ops proposed at a time for a peer whose disk has lost slots in which this leader has proposed
-/// nothing.
+/// The maximum number of no-ops proposed at a time for a peer whose disk has lost slots in which this leader
+/// has proposed nothing.
 const MAX_FILLED: u64 = 1024;
 
 #[derive(Clone, Debug, Hash)]

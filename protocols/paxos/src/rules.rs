@@ -9,8 +9,8 @@
 
 use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId, Random};
 
-/// The most rounds that a proposer skips: more than other nodes begin within an election timeout, and far too
-/// few to ever use up all rounds.
+/// The maximum number of rounds that a proposer skips: more than other nodes begin within an election
+/// timeout, and far too few to ever use up all rounds.
 const MAX_ROUNDS_LEFT_OUT: u64 = 64;
 
 /// The provided methods are the papers' rules; overriding one makes a known-bad variant.

@@ -15,7 +15,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 mod standard;
 
-/// The most memory that is reserved for a list before its items are read.
+/// The maximum number of bytes reserved for a list before its items are read.
 const RESERVE_BYTES: usize = 64 << 10;
 
 /// Values at least this long, in bytes, become segments of their own instead of being copied.

@@ -2,7 +2,7 @@
 //! proposals it has taken, its lease, and the transfer of its leadership.
 //!
 //! It is data with methods. Elections, acceptance and catching up are the protocols' own; so is the decision
-//! what commits. A core asks here what is due, and sends its own messages.
+//! which entries commit. A core asks here what is due, and sends its own messages.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

@@ -15,8 +15,8 @@ use core::hash::{Hash, Hasher};
 use crate::contract::Config;
 use crate::ids::NodeId;
 
-/// The most rounds of heartbeats that are remembered. A lease that depends on an older round has long
-/// expired.
+/// The maximum number of heartbeat rounds that are remembered. A lease that depends on an older round has
+/// long expired.
 const MAX_ROUNDS: usize = 64;
 
 /// The leader's side of a lease.

@@ -45,8 +45,8 @@ impl Membership {
         Membership { voters, learners, ..Membership::default() }
     }
 
-    /// Sets flexible quorums: `write_quorum` voters must accept a value, and an election needs enough voters
-    /// to intersect every such quorum. With 0 both quorums are majorities.
+    /// Returns this membership with flexible quorums: `write_quorum` voters must accept a value, and an
+    /// election needs enough voters to intersect every such quorum. With 0 both quorums are majorities.
     pub fn with_write_quorum(self, write_quorum: u32) -> Self {
         Membership { write_quorum, ..self }
     }

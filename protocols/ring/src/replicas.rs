@@ -40,8 +40,8 @@ pub fn equalize(ring: &Ring, groups: &mut [Group]) {
     bound(ring, groups, |replicas, weight, total| (replicas as u64 * u64::from(weight) / total) as usize);
 }
 
-/// Moves replicas to keep the nodes within their capacities. `capacity` computes a node's from the number of
-/// all replicas, its weight, and the sum of all weights.
+/// Moves replicas to keep the nodes within their capacities. `capacity` computes a node's capacity from the
+/// number of all replicas, its weight, and the sum of all weights.
 fn bound(ring: &Ring, groups: &mut [Group], capacity: impl Fn(usize, u32, u64) -> usize) {
     let nodes: BTreeMap<NodeId, Node> =
         ring.nodes().iter().filter(|node| node.weight > 0).map(|node| (node.id, *node)).collect();

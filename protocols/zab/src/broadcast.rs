@@ -269,8 +269,9 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Appends the entries that the log does not have. Returns false if the other entries differ from those
-    /// in the log, which came from the same leader.
+    /// Appends the entries that the log does not have. Returns false if a new entry has an earlier epoch than
+    /// the log's last, or if an entry differs from the one that the log has at its index, which came from the
+    /// same leader.
     fn take(&mut self, mut entries: Vec<Entry>, out: Out) -> bool {
         let end = self.log.last();
         let last = end.index;

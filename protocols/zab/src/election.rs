@@ -122,8 +122,8 @@ impl<R: Rules> Zab<R> {
     ) {
         if transfer && vote.node == from && self.yields_to(from, vote.history) {
             self.leave(out);
-            // A target that has restarted counts rounds from the beginning: it learns this node's round from
-            // its vote.
+            // A target that has restarted counts rounds from the beginning: it learns the current round from
+            // this node's vote.
             let vote = (round < self.round).then_some(vote);
             self.round = self.round.max(round);
             self.state = RoleState::Looking(Looking { vote, transfer: true, ..Looking::default() });

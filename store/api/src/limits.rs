@@ -47,7 +47,7 @@ pub fn received_too_large(found: u64, limit: u64) -> Status {
     Status::resource_exhausted(format!("grpc: received message larger than max ({found} vs. {limit})"))
 }
 
-/// Replaces the transport's errors by etcd's; other statuses are unchanged.
+/// Replaces the transport's errors with etcd's; other statuses are unchanged.
 pub fn in_etcds_words(status: Status) -> Status {
     if status.code() != Code::OutOfRange {
         return status;

@@ -258,7 +258,7 @@ impl Link {
         Ok(())
     }
 
-    /// Writes the send buffer to the socket. Is ready once everything is sent.
+    /// Writes the send buffer to the socket. Returns `Ready` once everything is sent.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.http2.out.is_empty() {
             match ready!(Pin::new(&mut self.socket).poll_write(context, &self.http2.out))? {

@@ -22,8 +22,8 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// A socket that reports its closing only to the reader, after all data that has arrived. Writes after the
-/// closing are dropped.
+/// A socket that reports a closed connection only to the reader, after all data that has arrived. Writes to a
+/// closed connection are dropped.
 pub(crate) struct ReadToEnd<S>(pub(crate) S);
 
 impl<S: AsyncRead + Unpin> AsyncRead for ReadToEnd<S> {

@@ -133,7 +133,7 @@ impl Watcher {
     /// a login that has expired; other errors are final.
     fn lost(&self, error: ClientError) -> Result<Result<pb::WatchResponse, String>, ClientError> {
         match error {
-            // A reset connection is reported with one of the three codes after the first.
+            // A reset connection is reported as `Unknown`, `Internal` or `Cancelled`.
             ClientError::Refused {
                 code: Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled,
                 ..
@@ -163,7 +163,7 @@ impl Watcher {
 }
 
 fn why_canceled(response: &pb::WatchResponse) -> String {
-    // etcd gives no reason text for the usual kind of cancellation.
+    // etcd gives no reason for the usual cause, a compaction.
     let reason = match response.cancel_reason.as_str() {
         "" => "etcdserver: mvcc: required revision has been compacted",
         reason => reason,

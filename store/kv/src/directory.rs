@@ -289,8 +289,8 @@ impl Directory {
         self.keyspaces.values_mut().map(|keyspace| &mut keyspace.generation)
     }
 
-    /// Applies a change. `voters` are the cluster's current voters. After an error, a part of the change may
-    /// have been made.
+    /// Applies a change to the directory. `voters` are the cluster's current voters. After an error, a part
+    /// of the change may have been made.
     pub(crate) fn change(&mut self, change: &KeyspaceChange, voters: &[u64]) -> Result<(), Error> {
         match change {
             KeyspaceChange::Create { name, settings, write_quorum, replicas } => {

@@ -117,7 +117,8 @@ impl<S: Storage> State<S> {
         self.apply_by(&Principal::Anonymous, index, ballot, command)
     }
 
-    /// Executes the command of log entry `index`, accepted under `ballot`, if the principal is permitted to.
+    /// Executes the command of log entry `index`, accepted under `ballot`, if the principal has the
+    /// permissions for it.
     ///
     /// # Panics
     /// The entry is not newer than the last one applied. Applying a command twice would make this member

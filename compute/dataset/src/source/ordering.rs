@@ -84,8 +84,8 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // Compared with an integer, the engine casts the column to an integer, and would blame the first
-        // fraction.
+        // The engine casts a column that is compared with an integer to that type, and its error would name
+        // the first fraction.
         Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
             sources(node, &cast.expr)
         }

@@ -24,7 +24,7 @@ type Large = HashMap<usize, i128, RandomState>;
 
 struct Sums<N> {
     small: Vec<N>,
-    /// The sums that do not fit into `small`, by group.
+    /// The part of each group's sum that has overflowed `small`. The sum is that of both parts.
     large: Large,
 }
 

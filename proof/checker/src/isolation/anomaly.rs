@@ -58,7 +58,7 @@ impl Kind {
 /// The order that a cycle needs in addition to the data's own edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Time {
-    /// The cycle needs no edges of time: no serial order explains the reads.
+    /// The cycle has no edges of time: no serial order at all explains the reads.
     None,
     /// The order of each process's own transactions.
     Process,

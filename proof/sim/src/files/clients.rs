@@ -428,8 +428,8 @@ impl World {
         }
     }
 
-    /// Returns true if all faults so far are masked. Any fault of a single disk counts as masked, unless
-    /// another disk has lost a copy.
+    /// Returns true if all faults so far are masked. Any fault of a single disk counts as masked, unless a
+    /// copy has been lost or the cluster has fewer than three founders.
     fn must_be_available(&self) -> bool {
         let is_one_of_three =
             self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;

@@ -121,7 +121,7 @@ impl Member {
         self.lists(block) || self.dormant.contains_key(&block)
     }
 
-    /// Returns true if the member has the block, but with a flipped bit or torn. A block that a process
+    /// Returns true if the member has the block, but it is torn or has a flipped bit. A block that a process
     /// confirms is never torn.
     pub fn has_damaged(&self, block: BlockId) -> bool {
         let may_differ = self.flipped.contains(&block) || !self.confirms(block);

@@ -1,9 +1,9 @@
 //! A member that is started with a new or restored data directory, while its folder still has the blocks of
 //! the old one.
 //!
-//! That member is a world of its own, without faults, which shares one disk with the first. It has the same
-//! cluster id, and gives out the same ids of groups. Afterwards the member gets its old data directory back,
-//! and must have all that it had.
+//! The member then runs in a world of its own, without faults, which shares one disk with the first. It has
+//! the same cluster id, and gives out the same ids of groups. Afterwards the member gets its old data
+//! directory back, and must have all that it had.
 
 use quorate_files::folder::{Label, Origin};
 use quorate_protocol::Random;

@@ -37,7 +37,7 @@ pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> 
     convert(&message)
 }
 
-/// Returns the same forwarded proposals under a name that depends on when they are sent.
+/// Returns the same forwarded proposals under an id that depends on when they are sent.
 pub fn renamed_forward<M: Encode + Decode>(message: &M, now: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {

@@ -87,7 +87,8 @@ pub struct Shrunk {
 /// Every simplification is tried with at least this many random choices.
 const MIN_ROLLS: u64 = 12;
 
-/// A simplification may cost the effort divided by this number, if [`MIN_ROLLS`] runs cost less.
+/// One simplification may spend the total effort divided by this number, or [`MIN_ROLLS`] runs if they cost
+/// more.
 const SHARES: u64 = 150;
 
 /// The number of runs between two checks of the results.

@@ -186,7 +186,7 @@ fn weight_zero_owns_no_keys() {
 
 #[test]
 fn a_changed_weight_moves_the_fewest_keys() {
-    // With equal weights no logarithm is taken. Once a node of another weight joins, it is.
+    // With equal weights no logarithm is taken. A joining node of another weight switches the logarithm on.
     let (taken, others) = joined(Rendezvous::of(&nodes(1..=10)).unwrap(), Node::new(77).weighing(5));
     assert!((taken - 5.0 / 15.0).abs() < error(5.0 / 15.0), "{taken}");
     assert_eq!(others, 0.0);

@@ -23,7 +23,7 @@ pub enum Principal {
     /// A member of the cluster. It may do everything.
     Node,
     User {
-        /// The user's name in UTF-8. The user may not exist, or may have been deleted.
+        /// The user's name in UTF-8. Such a user might never have existed, or have been deleted.
         name: Bytes,
         /// The auth revision at which the user was identified.
         revision: u64,

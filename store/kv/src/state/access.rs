@@ -34,7 +34,7 @@ impl<S: Storage> State<S> {
     /// Checks that a principal may execute a command now.
     ///
     /// # Errors
-    /// The principal is not permitted to.
+    /// The principal lacks a permission that the command needs.
     pub fn check_command(&self, principal: &Principal, command: &Command) -> Result<(), Error> {
         let auth = &self.meta.auth;
         if !auth.is_enabled() {

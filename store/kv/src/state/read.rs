@@ -28,7 +28,7 @@ const WALK_COST: usize = 8;
 struct RangeHit<'a> {
     key: &'a [u8],
     revision: Revision,
-    /// The record without its value; available if this is the key's newest version.
+    /// The record's fields other than key and value; available if this is the key's newest version.
     head: Option<Head>,
     /// The whole record, which is read on demand.
     record: Option<KeyValue>,

@@ -78,7 +78,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Stops a member that was removed from the cluster, while the others continue. Returns `end` if it is
-    /// any other reason, or if no member is left.
+    /// not a removal, or if no member is left.
     fn resume_after(&mut self, end: End) -> Option<End> {
         let End::Removed { member, .. } = &end else { return Some(end) };
         let removed = self.nodes.iter().position(|(config, _)| config.name == *member);

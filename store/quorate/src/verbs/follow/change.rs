@@ -280,7 +280,7 @@ mod tests {
                     let guards = change.transaction(Some(mark.clone())).compare;
                     let applied = state.clone().apply(change, &guards);
                     // Later states are reached only after the revision was applied. Its own guard may then
-                    // hold again, but it is no longer sent.
+                    // hold again, but its transaction is no longer sent.
                     assert!(
                         reached > at + 1 || applied == (reached == at),
                         "{changes:?} {change:?} in state {reached}"

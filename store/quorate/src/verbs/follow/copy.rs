@@ -169,8 +169,8 @@ impl Writer {
         if done == 0 { self.skip().await } else { Ok(()) }
     }
 
-    /// Sends the first of the waiting revisions together, each with the guard of the one before. Returns the
-    /// target's revision for each, or `None` if it was overtaken.
+    /// Sends a batch from the front of the waiting revisions, each with the guard of the one before. Returns
+    /// the revision that each became at the target, or `None` if it was overtaken.
     async fn guarded(&self) -> Vec<Result<Option<i64>, Status>> {
         let mut calls = Vec::new();
         let mut before = None;
@@ -206,8 +206,9 @@ impl Writer {
         Ok(Some(revision_of(header.as_ref())))
     }
 
-    /// Skips a first revision that could not be applied although nothing is missing before it. The target
-    /// must have it already, for example from a request whose answer was lost.
+    /// Skips the waiting revisions that the target has, after the first could not be applied although nothing
+    /// is missing before it. The target must have that revision already, for example from a request whose
+    /// answer was lost.
     async fn skip(&mut self) -> Result<(), ClientError> {
         let request = pb::RangeRequest { key: super::ZERO, limit: 1, keys_only: true, ..Default::default() };
         let answer = self.connection.call(&request).await;

@@ -2,7 +2,7 @@
 //!
 //! The target must not let a lease expire that a client renews at the source, so this module renews every
 //! lease that the source has. When a lease ends at the source, its keys are deleted in a revision, which is
-//! copied like any other; then the lease is empty at the target, and is revoked without a change. After the
+//! copied like any other; the lease is then empty at the target, and is revoked without a change. After the
 //! move each lease has its full time, as after a change of leader.
 
 use std::collections::BTreeMap;

@@ -50,8 +50,8 @@ pub(super) async fn open(client: &Client) -> Result<bool, ClientError> {
     Ok(is_closed)
 }
 
-/// Opens the source after a move that was not completed. Returns a message that says what this means for its
-/// clients.
+/// Opens the source after a move that was not completed. Returns a message that says what the result means
+/// for its clients.
 pub(super) async fn reopen(source: &Client) -> String {
     match open(source).await {
         Ok(_) => "the clients are still at the source, which takes writes again; nothing was lost".to_owned(),

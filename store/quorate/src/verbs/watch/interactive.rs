@@ -59,7 +59,7 @@ pub(super) async fn run(context: &Context) -> Result<(), ClientError> {
 
 fn lines() -> mpsc::Receiver<String> {
     let (lines, receiver) = mpsc::channel(LINES);
-    // This is not one of the runtime's threads, because the runtime would wait for it to end.
+    // Use a plain thread: the runtime would wait for one of its own threads at shutdown.
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
             if lines.blocking_send(line).is_err() {
