@@ -40,6 +40,23 @@ const OWN_READ: ReadId = ReadId(0);
 
 type Outputs<C> = Vec<Output<<C as Consensus>::Message>>;
 
+/// The source of a proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    /// Any leader may order it.
+    Client,
+    /// It ends with this replica's leadership: see [`Input::LeaderCommands`].
+    Leader,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    data: Bytes,
+    source: Source,
+    /// The tick at which the proposal fails.
+    deadline: u64,
+}
+
 /// Orders the commands of a replica. See the [module](self).
 #[derive(Debug)]
 pub struct Orderer<C: Consensus> {
@@ -50,8 +67,8 @@ pub struct Orderer<C: Consensus> {
     role: Role,
     round: u64,
     leader: Option<NodeId>,
-    /// Proposals that found no leader, each with the tick at which it fails.
-    proposals: VecDeque<(Bytes, u64)>,
+    /// Proposals that wait until a leader is known.
+    proposals: VecDeque<Waiting>,
     reads: Reads,
     retention: Retention,
     /// Entries up to here have been returned to be applied.
@@ -143,7 +160,7 @@ impl<C: Consensus> Orderer<C> {
             Input::Core(event) => self.on_event(event, out),
             Input::Reads(ids) => self.read(ids, out),
             Input::LeaderCommands { round, commands } if self.is_leader_of(round) => {
-                self.propose(commands, out)
+                self.propose(commands, Source::Leader, out)
             }
             Input::Target { target, at } => {
                 self.reconciler.set_target(target, at);
@@ -207,7 +224,7 @@ impl<C: Consensus> Orderer<C> {
     fn on_event(&mut self, event: Event<C::Message>, out: &mut Outputs<C>) {
         match event {
             Event::Tick => return self.tick(out),
-            Event::Propose(proposals) => return self.propose(proposals, out),
+            Event::Propose(proposals) => return self.propose(proposals, Source::Client, out),
             Event::Read(id) => return self.read([id], out),
             Event::Compact(index) => {
                 self.checkpointed = self.checkpointed.max(index);
@@ -227,9 +244,9 @@ impl<C: Consensus> Orderer<C> {
             return;
         }
         self.now += 1;
-        let due = self.proposals.iter().take_while(|(_, deadline)| *deadline <= self.now).count();
+        let due = self.proposals.iter().take_while(|waiting| waiting.deadline <= self.now).count();
         if due > 0 {
-            let proposals = self.proposals.drain(..due).map(|(data, _)| data).collect();
+            let proposals = self.proposals.drain(..due).map(|waiting| waiting.data).collect();
             out.push(Output::Core(Effect::Dropped { proposals, reason: DropReason::NoLeader }));
         }
         self.reads.expired(self.now).into_iter().for_each(|id| self.fail_read(id, out));
@@ -273,23 +290,23 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    fn propose(&mut self, proposals: Vec<Bytes>, out: &mut Outputs<C>) {
+    fn propose(&mut self, proposals: Vec<Bytes>, source: Source, out: &mut Outputs<C>) {
         self.quiescence.wake();
         match self.leader {
             Some(_) => self.step_core(Event::Propose(proposals), out),
-            None => self.queue(proposals, out),
+            None => self.queue(proposals, source, out),
         }
     }
 
     /// Queues proposals until a leader is known.
-    fn queue(&mut self, mut proposals: Vec<Bytes>, out: &mut Outputs<C>) {
+    fn queue(&mut self, mut proposals: Vec<Bytes>, source: Source, out: &mut Outputs<C>) {
         let room = self.limits.max_proposals.saturating_sub(self.proposals.len());
         if proposals.len() > room {
             let proposals = proposals.split_off(room);
             out.push(Output::Core(Effect::Dropped { proposals, reason: DropReason::Overloaded }));
         }
         let deadline = self.now + self.limits.request_ticks;
-        self.proposals.extend(proposals.into_iter().map(|data| (data, deadline)));
+        self.proposals.extend(proposals.into_iter().map(|data| Waiting { data, source, deadline }));
     }
 
     fn read(&mut self, ids: impl IntoIterator<Item = ReadId>, out: &mut Outputs<C>) {
@@ -340,7 +357,7 @@ impl<C: Consensus> Orderer<C> {
         }
         self.effects = effects;
         if found_leader && !self.proposals.is_empty() {
-            let waited = self.proposals.drain(..).map(|(data, _)| data).collect();
+            let waited = self.proposals.drain(..).map(|waiting| waiting.data).collect();
             self.step_core(Event::Propose(waited), out);
         }
     }
@@ -357,6 +374,9 @@ impl<C: Consensus> Orderer<C> {
             Effect::Write { seq, .. } => self.written = seq,
             Effect::InstallSnapshot(id) => self.applied = id.index,
             Effect::Role { role, round, leader } => {
+                if role != Role::Leader || round != self.round {
+                    self.proposals.retain(|waiting| waiting.source == Source::Client);
+                }
                 (self.role, self.round, self.leader, self.reconcile_at) = (role, round, leader, self.now);
                 self.reconciler
                     .set_round((role == Role::Leader).then_some(round), || self.core.status().last.index);
@@ -367,7 +387,9 @@ impl<C: Consensus> Orderer<C> {
             Effect::Commit(upto) => self.apply(upto, out),
             Effect::ReadReady { id, index } => self.confirm_reads(id, index, out),
             Effect::ReadFailed(id) => self.reads.failed(id, self.now + self.limits.retry_ticks),
-            Effect::Dropped { proposals, reason: DropReason::NoLeader } => self.queue(proposals, out),
+            Effect::Dropped { proposals, reason: DropReason::NoLeader } => {
+                self.queue(proposals, Source::Client, out)
+            }
             effect => out.push(Output::Core(effect)),
         }
         found_leader

@@ -46,12 +46,16 @@ impl<C: Consensus> Group<C> {
         self.replicas[at].step(input, &mut out);
         for output in out {
             match output {
-                Output::Core(Effect::Write { seq, .. }) => self.inputs.push_back((at, Event::Durable(seq).into())),
+                Output::Core(Effect::Write { seq, .. }) => {
+                    self.inputs.push_back((at, Event::Durable(seq).into()))
+                }
                 Output::Core(Effect::Send { to, message, .. }) => {
                     let receive = Event::Receive { from: VOTERS[at], message };
                     self.inputs.push_back((to.0 as usize - 1, receive.into()));
                 }
-                Output::Apply(entries) if at == 0 => self.applied.extend(entries.into_iter().map(|entry| entry.data)),
+                Output::Apply(entries) if at == 0 => {
+                    self.applied.extend(entries.into_iter().map(|entry| entry.data))
+                }
                 _ => {}
             }
         }
