@@ -7,6 +7,7 @@ pub mod files;
 pub mod find;
 pub mod inputs;
 pub mod list;
+mod literals;
 pub mod ordering;
 pub mod prune;
 pub mod query;

@@ -54,6 +54,8 @@ fn a_long_integer_keeps_its_digits() {
     {
         assert_eq!(shell.answer("ids.csv", &format!("SELECT count(*) AS n FROM t WHERE {filter}")), "n\n1\n");
     }
+    let negative = "SELECT count(*) AS n FROM t WHERE -id = -123456789012345678902";
+    assert_eq!(shell.answer("ids.csv", negative), "n\n1\n");
     assert_eq!(shell.answer("ids.csv", "SELECT median(id) AS m FROM t"), "m\n123456789012345678902.0\n");
 }
 

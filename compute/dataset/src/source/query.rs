@@ -16,45 +16,25 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::{CopyToSource, Statement};
-use datafusion::sql::sqlparser::ast::{
-    self, CastKind, ExactNumberInfo, Expr, Ident, Value, visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, visit_expressions_mut};
 
 use crate::source::copy;
 use crate::source::explain::{explain, is_unknown_name, mentions};
 use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
+use crate::source::literals::compare_exactly;
 
 /// Plans a query.
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     let state = session.state();
     let mut statement = state.sql_to_statement(query, &state.config().options().sql_parser.dialect)?;
-    for_each_expression(&mut statement, &mut keep_long_integer);
+    for_each_expression(&mut statement, &mut compare_exactly);
     let allowed = copy::take_options(&mut statement)?;
     let plan = match state.statement_to_plan(statement.clone()).await {
         Ok(plan) => plan,
         Err(error) => Failed::new(session, statement).await?.plan_again(error).await?,
     };
     session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
-}
-
-/// Turns an integer literal beyond 64 bits into a decimal. As a double it would equal its neighbours.
-fn keep_long_integer(expression: &mut Expr) {
-    const MAX_DIGITS: usize = 38;
-    if let Expr::Value(literal) = expression
-        && let Value::Number(digits, _) = &literal.value
-        && digits.len() <= MAX_DIGITS
-        && digits.bytes().all(|byte| byte.is_ascii_digit())
-        && digits.parse::<u64>().is_err()
-    {
-        *expression = Expr::Cast {
-            kind: CastKind::Cast,
-            data_type: ast::DataType::Decimal(ExactNumberInfo::PrecisionAndScale(digits.len() as u64, 0)),
-            expr: Box::new(Expr::value(Value::SingleQuotedString(digits.clone()))),
-            array: false,
-            format: None,
-        };
-    }
 }
 
 /// A statement that the engine cannot plan as written.
