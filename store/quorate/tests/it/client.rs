@@ -254,7 +254,7 @@ fn etcdctls() -> Vec<PathBuf> {
     let works = |program: &PathBuf| bare(program).arg("version").env("ETCDCTL_API", "3").output().is_ok();
     let found: Vec<PathBuf> = std::env::split_paths(&named).filter(works).collect();
     if found.is_empty() {
-        println!("etcdctl is not installed: nothing was compared");
+        quorate_harness::skip("etcdctl is not installed");
     }
     found
 }

@@ -244,7 +244,7 @@ fn a_group_is_refused_if_another_member_has_no_descriptor() {
 #[test]
 fn replicas_without_threads_wait_until_there_are_some() {
     if !getuid().is_root() {
-        return println!("the limit would count all threads of this user: nothing was tested");
+        return quorate_harness::skip("without root, the limit would count all threads of this user");
     }
     let cluster = Cluster::prepare(setup(1).with_s3());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
