@@ -132,13 +132,12 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Stop => return false,
             }
         }
-        // Check this last: an input above may have ended this member's leadership, and the leader's commands
-        // with it.
-        if self.orderer.is_leader_of(own.0) {
-            proposals.extend(own.1);
-        }
         if !proposals.is_empty() {
             self.step(Event::Propose(proposals).into());
+        }
+        // These stay apart from the clients' proposals, which may be forwarded to another leader.
+        if !own.1.is_empty() {
+            self.step(Input::LeaderCommands { round: own.0, commands: own.1 });
         }
         if !reads.is_empty() {
             self.step(Input::Reads(reads));
