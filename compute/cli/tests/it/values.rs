@@ -54,8 +54,10 @@ fn a_long_integer_keeps_its_digits() {
     {
         assert_eq!(shell.answer("ids.csv", &format!("SELECT count(*) AS n FROM t WHERE {filter}")), "n\n1\n");
     }
-    let negative = "SELECT count(*) AS n FROM t WHERE -id = -123456789012345678902";
-    assert_eq!(shell.answer("ids.csv", negative), "n\n1\n");
+    let computed = "SELECT count(*) AS n FROM t WHERE id = 123456789012345678901 + 1";
+    assert_eq!(shell.answer("ids.csv", computed), "n\n1\n");
+    let negative = "SELECT -9223372036854775809 = -9223372036854775810 AS same";
+    assert_eq!(shell.answer("", negative), "same\nfalse\n");
     assert_eq!(shell.answer("ids.csv", "SELECT median(id) AS m FROM t"), "m\n123456789012345678902.0\n");
 }
 

@@ -1,40 +1,28 @@
-//! Long integer literals in comparisons.
+//! Long integer literals.
 //!
 //! DataFusion reads an integer beyond 64 bits as a double, which equals its neighbours: a query for one id
 //! would find several.
 
-use datafusion::sql::sqlparser::ast::BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
-use datafusion::sql::sqlparser::ast::{CastKind, DataType, ExactNumberInfo, Expr, Value};
+use datafusion::sql::sqlparser::ast::{CastKind, DataType, ExactNumberInfo, Expr, UnaryOperator, Value};
 
 /// The precision of the widest decimal.
 const MAX_DIGITS: usize = 38;
 
-/// Turns the long integers that an expression compares into decimals.
-pub fn compare_exactly(expression: &mut Expr) {
+/// Turns an integer literal that does not fit into 64 bits into a decimal.
+pub fn keep_long_integer(expression: &mut Expr) {
     match expression {
-        Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }
-        | Expr::IsDistinctFrom(left, right)
-        | Expr::IsNotDistinctFrom(left, right)
-        | Expr::Between { low: left, high: right, .. } => {
-            as_decimal(left);
-            as_decimal(right);
-        }
-        Expr::InList { list, .. } => list.iter_mut().for_each(as_decimal),
-        _ => {}
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => as_decimal_above(i64::MIN.unsigned_abs(), expr),
+        other => as_decimal_above(u64::MAX, other),
     }
 }
 
-fn as_decimal(operand: &mut Expr) {
-    if let Expr::UnaryOp { expr, .. } | Expr::Nested(expr) = operand {
-        return as_decimal(expr);
-    }
-    if let Expr::Value(literal) = operand
+fn as_decimal_above(limit: u64, expression: &mut Expr) {
+    if let Expr::Value(literal) = expression
         && let Value::Number(digits, _) = &literal.value
         && digits.len() <= MAX_DIGITS
-        && digits.bytes().all(|byte| byte.is_ascii_digit())
-        && digits.parse::<i64>().is_err()
+        && digits.parse().is_ok_and(|number: u128| number > u128::from(limit))
     {
-        *operand = Expr::Cast {
+        *expression = Expr::Cast {
             kind: CastKind::Cast,
             data_type: DataType::Decimal(ExactNumberInfo::PrecisionAndScale(digits.len() as u64, 0)),
             expr: Box::new(Expr::value(Value::SingleQuotedString(digits.clone()))),

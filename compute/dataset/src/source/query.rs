@@ -22,13 +22,13 @@ use crate::source::copy;
 use crate::source::explain::{explain, is_unknown_name, mentions};
 use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
-use crate::source::literals::compare_exactly;
+use crate::source::literals::keep_long_integer;
 
 /// Plans a query.
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     let state = session.state();
     let mut statement = state.sql_to_statement(query, &state.config().options().sql_parser.dialect)?;
-    for_each_expression(&mut statement, &mut compare_exactly);
+    for_each_expression(&mut statement, &mut keep_long_integer);
     let allowed = copy::take_options(&mut statement)?;
     let plan = match state.statement_to_plan(statement.clone()).await {
         Ok(plan) => plan,
