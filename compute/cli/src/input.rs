@@ -1,13 +1,13 @@
 //! The inputs of commands: files, or keys of the store.
 
-use quorate_cluster::{Error, Place, absolute, keys};
+use quorate_cluster::{Error, RunTarget, absolute, keys};
 use quorate_dataset::{Context, Dataset, Text};
 
 /// Marks an input as a prefix of keys. When a job starts, the revision is inserted: `keys@7:`.
 const KEYS: &str = "keys:";
 
 /// Pins an input for a job, so that it means the same wherever and whenever the job runs.
-pub fn fixed(input: &str, place: &Place) -> Result<String, Error> {
+pub fn fixed(input: &str, place: &RunTarget) -> Result<String, Error> {
     match input.strip_prefix(KEYS) {
         Some(prefix) => Ok(format!("keys@{}:{prefix}", place.revision()?)),
         None if input.starts_with("keys@") => Ok(input.to_owned()),

@@ -11,7 +11,7 @@ mod sql;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use quorate_cluster::{Command, Error, Jobs, Place};
+use quorate_cluster::{Command, Error, Jobs, RunTarget};
 
 use crate::examples::Example;
 use crate::print::Format;
@@ -31,7 +31,7 @@ enum Verb {
         #[command(subcommand)]
         example: Example,
         #[command(flatten)]
-        place: Place,
+        place: RunTarget,
     },
     /// Run MapReduce with any two commands
     ///
@@ -42,14 +42,14 @@ enum Verb {
         #[command(flatten)]
         commands: mapreduce::Commands,
         #[command(flatten)]
-        place: Place,
+        place: RunTarget,
     },
     /// Answer queries over files and keys
     Sql {
         #[command(flatten)]
         query: sql::Query,
         #[command(flatten)]
-        place: Place,
+        place: RunTarget,
     },
     /// Tell how files would be read as a table: their separators and encodings, and the types of their
     /// columns
@@ -57,7 +57,7 @@ enum Verb {
         #[command(flatten)]
         schema: reading::FileSchema,
         #[command(flatten)]
-        place: Place,
+        place: RunTarget,
     },
     #[command(flatten)]
     Cluster(Command),

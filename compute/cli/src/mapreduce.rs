@@ -1,7 +1,7 @@
 //! `quorate-compute mapreduce`: MapReduce with commands of any language, as Hadoop's streaming has it.
 
 use clap::Args;
-use quorate_cluster::{Error, Place, job_id};
+use quorate_cluster::{Error, RunTarget, job_id};
 use quorate_dataset::{Context, Dataset, Streaming, Text};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,7 +23,7 @@ pub struct Commands {
 }
 
 impl Commands {
-    pub fn parameters(&self, place: &Place) -> Result<Value, Error> {
+    pub fn parameters(&self, place: &RunTarget) -> Result<Value, Error> {
         let input = input::fixed(&self.input, place)?;
         Ok(serde_json::to_value(Commands { input, ..self.clone() })?)
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use quorate_cluster::Place;
+use quorate_cluster::RunTarget;
 use quorate_dataset::Error;
 use quorate_dataset::datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use quorate_dataset::datafusion::arrow::util::pretty::pretty_format_batches;
@@ -46,7 +46,7 @@ pub struct FileSchema {
 }
 
 impl FileSchema {
-    pub fn print(&self, place: &Place) -> Result<(), quorate_cluster::Error> {
+    pub fn print(&self, place: &RunTarget) -> Result<(), quorate_cluster::Error> {
         let cx = place.context(false)?;
         for pattern in &self.patterns {
             let options = options(&self.readings, "")?;

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use clap::Args;
-use quorate_cluster::{Built, Place};
+use quorate_cluster::{Built, RunTarget};
 use quorate_dataset::datafusion::sql::sqlparser::dialect::GenericDialect;
 use quorate_dataset::datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use quorate_dataset::{Context, Error, Step};
@@ -50,7 +50,7 @@ fn parse_table(text: &str) -> Result<(String, String), String> {
 }
 
 impl Query {
-    pub fn fixed(mut self, place: &Place) -> Result<Self, quorate_cluster::Error> {
+    pub fn fixed(mut self, place: &RunTarget) -> Result<Self, quorate_cluster::Error> {
         for (_, pattern) in &mut self.tables {
             *pattern = input::fixed(pattern, place)?;
         }
@@ -83,7 +83,7 @@ impl Query {
     }
 
     /// Prints answers as tables with a heading.
-    pub fn print(self, place: &Place) -> Result<(), quorate_cluster::Error> {
+    pub fn print(self, place: &RunTarget) -> Result<(), quorate_cluster::Error> {
         let cx = place.context(self.query.is_none())?;
         self.register(&cx)?;
         let format = self.format.unwrap_or(Format::Table);

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::command::Command;
 use crate::jobs::Jobs;
-use crate::place::Place;
+use crate::run_target::RunTarget;
 
 /// A program of jobs: client, scheduler and executor in one.
 ///
@@ -43,7 +43,7 @@ enum Verb {
         #[arg(default_value = "null", value_parser = |text: &str| serde_json::from_str::<serde_json::Value>(text))]
         parameters: serde_json::Value,
         #[command(flatten)]
-        place: Place,
+        place: RunTarget,
     },
     #[command(flatten)]
     Cluster(Command),

@@ -10,13 +10,13 @@ use crate::error::Error;
 use crate::jobs::Jobs;
 use crate::record::{JOBS, State};
 use crate::store::Access;
-use crate::{executor, scheduler, try_out};
+use crate::{executor, local, scheduler};
 
 /// The commands that every program of jobs has.
 #[derive(Subcommand)]
 pub enum Command {
     /// Start a scheduler and executors on this machine, to try things out
-    Cluster(try_out::Options),
+    Cluster(local::Options),
     /// Start a scheduler. Of several, one leads and the others wait
     Scheduler(scheduler::Options),
     /// Run tasks on this machine for the scheduler that leads
@@ -45,7 +45,7 @@ impl Command {
     pub async fn run(self, jobs: Jobs) -> Result<(), Error> {
         let jobs = Arc::new(jobs);
         match self {
-            Command::Cluster(options) => try_out::serve(&options).await,
+            Command::Cluster(options) => local::serve(&options).await,
             Command::Scheduler(options) => scheduler::serve(&options, jobs).await,
             Command::Executor(options) => executor::serve(&options, jobs).await,
             Command::Jobs { store } => list(&store).await,

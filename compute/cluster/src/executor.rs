@@ -36,9 +36,9 @@ use tonic::transport::Channel;
 
 use crate::codec::Codec;
 use crate::error::Error;
+use crate::executor_service::ExecutorService;
 use crate::jobs::Jobs;
 use crate::listen::Listen;
-use crate::orders::Orders;
 use crate::record::{Address, EXECUTORS, SCHEDULER, build};
 use crate::run::{MESSAGE_BYTES, ballista};
 use crate::scratch::Scratch;
@@ -161,8 +161,10 @@ async fn serve_one(
     let flight = FlightServiceServer::new(BallistaFlightService::new(folder.path().display().to_string()))
         .max_decoding_message_size(MESSAGE_BYTES)
         .max_encoding_message_size(MESSAGE_BYTES);
-    let server =
-        secret.server()?.add_service(flight).add_service(ExecutorGrpcServer::new(Orders(executor.clone())));
+    let server = secret
+        .server()?
+        .add_service(flight)
+        .add_service(ExecutorGrpcServer::new(ExecutorService(executor.clone())));
     let mut serving = JoinSet::new();
     serving.spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | client | `client` | writes a job into the store and follows it |
 //! | scheduler | `scheduler`, `driver`, `run` | is elected through the store, takes jobs from there, and makes their results visible |
-//! | executor | `executor`, `task`, `orders`, `scratch` | runs tasks for the scheduler that leads |
+//! | executor | `executor`, `task`, `executor_service`, `scratch` | runs tasks for the scheduler that leads |
 //!
 //! | module | what all of them share |
 //! |---|---|
@@ -17,7 +17,7 @@
 //! | `listen`, `secret`, `signals` | where a process is reached and by whom, and when it ends |
 //! | `store`, `record` | the keys under `/compute/` |
 //! | `keys` | other keys, as input and output |
-//! | `app`, `command`, `place`, `progress`, `try_out` | the command line |
+//! | `app`, `command`, `run_target`, `progress`, `local` | the command line |
 
 mod app;
 mod client;
@@ -26,30 +26,33 @@ mod command;
 mod driver;
 mod error;
 mod executor;
+mod executor_service;
 mod history;
 mod jobs;
 mod keys;
 mod lineage;
 mod listen;
-mod orders;
+mod local;
 mod partitions;
-mod place;
 mod progress;
 mod record;
 mod reports;
 mod run;
+mod run_target;
 mod scheduler;
 mod scratch;
 mod secret;
 mod signals;
 mod store;
 mod task;
-mod try_out;
 
 pub use app::{App, log_to_stderr};
 pub use command::Command;
 pub use error::Error;
 pub use jobs::{Built, Jobs, job_id};
 pub use keys::keys;
-pub use place::{Place, absolute};
 pub use progress::Progress;
+pub use run_target::{RunTarget, absolute};
+
+#[deprecated(since = "0.4.0", note = "renamed to `RunTarget`")]
+pub type Place = RunTarget;

@@ -12,11 +12,11 @@ use arrow::error::ArrowError;
 
 use crate::convert::convert;
 use crate::declared;
+use crate::inferred_type::{InferredType, is_boolean};
 use crate::json::{Token, items, members};
 use crate::number::{self, NumberType};
 use crate::options::Notation;
-use crate::seen::{Seen, is_boolean};
-use crate::time::{self, Clock};
+use crate::time::{self, TimestampShape};
 
 enum Builder {
     /// The builder for a column in which no value was seen.
@@ -32,11 +32,11 @@ enum Builder {
         scale: u8,
     },
     Date(Date32Builder),
-    Microseconds(TimestampMicrosecondBuilder, Clock),
-    Nanoseconds(TimestampNanosecondBuilder, Clock),
+    Microseconds(TimestampMicrosecondBuilder, TimestampShape),
+    Nanoseconds(TimestampNanosecondBuilder, TimestampShape),
     Text(StringBuilder),
     /// Text that must not contain a time whose offset differs from this clock's.
-    QuotedTime(StringBuilder, Clock),
+    QuotedTime(StringBuilder, TimestampShape),
     /// Text that Arrow parses at the end.
     Given(StringBuilder, DataType),
     List {
@@ -58,11 +58,11 @@ pub struct Column {
 }
 
 impl Column {
-    pub fn new(seen: &Seen, notation: Notation, is_chosen: bool) -> Self {
+    pub fn new(seen: &InferredType, notation: Notation, is_chosen: bool) -> Self {
         let builder = match seen {
-            Seen::Nothing => Builder::Nothing(StringBuilder::new()),
-            Seen::Boolean => Builder::Boolean(BooleanBuilder::new()),
-            Seen::Number(shape) => match shape.number_type() {
+            InferredType::Nothing => Builder::Nothing(StringBuilder::new()),
+            InferredType::Boolean => Builder::Boolean(BooleanBuilder::new()),
+            InferredType::Number(shape) => match shape.number_type() {
                 NumberType::Int64 => Builder::Int64(Int64Builder::new()),
                 NumberType::Float64 { is_final } => {
                     Builder::Float64 { values: Float64Builder::new(), is_final }
@@ -73,28 +73,31 @@ impl Column {
                 }
                 NumberType::Text => Builder::Text(StringBuilder::new()),
             },
-            Seen::Date => Builder::Date(Date32Builder::new()),
-            Seen::Given(given) => Builder::Given(StringBuilder::new(), given.0.clone()),
-            Seen::QuotedTime(clock) if !clock.has_offsets => {
+            InferredType::Date => Builder::Date(Date32Builder::new()),
+            InferredType::Given(given) => Builder::Given(StringBuilder::new(), given.0.clone()),
+            InferredType::QuotedTime(clock) if !clock.has_offsets => {
                 Builder::QuotedTime(StringBuilder::new(), *clock)
             }
-            Seen::Time(clock) | Seen::QuotedTime(clock) if clock.has_nanoseconds() => Builder::Nanoseconds(
-                TimestampNanosecondBuilder::new().with_data_type(seen.data_type()),
-                *clock,
-            ),
-            Seen::Time(clock) | Seen::QuotedTime(clock) => Builder::Microseconds(
+            InferredType::Time(clock) | InferredType::QuotedTime(clock) if clock.has_nanoseconds() => {
+                Builder::Nanoseconds(
+                    TimestampNanosecondBuilder::new().with_data_type(seen.data_type()),
+                    *clock,
+                )
+            }
+            InferredType::Time(clock) | InferredType::QuotedTime(clock) => Builder::Microseconds(
                 TimestampMicrosecondBuilder::new().with_data_type(seen.data_type()),
                 *clock,
             ),
-            Seen::Text => Builder::Text(StringBuilder::new()),
-            Seen::List(items) => Builder::List {
+            InferredType::Text => Builder::Text(StringBuilder::new()),
+            InferredType::List(items) => Builder::List {
                 offsets: vec![0],
                 are_valid: NullBufferBuilder::new(0),
                 items: Box::new(Column::new(items, notation, is_chosen)),
             },
-            Seen::Object(fields) => {
-                let column =
-                    |(name, seen): &(String, Seen)| (name.clone(), Column::new(seen, notation, is_chosen));
+            InferredType::Object(fields) => {
+                let column = |(name, seen): &(String, InferredType)| {
+                    (name.clone(), Column::new(seen, notation, is_chosen))
+                };
                 let fields = fields.iter().map(column).collect();
                 Builder::Object { fields, are_valid: NullBufferBuilder::new(0) }
             }

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use arrow::datatypes::{DataType, TimeUnit};
 use arrow::temporal_conversions::date32_to_datetime;
 
+use crate::inferred_type::InferredType;
 use crate::options::{Notation, Options};
-use crate::seen::Seen;
 use crate::{number, time};
 
 /// Returns the index of the declared column with a name, ignoring case.
-pub fn by_name(declared: &[(String, Seen)], name: &str) -> Option<usize> {
+pub fn by_name(declared: &[(String, InferredType)], name: &str) -> Option<usize> {
     let exact = declared.iter().position(|(known, _)| known == name);
     exact.or_else(|| declared.iter().position(|(known, _)| known.eq_ignore_ascii_case(name)))
 }
@@ -18,7 +18,7 @@ pub fn by_name(declared: &[(String, Seen)], name: &str) -> Option<usize> {
 /// Maps each field of a CSV file to its declared column: by name if the header has all names, and otherwise
 /// in order. Columns that `folders` give are not expected in the file.
 pub fn places(
-    declared: &[(String, Seen)],
+    declared: &[(String, InferredType)],
     names: &[&str],
     folders: &[(String, String)],
 ) -> Result<Vec<Option<usize>>, String> {
@@ -48,7 +48,7 @@ pub fn places(
 }
 
 /// Returns the type that is chosen or declared for the column with a name.
-pub fn type_of<'a>(options: &'a Options, name: &str) -> Option<&'a Seen> {
+pub fn type_of<'a>(options: &'a Options, name: &str) -> Option<&'a InferredType> {
     options.types.get(name).or_else(|| Some(&options.columns[by_name(&options.columns, name)?].1))
 }
 

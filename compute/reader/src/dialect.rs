@@ -15,7 +15,7 @@ const RECORDS: usize = 1000;
 
 /// How a file is written, and where its records begin.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Found {
+pub struct SniffedCsv {
     pub dialect: Dialect,
     /// The column names in its header.
     pub names: Option<Vec<String>>,
@@ -141,7 +141,7 @@ pub fn has_width<T: AsRef<str>>(values: &[T], width: usize) -> bool {
 }
 
 /// Infers the dialect from the beginning of a file. `is_last` means that the sample is the whole file.
-pub fn detect(sample: &[u8], is_last: bool, options: &Options) -> Found {
+pub fn detect(sample: &[u8], is_last: bool, options: &Options) -> SniffedCsv {
     let (from, named) = after_preface(sample, options);
     let separators = options.separator.or(named);
     let separators = separators.as_ref().map_or(SEPARATORS, std::slice::from_ref);
@@ -162,10 +162,10 @@ pub fn detect(sample: &[u8], is_last: bool, options: &Options) -> Found {
             best = Some(reading);
         }
     }
-    best.map_or_else(|| Found::empty(options), |reading| found(reading, sample.len(), options))
+    best.map_or_else(|| SniffedCsv::empty(options), |reading| found(reading, sample.len(), options))
 }
 
-impl Found {
+impl SniffedCsv {
     fn empty(options: &Options) -> Self {
         let dialect = Dialect {
             separator: options.separator.unwrap_or(b','),
@@ -174,7 +174,7 @@ impl Found {
             comment: options.comment,
             has_spaces: false,
         };
-        Found { dialect, names: None, width: 0, start: 0, line: 1, heading: Heading::default() }
+        SniffedCsv { dialect, names: None, width: 0, start: 0, line: 1, heading: Heading::default() }
     }
 }
 
@@ -198,10 +198,10 @@ fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
     }
 }
 
-fn found(reading: Reading, length: usize, options: &Options) -> Found {
+fn found(reading: Reading, length: usize, options: &Options) -> SniffedCsv {
     let heading = reading.lines().heading(options);
     let Some(first) = reading.records.get(heading.title) else {
-        return Found { start: length, ..Found::empty(options) };
+        return SniffedCsv { start: length, ..SniffedCsv::empty(options) };
     };
     let mut values = first.values.clone();
     if reading.first <= heading.title {
@@ -216,7 +216,7 @@ fn found(reading: Reading, length: usize, options: &Options) -> Found {
     let names = heading.has_header.then(|| names(&values));
     let (start, line) =
         if heading.has_header { (first.to, first.next_line) } else { (first.from, first.line) };
-    Found { dialect: reading.dialect, names, width: values.len(), start, line, heading }
+    SniffedCsv { dialect: reading.dialect, names, width: values.len(), start, line, heading }
 }
 
 /// Returns the column names as written in the file, except that empty and duplicate names are replaced.

@@ -1,5 +1,5 @@
 //! Types of Arrow that files store, and the type that holds two of them. The rule is that of
-//! [`Seen::merge`](crate::Seen::merge).
+//! [`InferredType::merge`](crate::InferredType::merge).
 
 use std::cmp::max;
 use std::sync::Arc;

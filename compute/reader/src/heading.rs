@@ -4,10 +4,10 @@
 //! file is refused.
 
 use crate::declared::by_name;
+use crate::inferred_type::InferredType;
 use crate::layout::quoted;
 use crate::number::is_not_finite;
 use crate::options::{Notation, Options};
-use crate::seen::Seen;
 use crate::tally::looks_like_number;
 
 /// A record of a sample.
@@ -203,7 +203,7 @@ impl Lines<'_> {
             && numbers.len() > if are_years { 1 } else { 2 }
             && numbers.windows(2).all(|pair| pair[1].abs_diff(pair[0]) == 1);
         let has_type = |at: usize, value: &String| {
-            let kind = |text: &str| std::mem::discriminant(&Seen::of(text, Notation::default()));
+            let kind = |text: &str| std::mem::discriminant(&InferredType::of(text, Notation::default()));
             let mut values =
                 others.iter().filter_map(|record| record.values.get(at)).filter(|value| !value.is_empty());
             values.next().is_none_or(|other| kind(other) == kind(value))
@@ -220,5 +220,6 @@ fn is_full(record: &Record) -> bool {
 /// Returns true if a value has a type other than text. NaN and infinity do not count: a column can be named
 /// `inf`.
 fn is_typed(value: &str) -> bool {
-    !is_not_finite(value) && !matches!(Seen::of(value, Notation::default()), Seen::Nothing | Seen::Text)
+    !is_not_finite(value)
+        && !matches!(InferredType::of(value, Notation::default()), InferredType::Nothing | InferredType::Text)
 }

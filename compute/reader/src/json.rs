@@ -8,7 +8,7 @@ use memchr::memchr2;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::seen::Seen;
+use crate::inferred_type::InferredType;
 use crate::{number, time};
 
 /// The kind of a value, by its first character.
@@ -64,26 +64,26 @@ fn unescaped(json: &str) -> String {
 }
 
 /// Infers the type of a value. A string stays text, even if it looks like a number.
-pub fn seen(json: &str) -> Result<Seen, serde_json::Error> {
+pub fn seen(json: &str) -> Result<InferredType, serde_json::Error> {
     Ok(match Token::of(json) {
-        Token::Null => Seen::Nothing,
-        Token::Boolean => Seen::Boolean,
-        Token::Number => number::shape(json).map_or(Seen::Text, Seen::Number),
+        Token::Null => InferredType::Nothing,
+        Token::Boolean => InferredType::Boolean,
+        Token::Number => number::shape(json).map_or(InferredType::Text, InferredType::Number),
         Token::Text(text) => match time::time(&text) {
-            Some((_, clock)) if clock.zone.is_some() => Seen::QuotedTime(clock),
-            _ => Seen::Text,
+            Some((_, clock)) if clock.zone.is_some() => InferredType::QuotedTime(clock),
+            _ => InferredType::Text,
         },
         Token::List => {
-            let mut seen = Seen::Nothing;
+            let mut seen = InferredType::Nothing;
             for item in items(json)? {
                 seen.merge(self::seen(item)?);
             }
-            Seen::List(Box::new(seen))
+            InferredType::List(Box::new(seen))
         }
         Token::Object => {
-            let mut fields = Seen::Object(vec![]);
+            let mut fields = InferredType::Object(vec![]);
             for (name, value) in members(json)? {
-                fields.merge(Seen::Object(vec![(name.into_owned(), self::seen(value)?)]));
+                fields.merge(InferredType::Object(vec![(name.into_owned(), self::seen(value)?)]));
             }
             fields
         }

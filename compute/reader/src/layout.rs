@@ -8,11 +8,11 @@ use std::sync::Arc;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
+use crate::inferred_type::InferredType;
 use crate::json::Arrangement;
-use crate::open::Coding;
+use crate::open::FileEncoding;
 use crate::options::Notation;
 use crate::records::Dialect;
-use crate::seen::Seen;
 
 /// A file that cannot be read, or not as it was understood.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,7 +69,7 @@ pub enum Form {
 pub struct FileLayout {
     pub path: PathBuf,
     pub bytes: u64,
-    pub coding: Coding,
+    pub coding: FileEncoding,
     pub form: Form,
     /// Offsets between two records, if all records were examined.
     pub cuts: Option<Vec<u64>>,
@@ -84,7 +84,7 @@ pub struct FileLayout {
 }
 
 impl FileLayout {
-    pub(crate) fn new(path: &Path, bytes: u64, coding: Coding, form: Form) -> Self {
+    pub(crate) fn new(path: &Path, bytes: u64, coding: FileEncoding, form: Form) -> Self {
         let (constants, aliases, warnings) = Default::default();
         FileLayout {
             path: path.to_owned(),
@@ -131,7 +131,7 @@ pub fn quoted(text: &str) -> String {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct ColumnLayout {
     pub name: String,
-    pub seen: Seen,
+    pub seen: InferredType,
     /// The value that determined the type; `None` if the user chose the type, or no value was seen.
     pub witness: Option<Witness>,
     /// Whether the column is text, although most of its values look like numbers or times.

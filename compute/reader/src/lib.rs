@@ -1,7 +1,7 @@
 //! Reads tables from files as people write them: the result is what a careful person would get, or an error
 //! names the cause.
 //!
-//! [`look`] infers how each file of a table is written, and which types hold all values of its columns.
+//! [`infer()`] detects how each file of a table is written, and which types hold all values of its columns.
 //! [`splits`] divides the files among readers, and a [`Reader`] makes record batches of its part. Inference
 //! from a sample is quick. A value that the sample has missed makes a reader fail; inference from
 //! [everything](Depth::All) then finds a layout that holds, or says what is wrong in which line.
@@ -14,22 +14,22 @@
 //! | `dialect`, `heading` | separator and quotes of a CSV file; its title and header |
 //! | `parquet`, `int96` | Parquet files, and the times that Spark writes into them |
 //! | `partition` | folders such as `year=2026` |
-//! | `number`, `time`, `seen`, `tally` | which type holds a column |
+//! | `number`, `time`, `inferred_type`, `tally` | which type holds a column |
 //! | `given`, `declared`, `convert` | types that files store or users declare |
-//! | `look`, `merge`, `layout` | what is known before a table is read |
-//! | `cut`, `read`, `column` | reading it |
+//! | `infer`, `merge`, `layout` | what is known before a table is read |
+//! | `split`, `read`, `column` | reading it |
 
 mod column;
 mod convert;
-mod cut;
 mod declared;
 mod dialect;
 mod given;
 mod heading;
+mod infer;
+mod inferred_type;
 mod int96;
 mod json;
 mod layout;
-mod look;
 mod merge;
 mod number;
 mod open;
@@ -38,17 +38,33 @@ mod parquet;
 mod partition;
 mod read;
 mod records;
-mod seen;
+mod split;
 mod tally;
 mod time;
 
 pub use self::parquet::{Bounds, bounds};
-pub use cut::{Split, splits, splits_of};
+pub use infer::{Depth, infer};
+pub use inferred_type::InferredType;
 pub use json::Arrangement;
 pub use layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
-pub use look::{Depth, look};
-pub use open::{Coding, Compression};
+pub use open::{Compression, FileEncoding};
 pub use options::{Dates, Format, Notation, Options};
 pub use read::Reader;
 pub use records::Dialect;
-pub use seen::Seen;
+pub use split::{Split, splits, splits_of};
+
+#[deprecated(since = "0.4.0", note = "renamed to `FileEncoding`")]
+pub type Coding = FileEncoding;
+
+/// Deprecated since 0.4.0: renamed to [`InferredType`]. Variants cannot be imported through a type alias.
+pub use InferredType as Seen;
+
+#[deprecated(since = "0.4.0", note = "renamed to `infer`")]
+pub fn look(
+    paths: &[std::path::PathBuf],
+    format: Format,
+    options: &Options,
+    depth: Depth,
+) -> Result<Layout, Error> {
+    infer(paths, format, options, depth)
+}

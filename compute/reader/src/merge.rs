@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use crate::dialect::unnamed;
+use crate::inferred_type::InferredType;
 use crate::layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
 use crate::options::Options;
-use crate::seen::Seen;
 use crate::tally::Tally;
 use crate::{declared, given, partition};
 
@@ -28,7 +28,7 @@ impl Columns {
         }
         self.all.push(ColumnLayout {
             name: name.to_owned(),
-            seen: Seen::Nothing,
+            seen: InferredType::Nothing,
             witness: None,
             has_numbers_as_text: false,
         });
@@ -42,10 +42,10 @@ impl Columns {
         !self.all[at].seen.is_settled() || !self.tallies[at].has_enough()
     }
 
-    pub fn add(&mut self, at: usize, seen: Seen, witness: impl FnOnce() -> Option<Witness>) {
+    pub fn add(&mut self, at: usize, seen: InferredType, witness: impl FnOnce() -> Option<Witness>) {
         let column = &mut self.all[at];
         // Most values are like the one before.
-        if column.seen.is_settled() || seen == Seen::Nothing || seen == column.seen {
+        if column.seen.is_settled() || seen == InferredType::Nothing || seen == column.seen {
             return;
         }
         let mut merged = column.seen.clone();
@@ -67,16 +67,17 @@ impl Columns {
     }
 
     /// Adds the columns of a file, and returns where each of them is.
-    fn add_file(&mut self, look: &Look) -> Result<Vec<Option<usize>>, Error> {
-        let Columns { all: columns, tallies, .. } = &look.columns;
+    fn add_file(&mut self, schema: &FileSchema) -> Result<Vec<Option<usize>>, Error> {
+        let Columns { all: columns, tallies, .. } = &schema.columns;
         let names: Vec<String> = columns.iter().map(|column| self.name_of(&column.name, columns)).collect();
         let mut places = vec![];
         for (at, (column, name)) in columns.iter().zip(names).enumerate() {
-            let is_needed =
-                look.nameless.is_some() || column.seen != Seen::Nothing || column.name != unnamed(at);
+            let is_needed = schema.nameless.is_some()
+                || column.seen != InferredType::Nothing
+                || column.name != unnamed(at);
             let place = is_needed.then(|| self.position(&name));
             if let Some(place) = place {
-                check_types(&self.all[place], column, &look.file.path)?;
+                check_types(&self.all[place], column, &schema.file.path)?;
                 self.add(place, column.seen.clone(), || column.witness.clone());
                 self.tallies[place].merge(&tallies[at]);
             }
@@ -95,8 +96,8 @@ impl Columns {
             };
             let Some(place) = place.filter(|place| !own.contains(&Some(*place))) else { continue };
             if options.columns.is_empty() && !value.is_empty() {
-                let seen = Seen::of(&value, options.notation);
-                self.tallies[place].add(&value, seen != Seen::Text);
+                let seen = InferredType::of(&value, options.notation);
+                self.tallies[place].add(&value, seen != InferredType::Text);
                 self.add(place, seen, || {
                     Some(Witness { value: value.clone(), path: file.path.clone(), line: None })
                 });
@@ -110,7 +111,9 @@ impl Columns {
 /// every value of a Parquet file.
 fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<(), Error> {
     match (&known.seen, &new.seen, &known.witness) {
-        (Seen::Given(a), Seen::Given(b), Some(witness)) if given::unite(&a.0, &b.0).is_none() => {
+        (InferredType::Given(a), InferredType::Given(b), Some(witness))
+            if given::unite(&a.0, &b.0).is_none() =>
+        {
             let cause = format!("{} is {}, but {} in {}", new.name, b.0, a.0, witness.path.display());
             Err(Error::new(path, None, cause))
         }
@@ -119,7 +122,7 @@ fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<
 }
 
 /// The layout and columns inferred from one file alone.
-pub struct Look {
+pub struct FileSchema {
     pub file: FileLayout,
     pub columns: Columns,
     /// The number of fields of a file without a header, whose names may be in another file.
@@ -131,12 +134,12 @@ pub struct Look {
 /// # Errors
 /// A file has none of the names of the others, or it has no names and a different number of columns; or no
 /// type holds a column of all files.
-pub fn merge(mut looks: Vec<Look>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
+pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
     let is_declared = !options.columns.is_empty();
-    let header = looks.iter().find(|look| look.nameless.is_none() && !look.columns.all.is_empty());
-    let header = header.filter(|_| !is_declared).map(|look| {
-        let names: Vec<String> = look.columns.all.iter().map(|column| column.name.clone()).collect();
-        (look.file.path.clone(), names)
+    let header = schemas.iter().find(|schema| schema.nameless.is_none() && !schema.columns.all.is_empty());
+    let header = header.filter(|_| !is_declared).map(|schema| {
+        let names: Vec<String> = schema.columns.all.iter().map(|column| column.name.clone()).collect();
+        (schema.file.path.clone(), names)
     });
     let mut table = Columns::default();
     for (name, seen) in &options.columns {
@@ -144,14 +147,18 @@ pub fn merge(mut looks: Vec<Look>, options: &Options, is_complete: bool) -> Resu
         table.all[at].seen = seen.clone();
     }
     let mut all_places = vec![];
-    for look in &mut looks {
+    for schema in &mut schemas {
         if let Some(header) = &header {
-            take_names(&look.file, &mut look.columns.all, look.nameless, header)?;
+            take_names(&schema.file, &mut schema.columns.all, schema.nameless, header)?;
         }
-        all_places.push(if is_declared { declared_places(look, options)? } else { table.add_file(look)? });
+        all_places.push(if is_declared {
+            declared_places(schema, options)?
+        } else {
+            table.add_file(schema)?
+        });
     }
     let mut files = vec![];
-    for (Look { mut file, columns: own, .. }, places) in looks.into_iter().zip(all_places) {
+    for (FileSchema { mut file, columns: own, .. }, places) in schemas.into_iter().zip(all_places) {
         table.add_folders(&mut file, &places, options);
         match &mut file.form {
             Form::Csv { columns, .. } | Form::Parquet { columns, .. } => *columns = places,
@@ -183,10 +190,10 @@ pub fn merge(mut looks: Vec<Look>, options: &Options, is_complete: bool) -> Resu
 }
 
 /// Maps each column of a file to its declared column.
-fn declared_places(look: &Look, options: &Options) -> Result<Vec<Option<usize>>, Error> {
-    let path = &look.file.path;
-    let names: Vec<&str> = look.columns.all.iter().map(|column| column.name.as_str()).collect();
-    if let Form::Csv { .. } = look.file.form {
+fn declared_places(schema: &FileSchema, options: &Options) -> Result<Vec<Option<usize>>, Error> {
+    let path = &schema.file.path;
+    let names: Vec<&str> = schema.columns.all.iter().map(|column| column.name.as_str()).collect();
+    if let Form::Csv { .. } = schema.file.form {
         let folders = partition::values(path, options.root.as_deref());
         return declared::places(&options.columns, &names, &folders)
             .map_err(|cause| Error::new(path, None, cause));

@@ -40,7 +40,7 @@ fn compression(head: &[u8]) -> Option<Compression> {
 
 /// How the bytes of a file are to be read.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub struct Coding {
+pub struct FileEncoding {
     pub compression: Option<Compression>,
     /// The encoding; `None` for UTF-8.
     pub encoding: Option<String>,
@@ -48,7 +48,7 @@ pub struct Coding {
     pub has_mark: bool,
 }
 
-impl Coding {
+impl FileEncoding {
     /// Detects the compression and encoding from the beginning of a file.
     pub fn detect(path: &Path, encoding: Option<&str>) -> io::Result<Self> {
         let mut head = vec![];
@@ -68,7 +68,7 @@ impl Coding {
         let given = encoding.and_then(|name| Encoding::for_label(name.as_bytes()));
         let encoding = if mark > 0 { found } else { given.unwrap_or(found) };
         let encoding = (encoding != UTF_8).then(|| encoding.name().to_owned());
-        Ok(Coding { compression, encoding, has_mark: mark > 0 })
+        Ok(FileEncoding { compression, encoding, has_mark: mark > 0 })
     }
 
     /// Returns true if a file begins with something other than text.

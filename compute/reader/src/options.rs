@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::seen::Seen;
+use crate::inferred_type::InferredType;
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Format {
@@ -54,7 +54,7 @@ pub struct Options {
     pub encoding: Option<String>,
     pub notation: Notation,
     /// The chosen types of columns, by name.
-    pub types: BTreeMap<String, Seen>,
+    pub types: BTreeMap<String, InferredType>,
     /// Whether all values are read as text, exactly as written.
     pub is_text: bool,
     /// Whether a row with nothing but separators is a row of nulls. Otherwise it is left out.
@@ -63,7 +63,7 @@ pub struct Options {
     /// rows.
     pub ignores_table_log: bool,
     /// All columns of the table, if they are declared.
-    pub columns: Vec<(String, Seen)>,
+    pub columns: Vec<(String, InferredType)>,
     /// Below this folder, a name such as `year=2026` gives a column.
     pub root: Option<PathBuf>,
     /// Whether text in Parquet files becomes `Utf8View`.
@@ -77,7 +77,7 @@ impl Options {
     /// The name or value is unknown. The message lists the valid ones.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         if let Some(column) = name.strip_prefix("type.") {
-            self.types.insert(column.to_owned(), Seen::named(value)?);
+            self.types.insert(column.to_owned(), InferredType::named(value)?);
             return Ok(());
         }
         match name.to_ascii_lowercase().as_str() {

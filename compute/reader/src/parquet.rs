@@ -23,13 +23,13 @@ pub use self::read::Batches;
 use crate::column::Column;
 use crate::convert::convert;
 use crate::given::Given;
+use crate::infer::Depth;
+use crate::inferred_type::InferredType;
 use crate::int96;
 use crate::layout::{Error, FileLayout, Form, Layout, Witness};
-use crate::look::Depth;
-use crate::merge::{Columns, Look};
-use crate::open::Coding;
+use crate::merge::{Columns, FileSchema};
+use crate::open::FileEncoding;
 use crate::options::Options;
-use crate::seen::Seen;
 
 /// Reads a file's metadata. A file ends with its metadata, their length in four bytes, and `PAR1`.
 fn metadata(path: &Path, bytes: u64) -> Result<Arc<ParquetMetaData>> {
@@ -42,7 +42,7 @@ fn metadata(path: &Path, bytes: u64) -> Result<Arc<ParquetMetaData>> {
     };
     let mut tail = last(GUESS)?;
     let Some(&[a, b, c, d, b'P', b'A', b'R', b'1']) = tail.last_chunk() else {
-        let is_packed = Coding::detect(path, None).is_ok_and(|coding| coding.compression.is_some());
+        let is_packed = FileEncoding::detect(path, None).is_ok_and(|coding| coding.compression.is_some());
         return Err(failure(match () {
             () if bytes == 0 => "the file is empty",
             () if is_packed => "this is not a Parquet file. It is compressed as a whole: unpack it",
@@ -104,7 +104,7 @@ fn typed(
 }
 
 /// Infers the layout of a Parquet file. The values are examined only for times of the type INT96.
-pub fn look(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result<Look> {
+pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result<FileSchema> {
     let metadata = metadata(path, bytes)?;
     let mut nanoseconds = vec![];
     for leaf in int96::leaves(metadata.file_metadata().schema_descr()).filter(|_| depth == Depth::All) {
@@ -127,14 +127,18 @@ pub fn look(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result<
         if columns.position(field.name()) != expected {
             return Err(failure(format!("two columns are named {}", field.name())));
         }
-        let seen = Seen::Given(Given(field.data_type().clone()));
+        let seen = InferredType::Given(Given(field.data_type().clone()));
         let witness = Witness { value: seen.type_name(), path: path.to_owned(), line: None };
         let is_number = field.data_type().is_numeric() || field.data_type().is_temporal();
         columns.tallies[expected].add("", is_number);
         columns.add(expected, seen, || Some(witness));
     }
     let form = Form::Parquet { groups, columns: vec![], nanoseconds };
-    Ok(Look { file: FileLayout::new(path, bytes, Coding::default(), form), columns, nameless: None })
+    Ok(FileSchema {
+        file: FileLayout::new(path, bytes, FileEncoding::default(), form),
+        columns,
+        nameless: None,
+    })
 }
 
 /// The least and the greatest value of a column in each row group of a file, or in the whole of a text file.

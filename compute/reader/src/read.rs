@@ -7,12 +7,12 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
 
 use crate::column::Column;
-use crate::cut::Split;
+use crate::infer::{check_width, utf8};
 use crate::json::{self, Brackets, Next};
 use crate::layout::{Error, FileLayout, Form, Layout};
-use crate::look::{check_width, utf8};
 use crate::parquet::Batches;
 use crate::records::{Buffer, Dialect, Fields};
+use crate::split::Split;
 
 /// A batch ends at this many bytes of text, so that long records do not pile up.
 const BATCH_BYTES: u64 = 4 << 20;

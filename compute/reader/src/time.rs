@@ -9,7 +9,7 @@ use crate::options::Dates;
 
 /// The zone and precision that a set of times needs.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub struct Clock {
+pub struct TimestampShape {
     /// Minutes east of Greenwich. None if the times have no zone.
     pub zone: Option<i32>,
     /// The times have different offsets, and `zone` is UTC.
@@ -20,13 +20,13 @@ pub struct Clock {
     pub is_far: bool,
 }
 
-impl Clock {
+impl TimestampShape {
     /// Merges two clocks. Returns `None` if no type can hold both.
     pub fn merge(self, other: Self) -> Option<Self> {
         let digits = max(self.digits, other.digits);
         let has_offsets = self.has_offsets || other.has_offsets || self.zone != other.zone;
         let zone = if has_offsets { Some(0) } else { self.zone };
-        let merged = Clock { zone, has_offsets, digits, is_far: self.is_far || other.is_far };
+        let merged = TimestampShape { zone, has_offsets, digits, is_far: self.is_far || other.is_far };
         let fits =
             self.zone.is_some() == other.zone.is_some() && !(merged.is_far && merged.has_nanoseconds());
         fits.then_some(merged)
@@ -76,7 +76,7 @@ pub fn date(text: &str, dates: Dates) -> Option<i32> {
 
 /// Parses a date and a time of day, such as 2026-12-31T23:59:59.5+01:00. The `T` can be a space, and
 /// everything after the minutes is optional.
-pub fn time(text: &str) -> Option<(NaiveDateTime, Clock)> {
+pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
     let bytes = text.as_bytes();
     if bytes.len() < 16 || !b"T ".contains(&bytes[10]) || bytes[13] != b':' {
         return None;
@@ -112,7 +112,7 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, Clock)> {
     let day = NaiveDate::from_num_days_from_ce_opt(day + 719_163)?;
     let time = NaiveTime::from_hms_nano_opt(hour, minute, second, nanoseconds)?;
     let time = NaiveDateTime::new(day, time);
-    let clock = Clock {
+    let clock = TimestampShape {
         zone,
         has_offsets: false,
         digits: digits as u8,
@@ -123,10 +123,10 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, Clock)> {
 
 /// Parses a time into the unit of a clock, if it fits that clock. Among times without a zone, a date means
 /// its midnight.
-pub fn ticks(text: &str, of: Clock, dates: Dates) -> Option<i64> {
+pub fn ticks(text: &str, of: TimestampShape, dates: Dates) -> Option<i64> {
     let midnight = || {
         let day = NaiveDate::from_num_days_from_ce_opt(date(text, dates)? + 719_163)?;
-        Some((day.and_time(NaiveTime::MIN), Clock::default()))
+        Some((day.and_time(NaiveTime::MIN), TimestampShape::default()))
     };
     let (time, clock) = time(text).or_else(midnight)?;
     let has_zone = clock.zone == of.zone || of.has_offsets && clock.zone.is_some();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, RecordBatch};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use quorate_reader::{Depth, Error, Format, Layout, Options, Reader, look, splits};
+use quorate_reader::{Depth, Error, Format, Layout, Options, Reader, infer, splits};
 use tempfile::TempDir;
 
 /// A folder, which is removed at the end, and its files.
@@ -63,7 +63,7 @@ fn rows(batch: &RecordBatch) -> Vec<String> {
 
 fn read(texts: &[&[u8]], format: Format, given: &str) -> Result<String, Error> {
     let files = files(texts);
-    let layout = Arc::new(look(&files.1, format, &options(given), Depth::Sample)?);
+    let layout = Arc::new(infer(&files.1, format, &options(given), Depth::Sample)?);
     table(&layout, 1)
 }
 
@@ -241,7 +241,7 @@ fn faults_name_the_line() {
         assert!(error.line == Some(line) && error.cause.starts_with(cause), "{error}");
     }
     let chosen = files(&[b"id,name\n7,Ada\nNA,Bob\n"]);
-    let error = look(&chosen.1, Format::Csv, &options("type.id=bigint"), Depth::All).unwrap_err();
+    let error = infer(&chosen.1, Format::Csv, &options("type.id=bigint"), Depth::All).unwrap_err();
     assert!(error.line == Some(3) && error.cause == "\"NA\" is not of type bigint", "{error}");
     let error = read(&[b"id,name\n1,Ren\xe9\n"], Format::Csv, "").unwrap_err();
     assert!(error.line == Some(2) && error.cause.contains("encoding=windows-1252"), "{error}");
@@ -330,12 +330,12 @@ fn late_values() {
         (Format::Json, objects, "{\n\"id\":5}\n", "id bigint"),
     ] {
         let files = files(&[(text + late).as_bytes()]);
-        let sampled = Arc::new(look(&files.1, format, &Options::default(), Depth::Sample).unwrap());
+        let sampled = Arc::new(infer(&files.1, format, &Options::default(), Depth::Sample).unwrap());
         assert!(!sampled.is_complete);
         for partitions in [1, 3] {
             assert!(table(&sampled, partitions).is_err(), "{late}");
         }
-        let complete = Arc::new(look(&files.1, format, &Options::default(), Depth::All).unwrap());
+        let complete = Arc::new(infer(&files.1, format, &Options::default(), Depth::All).unwrap());
         for partitions in [1, 3] {
             assert_eq!(table(&complete, partitions).unwrap().lines().next(), Some(expected), "{late}");
         }
@@ -352,7 +352,7 @@ fn records_are_never_cut() {
     }
     let files = files(&[text.as_bytes()]);
     let [sampled, complete] = [Depth::Sample, Depth::All]
-        .map(|depth| Arc::new(look(&files.1, Format::Csv, &Options::default(), depth).unwrap()));
+        .map(|depth| Arc::new(infer(&files.1, Format::Csv, &Options::default(), depth).unwrap()));
     let expected = table(&complete, 1).unwrap();
     let (mut parts, mut wrong) = (0, 0);
     for partitions in (2..40).step_by(3) {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray};
-use quorate_reader::{Depth, Format, Layout, Options, Reader, Split, look, splits};
+use quorate_reader::{Depth, Format, Layout, Options, Reader, Split, infer, splits};
 
 /// SplitMix64.
 struct Random(u64);
@@ -69,7 +69,7 @@ fn nothing_panics() {
         let text = mutated(&mut random, text.to_vec());
         fs::write(&path, &text).unwrap();
         for depth in [Depth::Sample, Depth::All] {
-            let Ok(layout) = look(std::slice::from_ref(&path), format, &Options::default(), depth) else {
+            let Ok(layout) = infer(std::slice::from_ref(&path), format, &Options::default(), depth) else {
                 continue;
             };
             let found = read(&Arc::new(layout), 1);
@@ -102,7 +102,7 @@ fn fields_are_those_of_the_csv_library() {
         let mut out = csv::Writer::from_path(&path).unwrap();
         rows.iter().for_each(|row| out.write_record(row).unwrap());
         out.flush().unwrap();
-        let layout = look(std::slice::from_ref(&path), Format::Csv, &options, Depth::Sample).unwrap();
+        let layout = infer(std::slice::from_ref(&path), Format::Csv, &options, Depth::Sample).unwrap();
         let batches =
             Reader::new(Arc::new(layout), vec![Split { file: 0, from: 0, to: None }], &[0, 1, 2, 3], 100);
         let mut found = vec![];

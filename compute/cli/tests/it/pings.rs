@@ -1,5 +1,6 @@
 //! How the processes of a cluster notice that a store is gone, without more pings than etcd allows.
 
+use std::collections::HashSet;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
@@ -15,9 +16,13 @@ use crate::data::{below, folder};
 struct Proxy {
     url: String,
     pings: Mutex<Vec<Instant>>,
-    frames: AtomicUsize,
+    /// Counts the messages that were not the first of their stream. Only renewals of leases are such.
+    renewals: AtomicUsize,
+    connections: AtomicUsize,
     /// Whether the proxy behaves like a machine without power: connections stay, and nothing comes back.
     is_gone: AtomicBool,
+    /// Whether pings still reach the store when the proxy is gone.
+    passes_pings: AtomicBool,
 }
 
 impl Proxy {
@@ -27,7 +32,11 @@ impl Proxy {
         let (proxy, store) = (Arc::new(Proxy { url, ..Proxy::default() }), store.replace("http://", ""));
         let serving = proxy.clone();
         std::thread::spawn(move || {
-            for client in listener.incoming().filter(|_| !serving.is_gone.load(Ordering::Relaxed)) {
+            for client in listener.incoming() {
+                serving.connections.fetch_add(1, Ordering::Relaxed);
+                if serving.is_gone.load(Ordering::Relaxed) {
+                    continue;
+                }
                 let (client, store) = (client.unwrap(), TcpStream::connect(&store).unwrap());
                 let (mut answers, mut receiver) = (store.try_clone().unwrap(), client.try_clone().unwrap());
                 std::thread::spawn(move || io::copy(&mut answers, &mut receiver));
@@ -42,6 +51,7 @@ impl Proxy {
         let mut preface = [0; 24];
         client.read_exact(&mut preface)?;
         store.write_all(&preface)?;
+        let mut streams = HashSet::new();
         loop {
             // HTTP/2: three bytes for the length, one for the kind, one for the flags, four for the stream.
             let mut frame = vec![0; 9];
@@ -50,11 +60,14 @@ impl Proxy {
             if is_ping && !is_answer {
                 self.pings.lock().unwrap().push(Instant::now());
             }
-            self.frames.fetch_add(1, Ordering::Relaxed);
             let length = u32::from_be_bytes([0, frame[0], frame[1], frame[2]]);
+            let is_message = frame[3] == 0 && length > 0;
+            if is_message && !streams.insert(frame[5..9].to_vec()) {
+                self.renewals.fetch_add(1, Ordering::Relaxed);
+            }
             frame.resize(9 + length as usize, 0);
             client.read_exact(&mut frame[9..])?;
-            if !self.is_gone.load(Ordering::Relaxed) {
+            if !self.is_gone.load(Ordering::Relaxed) || is_ping && self.passes_pings.load(Ordering::Relaxed) {
                 store.write_all(&frame)?;
             }
         }
@@ -67,14 +80,15 @@ fn a_client_that_waits_pings_seldom() {
     let cluster = Cluster::start(env!("CARGO_BIN_EXE_quorate-compute").into(), 0);
     let (folder, proxy) = (folder(&[("in", b"x\n" as &[u8])]), Proxy::start(cluster.url()));
     let mut command = cluster.command(&["run", "word-count", &below(&folder, "in"), "--cluster"]);
+    let begun = Instant::now();
     // There is no executor, so pings are all that happens.
     let mut client = command.env("ETCDCTL_ENDPOINTS", &proxy.url).stderr(Stdio::null()).spawn().unwrap();
     wait_until("the client notices when the store is gone", || proxy.pings.lock().unwrap().len() >= 3);
     client.kill().unwrap();
     client.wait().unwrap();
-    let pings = proxy.pings.lock().unwrap();
-    let gaps: Vec<Duration> = pings.windows(2).map(|pair| pair[1] - pair[0]).collect();
-    assert!(gaps.iter().all(|gap| *gap > Duration::from_secs(5)), "{gaps:?}");
+    // The proxy may see a ping late, which would shorten the next gap. So times count from the start.
+    let times: Vec<Duration> = proxy.pings.lock().unwrap().iter().map(|ping| *ping - begun).collect();
+    assert!(times.iter().zip(1..).all(|(time, nth)| *time > Duration::from_secs(5 * nth)), "{times:?}");
 }
 
 #[test]
@@ -82,19 +96,23 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     let mut cluster = Cluster::start(env!("CARGO_BIN_EXE_quorate-compute").into(), 0);
     let proxies = [0, 1].map(|_| Proxy::start(cluster.url()));
     cluster.add_executor(&["--endpoints", &format!("{},{}", proxies[0].url, proxies[1].url)]);
-    // The lease is renewed through the proxy that has the traffic.
-    let frames = || proxies.each_ref().map(|proxy| proxy.frames.load(Ordering::Relaxed));
-    let before = frames();
-    std::thread::sleep(Duration::from_secs(4));
-    let now = frames();
-    let busy = usize::from(now[1] - before[1] > now[0] - before[0]);
+    let renewals = |at: usize| proxies[at].renewals.load(Ordering::Relaxed);
+    wait_until("the lease is renewed", || renewals(0) + renewals(1) >= 3);
+    let busy = usize::from(renewals(1) > renewals(0));
+    let before = renewals(1 - busy);
     proxies[busy].is_gone.store(true, Ordering::Relaxed);
-    std::thread::sleep(Duration::from_secs(8));
+    // These renewals take longer than a lease lasts, and than pings need to end the old connection.
+    wait_until("the lease is renewed through the other proxy", || renewals(1 - busy) >= before + 6);
     assert!(!cluster.says("executor-0", "lost the connection"));
     assert!(!cluster.says("scheduler-0", "is gone"));
-    // Without any reachable store there is no lease.
-    proxies[1 - busy].is_gone.store(true, Ordering::Relaxed);
-    let begun = Instant::now();
+    // Without any reachable store there is no lease. Pings are still answered, so the executor can notice
+    // that only by the time of its lease.
+    let last = &proxies[1 - busy];
+    let before = last.connections.load(Ordering::Relaxed);
+    last.passes_pings.store(true, Ordering::Relaxed);
+    last.is_gone.store(true, Ordering::Relaxed);
     wait_until("the executor has noticed", || cluster.says("executor-0", "lost the connection"));
-    assert!(begun.elapsed() < Duration::from_secs(7));
+    // It dials at most twice a second, and the lease lasts 5 s. A slow machine dials less often.
+    let attempts = last.connections.load(Ordering::Relaxed) - before;
+    assert!(attempts <= 12, "it dialled {attempts} times before it gave up its lease");
 }

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{CreateExternalTable, Expr, TableProviderFilterPus
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::prelude::SessionContext;
 use quorate_filesystem::is_in_bucket;
-use quorate_reader::{Format, Options, Seen};
+use quorate_reader::{Format, InferredType, Options};
 
 use crate::error::unreadable;
 use crate::plan::Plan;
@@ -67,7 +67,7 @@ impl Factory {
         }
         let declared = table.schema.fields().iter();
         options.columns =
-            declared.map(|field| (field.name().clone(), Seen::declared(field.data_type()))).collect();
+            declared.map(|field| (field.name().clone(), InferredType::declared(field.data_type()))).collect();
         Ok((location.clone(), options))
     }
 }
@@ -103,12 +103,12 @@ impl TableProviderFactory for Factory {
             options.columns = layout
                 .columns
                 .iter()
-                .map(|column| (column.name.clone(), Seen::declared(&column.seen.data_type())))
+                .map(|column| (column.name.clone(), InferredType::declared(&column.seen.data_type())))
                 .collect();
             options.types.clear();
             found = Some(files);
         }
-        let field = |(name, seen): &(String, Seen)| Field::new(name, seen.data_type(), true);
+        let field = |(name, seen): &(String, InferredType)| Field::new(name, seen.data_type(), true);
         let schema = Arc::new(Schema::new(options.columns.iter().map(field).collect::<Vec<_>>()));
         let (definition, writer) = (table.clone(), self.other.clone());
         Ok(Arc::new(Declared { pattern, options, schema, definition, writer, _found: found }))

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType, cas
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quorate_reader::{ColumnLayout, FileLayout, Form, Format, Layout, Options, Seen};
+use quorate_reader::{ColumnLayout, FileLayout, Form, Format, InferredType, Layout, Options};
 
 use crate::error::Error;
 use crate::node::Source;
@@ -47,9 +47,9 @@ impl Source for ColumnFiles {
                 // The reader refuses a fraction, which the engine would cut off.
                 let whole =
                     self.columns.iter().zip(&self.types).filter(|(_, (data_type, _))| data_type.is_integer());
-                options
-                    .types
-                    .extend(whole.map(|(name, (data_type, _))| (name.clone(), Seen::declared(data_type))));
+                options.types.extend(
+                    whole.map(|(name, (data_type, _))| (name.clone(), InferredType::declared(data_type))),
+                );
             }
             let table = session
                 .read_table(Arc::new(FileTable::new(&Inputs::of(&context), &self.pattern, options).await?))?;
@@ -79,7 +79,7 @@ pub fn for_queries(state: &dyn Session, options: Options) -> Options {
 
 /// Returns true if a column has no value that would give it a type.
 pub fn is_empty(column: &ColumnLayout) -> bool {
-    column.seen == Seen::Nothing || column.seen.data_type().is_null()
+    column.seen == InferredType::Nothing || column.seen.data_type().is_null()
 }
 
 /// Files that [`quorate_reader`] reads.
@@ -124,7 +124,7 @@ impl FileTable {
             let columns = Arc::make_mut(&mut layout).columns.iter_mut();
             let empty =
                 columns.filter(|column| is_empty(column) && self.empty_numbers.contains(&column.name));
-            empty.for_each(|column| column.seen = Seen::declared(&DataType::Int64));
+            empty.for_each(|column| column.seen = InferredType::declared(&DataType::Int64));
         }
         layout
     }
@@ -170,7 +170,7 @@ impl TableProvider for FileTable {
         let (layout, warnings) = (self.layout(), Inputs::of(&state.task_ctx()).warnings.clone());
         warnings.add_layout(&layout);
         let has_header = |file: &FileLayout| matches!(file.form, Form::Csv { has_header: true, .. });
-        let is_text = layout.columns.iter().all(|column| column.seen == Seen::Text);
+        let is_text = layout.columns.iter().all(|column| column.seen == InferredType::Text);
         if self.lines.is_some()
             && self.layouts.guesses_header()
             && is_text

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use datafusion::error::Result;
 use quorate_filesystem::{File, Match, Matches, concurrently, find};
-use quorate_reader::{Coding, Format, Options};
+use quorate_reader::{FileEncoding, Format, Options};
 
 use crate::error::unreadable;
 use crate::source::inputs::Inputs;
@@ -88,8 +88,9 @@ pub fn text(inputs: &Inputs, pattern: &str) -> Result<Files> {
 
 /// Skips binary files in subfolders, such as the pictures of documents.
 fn without_binary(inputs: &Inputs, mut found: Matches) -> Result<Files> {
-    let is_binary =
-        |file: &Match| Ok::<_, std::convert::Infallible>(file.depth > 0 && Coding::is_binary(&file.path));
+    let is_binary = |file: &Match| {
+        Ok::<_, std::convert::Infallible>(file.depth > 0 && FileEncoding::is_binary(&file.path))
+    };
     let Ok(are_binary) = concurrently(&found.files, is_binary);
     // If all files are binary, keep them, so that the reader reports what they are.
     if are_binary.contains(&false) {

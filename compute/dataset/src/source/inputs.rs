@@ -11,7 +11,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use parking_lot::RwLock;
 use quorate_filesystem::is_in_bucket;
-use quorate_reader::{Depth, Format, Layout, Options, look};
+use quorate_reader::{Depth, Format, Layout, Options, infer};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 
@@ -39,7 +39,7 @@ impl FileLayouts {
     /// Infers the layout from all values, unless that has been done.
     pub async fn complete(&self) -> Result<()> {
         if !self.layout().is_complete {
-            let layout = look_at(&self.files, self.format, &self.options, Depth::All).await?;
+            let layout = infer_files(&self.files, self.format, &self.options, Depth::All).await?;
             *self.layout.write() = Arc::new(layout);
         }
         Ok(())
@@ -74,9 +74,9 @@ impl Inputs {
     }
 
     /// Infers the layout of files, from all their values if a sample was not enough before.
-    pub async fn look(&self, files: &Files, format: Format, options: &Options) -> Result<Layout> {
+    pub async fn infer(&self, files: &Files, format: Format, options: &Options) -> Result<Layout> {
         let depth = if self.has_mismatch(&files.paths) { Depth::All } else { Depth::Sample };
-        look_at(files, format, options, depth).await
+        infer_files(files, format, options, depth).await
     }
 
     fn has_mismatch(&self, paths: &[PathBuf]) -> bool {
@@ -95,7 +95,7 @@ impl Inputs {
 
     /// Infers the layout of a table's files. It is inferred again when one of their values does not fit.
     pub async fn table(&self, files: Files, format: Format, options: Options) -> Result<Arc<FileLayouts>> {
-        let layout = self.look(&files, format, &options).await?;
+        let layout = self.infer(&files, format, &options).await?;
         let table = Arc::new(FileLayouts { files, format, options, layout: RwLock::new(Arc::new(layout)) });
         let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
         tables.retain(|table| table.strong_count() > 0);
@@ -147,10 +147,10 @@ impl Inputs {
     }
 }
 
-async fn look_at(files: &Files, format: Format, options: &Options, depth: Depth) -> Result<Layout> {
+async fn infer_files(files: &Files, format: Format, options: &Options, depth: Depth) -> Result<Layout> {
     let Files { paths, left_out, root } = files.clone();
     let options = Options { root: Some(root), ..options.clone() };
-    blocking(move || Ok(Layout { left_out, ..look(&paths, format, &options, depth).map_err(unreadable)? }))
+    blocking(move || Ok(Layout { left_out, ..infer(&paths, format, &options, depth).map_err(unreadable)? }))
         .await
 }
 

@@ -18,7 +18,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use quorate_filesystem::{concurrently, size};
-use quorate_reader::Coding;
+use quorate_reader::FileEncoding;
 
 use crate::encode::{Batches, decode};
 use crate::error::{Error, unreadable};
@@ -63,7 +63,7 @@ fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
         let failed = |error: &dyn std::fmt::Display| unreadable(format!("{}: {error}", path.display()));
         let bytes = size(path).map_err(|error| failed(&error))?;
         let name = path.to_str().ok_or_else(|| failed(&"the name is not valid UTF-8"))?;
-        let coding = Coding::detect(path, None).map_err(|error| failed(&error))?;
+        let coding = FileEncoding::detect(path, None).map_err(|error| failed(&error))?;
         Ok::<_, DataFusionError>((name.to_owned(), bytes, coding.is_plain()))
     })?;
     let total: u64 = files.iter().map(|(_, bytes, _)| bytes).sum();
@@ -144,7 +144,7 @@ impl Lines {
 
     fn open(path: &str, from: u64, to: u64) -> std::io::Result<Self> {
         let path = Path::new(path);
-        let coding = Coding::detect(path, None)?;
+        let coding = FileEncoding::detect(path, None)?;
         if to == UNKNOWN {
             let file = BufReader::with_capacity(Self::BUFFER_BYTES, coding.open(path)?);
             return Ok(Lines { file, at: 0, to, long: vec![], used: 0 });

@@ -14,9 +14,9 @@ use parquet::errors::Result;
 use super::chunks::Chunks;
 use super::{constant, decoding, failure, metadata, typed};
 use crate::convert::convert;
-use crate::cut::Split;
 use crate::int96;
 use crate::layout::{Error, Form, Layout};
+use crate::split::Split;
 
 pub struct Batches {
     layout: Arc<Layout>,

@@ -12,14 +12,14 @@ use ballista_core::serde::protobuf::{
 use ballista_executor::executor::Executor;
 use tonic::{Request, Response, Status};
 
-pub struct Orders(pub Arc<Executor>);
+pub struct ExecutorService(pub Arc<Executor>);
 
 fn not_taken<T>() -> Result<Response<T>, Status> {
     Err(Status::unimplemented("this executor asks for its work"))
 }
 
 #[async_trait]
-impl ExecutorGrpc for Orders {
+impl ExecutorGrpc for ExecutorService {
     async fn cancel_tasks(
         &self,
         request: Request<CancelTasksParams>,

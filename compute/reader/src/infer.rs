@@ -8,15 +8,15 @@ use std::sync::{Mutex, PoisonError};
 use quorate_filesystem::concurrently;
 
 use crate::column::Column;
-use crate::cut::PART_BYTES;
-use crate::dialect::{self, Found, has_width, unnamed};
+use crate::dialect::{self, SniffedCsv, has_width, unnamed};
+use crate::inferred_type::InferredType;
 use crate::json::{self, Arrangement, Brackets, Next, Token};
 use crate::layout::{Error, FileLayout, Form, Layout, Witness, quoted};
-use crate::merge::{Columns, Look, merge};
-use crate::open::Coding;
+use crate::merge::{Columns, FileSchema, merge};
+use crate::open::FileEncoding;
 use crate::options::{Format, Notation, Options};
 use crate::records::{Buffer, Fields};
-use crate::seen::Seen;
+use crate::split::PART_BYTES;
 use crate::tally::looks_like_number;
 use crate::{declared, parquet, partition};
 
@@ -42,56 +42,60 @@ const SPOT_BYTES: u64 = 32 << 10;
 ///
 /// # Errors
 /// Names the file, the line and the cause.
-pub fn look(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Layout, Error> {
+pub fn infer(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Layout, Error> {
     if format == Format::Json && options.notation != Notation::default() {
         // JSON has one way to write numbers.
-        return look(paths, format, &Options { notation: Notation::default(), ..options.clone() }, depth);
+        return infer(paths, format, &Options { notation: Notation::default(), ..options.clone() }, depth);
     }
-    let looks = match look_at(paths, format, options, depth) {
-        Err(_) if depth == Depth::Sample => return look(paths, format, options, Depth::All),
-        looks => looks?,
+    let schemas = match infer_files(paths, format, options, depth) {
+        Err(_) if depth == Depth::Sample => return infer(paths, format, options, Depth::All),
+        schemas => schemas?,
     };
     // One program has written all files. In some of them, nothing needed a backslash.
-    let has_backslashes =
-        |look: &Look| matches!(&look.file.form, Form::Csv { dialect, .. } if dialect.has_backslashes);
+    let has_backslashes = |schema: &FileSchema| matches!(&schema.file.form, Form::Csv { dialect, .. } if dialect.has_backslashes);
     if options.has_backslashes.is_none()
-        && looks.iter().any(has_backslashes)
-        && !looks.iter().all(has_backslashes)
+        && schemas.iter().any(has_backslashes)
+        && !schemas.iter().all(has_backslashes)
     {
         let options = Options { has_backslashes: Some(true), ..options.clone() };
-        if let Ok(looks) = look_at(paths, format, &options, depth) {
-            return merge(looks, &options, depth == Depth::All);
+        if let Ok(schemas) = infer_files(paths, format, &options, depth) {
+            return merge(schemas, &options, depth == Depth::All);
         }
     }
-    merge(looks, options, depth == Depth::All)
+    merge(schemas, options, depth == Depth::All)
 }
 
-fn look_at(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Vec<Look>, Error> {
+fn infer_files(
+    paths: &[PathBuf],
+    format: Format,
+    options: &Options,
+    depth: Depth,
+) -> Result<Vec<FileSchema>, Error> {
     if format == Format::Parquet {
         // This inference waits for a disk or a server, not for a processor.
         return concurrently(paths, |path| {
             let bytes = quorate_filesystem::size(path).map_err(|error| Error::new(path, None, error))?;
-            parquet::decoding(path, || parquet::look(path, bytes, options, depth))
+            parquet::decoding(path, || parquet::infer(path, bytes, options, depth))
         });
     }
     let sample = (SAMPLE_BYTES / paths.len().max(1) as u64).clamp(*FILE_BYTES.start(), *FILE_BYTES.end());
-    let (next, looks) = (AtomicUsize::new(0), Mutex::new(vec![]));
+    let (next, schemas) = (AtomicUsize::new(0), Mutex::new(vec![]));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(paths.len()) {
             scope.spawn(|| {
                 while let Some(path) = paths.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let look = Looking { path, options, depth, sample }.look(format);
-                    looks.lock().unwrap_or_else(PoisonError::into_inner).push((path, look));
+                    let schema = Sniffer { path, options, depth, sample }.infer(format);
+                    schemas.lock().unwrap_or_else(PoisonError::into_inner).push((path, schema));
                 }
             });
         }
     });
-    let mut looks = looks.into_inner().unwrap_or_else(PoisonError::into_inner);
-    looks.sort_by_key(|(path, _)| *path);
-    looks.into_iter().map(|(_, look)| look).collect()
+    let mut schemas = schemas.into_inner().unwrap_or_else(PoisonError::into_inner);
+    schemas.sort_by_key(|(path, _)| *path);
+    schemas.into_iter().map(|(_, schema)| schema).collect()
 }
 
-struct Looking<'a> {
+struct Sniffer<'a> {
     path: &'a Path,
     options: &'a Options,
     depth: Depth,
@@ -99,24 +103,24 @@ struct Looking<'a> {
     sample: u64,
 }
 
-impl Looking<'_> {
+impl Sniffer<'_> {
     fn error(&self, line: impl Into<Option<u64>>, cause: impl std::fmt::Display) -> Error {
         Error::new(self.path, line, cause)
     }
 
-    fn look(&self, format: Format) -> Result<Look, Error> {
+    fn infer(&self, format: Format) -> Result<FileSchema, Error> {
         let failed = |error: io::Error| self.error(None, error);
         let bytes = quorate_filesystem::size(self.path).map_err(failed)?;
-        let coding = Coding::detect(self.path, self.options.encoding.as_deref()).map_err(failed)?;
+        let coding = FileEncoding::detect(self.path, self.options.encoding.as_deref()).map_err(failed)?;
         if format == Format::Text {
             if self.depth == Depth::All {
                 self.lines(coding.open(self.path).map_err(failed)?)?;
             }
             let mut columns = Columns::default();
             let at = columns.position("line");
-            columns.all[at].seen = Seen::Text;
+            columns.all[at].seen = InferredType::Text;
             let file = FileLayout::new(self.path, bytes, coding, Form::Lines);
-            return Ok(Look { file, columns, nameless: None });
+            return Ok(FileSchema { file, columns, nameless: None });
         }
         let mut head = vec![];
         let text = coding.open(self.path).map_err(failed)?;
@@ -159,7 +163,13 @@ impl Looking<'_> {
         move || Some(Witness { value: value.to_owned(), path: self.path.to_owned(), line })
     }
 
-    fn csv(&self, file: &FileLayout, found: &Found, head: &[u8], is_last: bool) -> Result<Look, Error> {
+    fn csv(
+        &self,
+        file: &FileLayout,
+        found: &SniffedCsv,
+        head: &[u8],
+        is_last: bool,
+    ) -> Result<FileSchema, Error> {
         if let Some((line, cause)) = &found.heading.doubt {
             return Err(self.error(*line, cause));
         }
@@ -199,12 +209,12 @@ impl Looking<'_> {
         }
         let nameless = found.names.is_none().then_some(found.width).filter(|width| *width > 0);
         let file = FileLayout { form, cuts, warnings, has_empty_rows: rows.has_empty, ..file.clone() };
-        Ok(Look { file, columns: rows.columns, nameless })
+        Ok(FileSchema { file, columns: rows.columns, nameless })
     }
 
     /// Samples some places of a long file. Places near quotes are skipped, because the record boundaries
     /// there are uncertain.
-    fn spots(&self, file: &FileLayout, found: &Found, rows: &mut Rows) -> io::Result<()> {
+    fn spots(&self, file: &FileLayout, found: &SniffedCsv, rows: &mut Rows) -> io::Result<()> {
         for spot in 1..=SPOTS {
             let (from, mut text) = (file.bytes / (SPOTS + 1) * spot, vec![]);
             file.coding.open_part(self.path, from, from + SPOT_BYTES)?.read_to_end(&mut text)?;
@@ -219,7 +229,7 @@ impl Looking<'_> {
 
     /// Returns a checker for the values of a column whose type the user chose. If only a sample is examined,
     /// there is none: the readers check instead, and report no line number.
-    fn chosen(&self, seen: Option<&Seen>) -> Option<Chosen> {
+    fn chosen(&self, seen: Option<&InferredType>) -> Option<Chosen> {
         let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;
         Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })
     }
@@ -241,7 +251,7 @@ impl Looking<'_> {
     fn records<R: Read>(
         &self,
         mut text: Buffer<R>,
-        found: &Found,
+        found: &SniffedCsv,
         mut line: Option<u64>,
         rows: &mut Rows,
         is_whole: bool,
@@ -273,9 +283,9 @@ impl Looking<'_> {
                         chosen.check(value, Column::push).map_err(|cause| self.error(line, cause))?;
                     }
                     if rows.columns.is_open(at) && !value.trim_matches(' ').is_empty() {
-                        let seen = Seen::of(value, self.options.notation);
-                        let is_number =
-                            !matches!(seen, Seen::Text | Seen::Boolean) || looks_like_number(value);
+                        let seen = InferredType::of(value, self.options.notation);
+                        let is_number = !matches!(seen, InferredType::Text | InferredType::Boolean)
+                            || looks_like_number(value);
                         rows.columns.tallies[at].add(value, is_number);
                         rows.columns.add(at, seen, self.witness(value, line));
                     }
@@ -289,26 +299,26 @@ impl Looking<'_> {
         }
     }
 
-    fn json(&self, mut file: FileLayout, head: &[u8], is_last: bool) -> Result<Look, Error> {
+    fn json(&self, mut file: FileLayout, head: &[u8], is_last: bool) -> Result<FileSchema, Error> {
         let Form::Json(arrangement) = file.form else { return Err(self.error(None, "it is not JSON")) };
         let mut columns = Columns::default();
         if self.depth == Depth::Sample {
             self.objects(Buffer::new(head), arrangement, &mut columns, is_last)?;
-            return Ok(Look { file, columns, nameless: None });
+            return Ok(FileSchema { file, columns, nameless: None });
         }
         let text = || file.coding.open(self.path).map_err(|error| self.error(None, error));
-        let mut looked = self.objects(Buffer::new(text()?), arrangement, &mut columns, true);
-        if looked.is_err() && arrangement == Arrangement::Lines {
+        let mut inferred = self.objects(Buffer::new(text()?), arrangement, &mut columns, true);
+        if inferred.is_err() && arrangement == Arrangement::Lines {
             // Line breaks within objects may first appear late in the file.
             columns = Columns::default();
             let again = self.objects(Buffer::new(text()?), Arrangement::Values, &mut columns, true);
             if again.is_ok() {
-                looked = again;
+                inferred = again;
                 file.form = Form::Json(Arrangement::Values);
             }
         }
-        looked?;
-        Ok(Look { file, columns, nameless: None })
+        inferred?;
+        Ok(FileSchema { file, columns, nameless: None })
     }
 
     fn objects<R: Read>(

@@ -19,7 +19,7 @@ use crate::signals;
 use crate::store::Access;
 
 #[derive(Args, Clone, Debug)]
-pub struct Place {
+pub struct RunTarget {
     /// Run on a cluster instead of in this process
     #[arg(long, global = true)]
     pub cluster: bool,
@@ -45,7 +45,7 @@ pub struct Place {
     pub store: Access,
 }
 
-impl Place {
+impl RunTarget {
     /// Returns a local context whose actions end at Ctrl-C and SIGTERM. At a prompt, SIGTERM ends the
     /// process, as usual.
     pub fn context(&self, is_prompt: bool) -> Result<Context, Error> {
