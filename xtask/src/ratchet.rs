@@ -5,7 +5,11 @@
 //! ```text
 //! file 514 proof/golden/src/script.rs
 //! function 71 store/bench/src/run.rs run
+//! tuples 900
 //! ```
+//!
+//! `tuples` counts, in the whole tree, the statements that bind several values at once, such as
+//! `let (a, b) = (x, y);`. Their limit is 0: each value has a `let` of its own.
 //!
 //! `verify` demands that every item above a limit is in the table with its exact size. Something new that is
 //! too large is a finding, something listed that grew is a finding, and so is something that shrank, until
@@ -33,6 +37,8 @@ pub enum Item {
     File(String),
     /// A function, by path and name. Of several with one name in a file the longest counts.
     Function(String, String),
+    /// All statements that take a tuple apart as soon as it is written.
+    Tuples,
 }
 
 /// The size of each item, and for a measured item the line where it begins.
@@ -42,6 +48,7 @@ impl Item {
     fn path(&self) -> &str {
         match self {
             Item::File(path) | Item::Function(path, _) => path,
+            Item::Tuples => TABLE,
         }
     }
 
@@ -49,6 +56,7 @@ impl Item {
         match self {
             Item::File(_) => FILE_LINES,
             Item::Function(..) => FUNCTION_LINES,
+            Item::Tuples => 0,
         }
     }
 }
@@ -58,6 +66,7 @@ impl fmt::Display for Item {
         match self {
             Item::File(_) => write!(f, "this file"),
             Item::Function(_, name) => write!(f, "function {name}"),
+            Item::Tuples => write!(f, "the number of tuples"),
         }
     }
 }
@@ -71,12 +80,16 @@ fn measure(tree: &Tree) -> Sizes {
             *size = (*size).max((lines, line));
         }
     };
+    let mut tuples = 0;
     for (path, text) in tree.ending(".rs") {
+        let source = Source::new(text);
+        tuples += source.tuple_bindings();
         note(Item::File(path.into()), text.lines().count(), 1);
-        for function in Source::new(text).functions() {
+        for function in source.functions() {
             note(Item::Function(path.into(), function.name), function.lines, function.line);
         }
     }
+    note(Item::Tuples, tuples, 1);
     sizes
 }
 
@@ -90,6 +103,7 @@ fn parse(text: &str) -> Result<Sizes, Finding> {
             [first, ..] if first.starts_with('#') => continue,
             ["file", lines, path] => Some((Item::File((*path).into()), lines)),
             ["function", lines, path, name] => Some((Item::Function((*path).into(), (*name).into()), lines)),
+            ["tuples", count] => Some((Item::Tuples, count)),
             _ => None,
         };
         let entry = entry.and_then(|(item, lines)| Some((item, lines.parse().ok()?)));
@@ -99,7 +113,7 @@ fn parse(text: &str) -> Result<Sizes, Finding> {
                 TABLE,
                 at + 1,
                 what,
-                "write `file LINES PATH` or `function LINES PATH NAME`",
+                "write `file LINES PATH`, `function LINES PATH NAME` or `tuples COUNT`",
             ));
         };
         sizes.insert(item, (lines, at + 1));
@@ -118,6 +132,20 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     for (item, &(lines, line)) in &actual {
         let limit = item.limit();
         match allowed.get(item) {
+            entry if *item == Item::Tuples => {
+                let (ceiling, line) = entry.copied().unwrap_or((limit, line));
+                if lines > ceiling {
+                    let what = format!(
+                        "{lines} statements have the form `let (a, b) = (x, y);`, {ceiling} is the limit"
+                    );
+                    findings.push(Finding::new(
+                        TABLE,
+                        line,
+                        what,
+                        "write one `let` for each value in new code",
+                    ));
+                }
+            }
             None => findings.push(Finding::new(
                 item.path(),
                 line,
@@ -135,7 +163,10 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     }
     for (item, &(lines, line)) in &allowed {
         if actual.get(item).is_none_or(|&(now, _)| now < lines) {
-            let what = format!("{item} of {} is smaller than the {lines} lines it may have", item.path());
+            let what = match item {
+                Item::Tuples => format!("{item} is now below {lines}"),
+                _ => format!("{item} of {} is smaller than the {lines} lines it may have", item.path()),
+            };
             findings.push(Finding::new(TABLE, line, what, "run `cargo xtask fix`"));
         }
     }
@@ -155,6 +186,7 @@ pub fn lowered(tree: &Tree) -> Result<Option<String>, String> {
         out += &match item {
             Item::File(path) => format!("file {lines} {path}\n"),
             Item::Function(path, name) => format!("function {lines} {path} {name}\n"),
+            Item::Tuples => format!("tuples {lines}\n"),
         };
     }
     Ok((out != text).then_some(out))
@@ -199,6 +231,20 @@ mod tests {
         assert!(shrunk.len() == 2 && shrunk.iter().all(|what| what.contains("xtask fix")), "{shrunk:?}");
         let broken = whats(&[(TABLE, "file many a.rs\n")]);
         assert!(broken.len() == 1 && broken[0].starts_with("xtask/ratchet.txt:1: "), "{broken:?}");
+    }
+
+    #[test]
+    fn the_number_of_tuples_may_only_shrink() {
+        let tuple = "let (a, b) = (x, y);\n";
+        let files = |table| [("a.rs", tuple), ("b.rs", tuple), (TABLE, table)];
+        assert!(whats(&files("tuples 2\n")).is_empty());
+        for table in ["", "tuples 1\n"] {
+            let found = whats(&files(table));
+            assert!(found.len() == 1 && found[0].contains("2 statements"), "{found:?}");
+            assert_eq!(lowered(&Tree::planted(&files(table))), Ok(None));
+        }
+        assert!(whats(&files("tuples 3\n"))[0].contains("xtask fix"));
+        assert_eq!(lowered(&Tree::planted(&files("tuples 3\n"))), Ok(Some("tuples 2\n".into())));
     }
 
     #[test]

@@ -73,6 +73,34 @@ impl Source {
         }
         found
     }
+
+    /// Counts the statements of the form `let (a, b) = (x, y);`. With `else`, a statement matches several
+    /// values at once, and does not count.
+    pub fn tuple_bindings(&self) -> usize {
+        let is_binding = |at: &usize| {
+            let value = after_parentheses(&self.code[at + "let".len()..]).and_then(|rest| {
+                let (annotation, value) = rest.split_once('=')?;
+                (annotation.is_empty() || annotation.starts_with(':')).then_some(value)
+            });
+            value.and_then(after_parentheses).is_some_and(|rest| rest.starts_with(';'))
+        };
+        words(&self.code, "let").filter(is_binding).count()
+    }
+}
+
+/// Returns the code that follows the parentheses at the beginning of `code`, if it begins with some.
+fn after_parentheses(code: &str) -> Option<&str> {
+    let inside = code.trim_start().strip_prefix('(')?;
+    let mut depth = 1_usize;
+    let close = inside.bytes().position(|byte| {
+        match byte {
+            b'(' => depth += 1,
+            b')' => depth -= 1,
+            _ => {}
+        }
+        depth == 0
+    })?;
+    Some(inside[close + 1..].trim_start())
 }
 
 /// Returns the offsets at which `word` occurs as a whole word.
@@ -237,6 +265,16 @@ mod tests {
         let found: Vec<(&str, usize, usize)> =
             functions.iter().map(|f| (f.name.as_str(), f.line, f.lines)).collect();
         assert_eq!(found, [("one", 4, 1), ("two", 5, 7)]);
+    }
+
+    #[test]
+    fn only_tuples_that_are_taken_apart_at_once_are_counted() {
+        for text in ["let (a, mut b) =\n (f(\")\"), g());", "let (a, b): (u8, u8) = (1, 2);"] {
+            assert_eq!(Source::new(text).tuple_bindings(), 1, "{text}");
+        }
+        let others = "let (a, b) = f(x, y); let c = (x, y); let (a, b) = (x + y).split(); // let (a, b) = (x, y);\n\
+                      let (Some(a), Some(b)) = (x, y) else { return }; if let (1, b) = (x, y) {}";
+        assert_eq!(Source::new(others).tuple_bindings(), 0);
     }
 
     #[test]

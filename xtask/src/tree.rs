@@ -10,10 +10,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Paths that are not checked: build output, history, and files that a generator or a tool wrote.
-const UNREAD: [&str; 5] = ["target", ".git", "compute/target", "store/api/src/generated", "web/node_modules"];
+const UNREAD: [&str; 5] =
+    ["target", ".git", "compute/target", "services/etcd/api/src/generated", "web/node_modules"];
 
-/// The folders that hold the workspace's crates.
-pub const CRATE_FOLDERS: [&str; 3] = ["protocols/", "store/", "proof/"];
+/// The folders of the workspace's crates, as in `members` of its manifest.
+const CRATE_FOLDERS: [&str; 5] = ["protocols/*", "platform/*", "services/*/*", "store/*", "proof/*"];
 
 const LOCKS: &str = "Cargo.lock";
 
@@ -90,19 +91,71 @@ impl Tree {
         self.texts().filter(move |(path, _)| path.ends_with(end))
     }
 
-    /// Returns the packages of [`CRATE_FOLDERS`]: folder and name.
-    pub fn packages(&self) -> Vec<(&'static str, &str)> {
-        let of = |folder| self.packages_of(folder).into_iter().map(move |name| (folder, name));
-        CRATE_FOLDERS.into_iter().flat_map(of).collect()
+    /// Returns the packages of the main workspace, without `xtask`.
+    pub fn packages(&self) -> Vec<Package<'_>> {
+        CRATE_FOLDERS.into_iter().flat_map(|pattern| self.packages_in(pattern)).collect()
     }
 
-    /// Returns the names of the folders of a workspace that hold a package.
-    pub fn packages_of(&self, workspace: &str) -> Vec<&str> {
-        let manifests = self.texts().filter_map(|(path, _)| path.strip_suffix("/Cargo.toml"));
-        manifests.filter_map(|path| path.strip_prefix(workspace)).filter(|name| !name.contains('/')).collect()
+    /// Returns the packages of the main workspace and of `compute/`.
+    pub fn all_packages(&self) -> Vec<Package<'_>> {
+        [self.packages(), self.packages_in("compute/*")].concat()
+    }
+
+    /// Returns the packages whose folders match a pattern, in which `*` stands for one name.
+    fn packages_in(&self, pattern: &str) -> Vec<Package<'_>> {
+        let top = pattern.trim_end_matches(['*', '/']);
+        let packages = self.texts().filter_map(|(path, manifest)| {
+            let folder = path.strip_suffix("/Cargo.toml")?;
+            let is_match = folder.split('/').next() == Some(top)
+                && folder.split('/').count() == pattern.split('/').count();
+            is_match.then(|| Package::new(folder, manifest))
+        });
+        packages.collect()
+    }
+}
+
+/// A crate of a workspace.
+#[derive(Debug, Clone, Copy)]
+pub struct Package<'a> {
+    /// The path of the folder, without a final slash.
+    pub folder: &'a str,
+    /// The name in the manifest, without `quorate-`. If the manifest has no name, it is the folder's.
+    pub name: &'a str,
+    /// The text of the manifest.
+    pub manifest: &'a str,
+}
+
+impl<'a> Package<'a> {
+    fn new(folder: &'a str, manifest: &'a str) -> Package<'a> {
+        let table = manifest.lines().skip_while(|line| *line != "[package]").skip(1);
+        let mut table = table.take_while(|line| !line.starts_with('['));
+        let name = table.find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
+        let name = name.or(folder.rsplit('/').next()).unwrap_or(folder);
+        Package { folder, name: name.trim_start_matches("quorate-"), manifest }
+    }
+
+    pub fn manifest_path(&self) -> String {
+        format!("{}/Cargo.toml", self.folder)
     }
 }
 
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the workspace").to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packages_are_found_by_folder_and_named_by_manifest() {
+        let tree = Tree::planted(&[
+            ("platform/wal/Cargo.toml", ""),
+            ("platform/wal/fixture/Cargo.toml", ""),
+            ("services/s3/protocol/Cargo.toml", "[package]\nname = \"quorate-s3\"\n[[bin]]\nname = \"b\"\n"),
+            ("tools/protoc/Cargo.toml", ""),
+        ]);
+        let found: Vec<_> = tree.packages().iter().map(|package| (package.folder, package.name)).collect();
+        assert_eq!(found, [("platform/wal", "wal"), ("services/s3/protocol", "s3")]);
+    }
 }

@@ -3,8 +3,10 @@
 //! | rule | module |
 //! |---|---|
 //! | crates depend on each other in one direction; pure crates are pure; one file per host names the protocols | [`dependencies`] |
+//! | the platform knows no service, and no service knows another | [`layers`] |
+//! | crates stay small | [`crate_size`] |
 //! | files and folders inside a crate import each other in layers, not in circles | [`imports`] |
-//! | files and functions stay small, and what is not may only shrink | [`ratchet`] |
+//! | files and functions stay small, and what is not may only shrink; so may the number of tuples of unrelated values | [`ratchet`] |
 //! | every module opens with an essay; no half-done code | [`style`] |
 //! | no doc comment only repeats a name | [`comments`] |
 //! | comments and documents are at most 110 columns wide | [`width`] |
@@ -17,9 +19,11 @@
 //! what it looks for.
 
 mod comments;
+mod crate_size;
 mod dependencies;
 mod documents;
 mod imports;
+mod layers;
 mod style;
 mod vocabulary;
 mod width;
@@ -32,8 +36,10 @@ use crate::{codegen, ratchet};
 /// A rule: a function from the tree to its violations.
 type Check = fn(&Tree) -> Vec<Finding>;
 
-const CHECKS: [Check; 9] = [
+const CHECKS: [Check; 11] = [
     dependencies::check,
+    layers::check,
+    crate_size::check,
     imports::check,
     ratchet::check,
     style::check,

@@ -57,14 +57,14 @@ pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<It
     for line in recorded.lines() {
         let (bytes, meaning) = line.split_once(' ').expect("bytes and their meaning");
         let value = (form.decode)(from_hex(bytes));
-        assert_eq!(format!("{value:?}"), meaning, "{file}: recorded bytes are read otherwise");
+        assert_eq!(describe(&value), meaning, "{file}: recorded bytes are read otherwise");
         assert_eq!(to_hex(&(form.encode)(&value)), bytes, "{file}: {meaning} is written otherwise");
         known.insert((form.kind)(&value));
     }
     let mut new: BTreeMap<String, (String, String)> = BTreeMap::new();
     for value in samples {
         let kind = (form.kind)(&value);
-        let line = (to_hex(&(form.encode)(&value)), format!("{value:?}"));
+        let line = (to_hex(&(form.encode)(&value)), describe(&value));
         if !known.contains(&kind)
             && new.get(&kind).is_none_or(|(bytes, _)| says_more(line.0.len(), bytes.len()))
         {
@@ -78,6 +78,14 @@ pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<It
     new.values().for_each(|(bytes, meaning)| writeln!(recorded, "{bytes} {meaning}").expect("a string"));
     std::fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
     std::fs::write(path, recorded).expect("a file");
+}
+
+/// Returns the meaning of a value as the files record it, where types keep their first names.
+fn describe(value: &impl Debug) -> String {
+    let renamed =
+        [("DirectoryEntry", "Keyspace"), ("GroupSettings", "KeyspaceSettings"), ("Placement", "Placed")];
+    let rename = |text: String, (now, first)| text.replace(&format!("{now} {{"), &format!("{first} {{"));
+    renamed.into_iter().fold(format!("{value:?}"), rename)
 }
 
 /// Returns true if an encoding of this length, in hexadecimal digits, is a better example than one of length

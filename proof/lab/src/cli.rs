@@ -22,6 +22,13 @@ enum Verb {
     Compare(compare::Compare),
     #[cfg(feature = "faults")]
     Faults(crate::faults::Faults),
+    /// Inject faults into real processes. Through `cargo lab`, this first builds what that needs
+    #[cfg(not(feature = "faults"))]
+    #[command(disable_help_flag = true)]
+    Faults {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<std::ffi::OsString>,
+    },
     Doubt(doubt::Doubt),
     /// Measure lookups per second of each placement function, beside a public crate's
     Lookups,
@@ -40,9 +47,25 @@ fn run(verb: &Verb) -> u8 {
         Verb::Compare(compare) => compare.run(),
         #[cfg(feature = "faults")]
         Verb::Faults(faults) => faults.run(),
+        #[cfg(not(feature = "faults"))]
+        Verb::Faults { words } => run_with_faults(words),
         Verb::Doubt(doubt) => doubt.run(),
         Verb::Lookups => lookups::main(),
     }
+}
+
+/// Replaces this process by a laboratory that is built with the feature `faults`. Returns only if that fails.
+#[cfg(not(feature = "faults"))]
+fn run_with_faults(words: &[std::ffi::OsString]) -> u8 {
+    use std::os::unix::process::CommandExt;
+    match std::env::var_os("CARGO") {
+        Some(cargo) => eprintln!(
+            "cannot run Cargo: {}",
+            std::process::Command::new(cargo).arg("lab-faults").args(words).exec()
+        ),
+        None => eprintln!("this laboratory is built without the feature `faults`: run `cargo lab faults`"),
+    }
+    2
 }
 
 #[cfg(test)]
@@ -63,7 +86,9 @@ mod tests {
             "quorate-lab figures --out d",
             "quorate-lab compare --brief",
             "quorate-lab search --scenario stale --states 9",
+            #[cfg(feature = "faults")]
             "quorate-lab faults storm --seconds 5 --serve=--read-lease-drift-percent=10",
+            #[cfg(feature = "faults")]
             "quorate-lab faults outage --protocol zab --kills 3",
             "quorate-lab doubt --seeds 40",
             "quorate-lab lookups",

@@ -7,7 +7,6 @@
 
 mod args;
 mod failed;
-mod files;
 mod progress;
 
 use std::collections::BTreeMap;
@@ -24,9 +23,6 @@ use progress::Progress;
 
 /// Runs the command, and returns the exit code.
 pub(crate) fn main(args: &SimArgs) -> u8 {
-    if args.protocol.as_deref() == Some(args::FILES) {
-        return files::main(args);
-    }
     if let Some(list) = args.list() {
         // Write errors are ignored: the reader may have closed the pipe.
         let _ = io::stdout().write_all(list.as_bytes());
@@ -187,7 +183,7 @@ mod tests {
         Ok(Cli::try_parse_from(line.split_ascii_whitespace())?.sim)
     }
 
-    pub(super) fn args(line: &str) -> SimArgs {
+    fn args(line: &str) -> SimArgs {
         parse(line).expect(line)
     }
 
@@ -233,6 +229,10 @@ mod tests {
             ("sim --protocol two-phase --groups chain", 2),
             ("sim --protocol two-phase --nodes 1", 2),
             ("sim --nodes 10", 2),
+            ("sim --protocol files --seed 1 --nodes 9 --faults none --groups zab --set files.volumes=2", 0),
+            ("sim --protocol files --seeds 20 --plant garbage-kept --shrink 0", 1),
+            ("sim --protocol files --plant ack-before-fsync", 2),
+            ("sim --protocol files --nodes 10", 2),
             ("sim --protocol two-phase --plant vote-without-log-check", 2),
             ("sim --protocol paxos --plant vote-without-log-check", 2),
             ("sim --protocol all --plant no-such-bug", 2),
@@ -267,7 +267,7 @@ mod tests {
             let worlds = args(line).worlds().expect(line);
             worlds.iter().map(|options| options.protocol.name()).collect::<Vec<_>>()
         };
-        let all = ["raft", "paxos", "zab", "two-phase", "three-phase", "chord"];
+        let all = ["raft", "paxos", "zab", "two-phase", "three-phase", "chord", "files"];
         assert_eq!(protocols("sim --protocol all"), all);
         assert_eq!(protocols("sim --protocol consensus"), all[..3]);
         assert_eq!(protocols("sim --protocol all --plant yes-forgotten"), all[3..5]);

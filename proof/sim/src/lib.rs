@@ -10,22 +10,14 @@
 //! that happened. So a failure is reported by its seed and repeated by one command. FoundationDB and
 //! TigerBeetle are tested in the same way.
 //!
-//! Each module may only use the ones below it in this table:
+//! The simulator consists of four crates. Each may only use the ones below it in this table:
 //!
-//! | module | subject |
+//! | crate | subject |
 //! |---|---|
-//! | [`files`] | the world of the object store, with an executor in place of the event loop |
-//! | `run` | one run, many runs, shrinking a failed run |
-//! | `world` | the worlds of consensus and of atomic commit, built on a cluster of replicas |
-//! | `load` | clients and watchers |
-//! | `label` | names of messages, by protocol |
-//! | `node`, `chord` | replicas with their process, log and disk; nodes of Chord and their world |
-//! | `base` | the foundation of every world: event loop, environment, network, nemesis |
-//! | `story` | trace hash, transcripts, trace files, diagrams |
-//! | `verdict` | properties, statistics, failures |
-//! | `settings` | what a seed draws, and what flags change |
-//! | `plant` | planted bugs |
-//! | `faults` | the table of fault classes |
+//! | `quorate-sim` | one run, many runs, shrinking a failed run; worlds that a visitor watches |
+//! | `quorate-sim-files` | the object store on a cluster of replicas |
+//! | `quorate-sim-nodes` | replicas and nodes of Chord, with their operators, clients and worlds |
+//! | `quorate-sim-base` | event loop, network, nemesis, settings, checks, traces; the tables of faults and of bugs |
 //!
 //! # Invariants
 //!
@@ -35,24 +27,11 @@
 //!    parallel.
 #![forbid(unsafe_code)]
 
-mod base;
-mod chord;
-mod draw;
-mod faults;
-#[cfg(not(target_arch = "wasm32"))]
-pub mod files;
-mod label;
 mod live;
-mod load;
-mod node;
-mod panics;
-mod plant;
-mod protocol;
 mod run;
-mod settings;
-mod story;
-mod verdict;
-mod world;
+
+use quorate_sim_base::{base, faults, panics, plant, protocol, settings, story, verdict};
+use quorate_sim_nodes::{chord, label, node, world};
 
 pub use faults::actions::ActionId;
 pub use faults::{Fault, FaultClass, Group};

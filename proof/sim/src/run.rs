@@ -26,7 +26,9 @@ pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
             Some(plant) => plant::with(plant, || run_chord::<plant::chord::Broken>(options, sink)),
             None => run_chord::<plant::chord::Corrected>(options, sink),
         },
-        Protocol::TwoPhase | Protocol::ThreePhase => unreachable!("the replicas of a site use consensus"),
+        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files => {
+            unreachable!("their groups use consensus")
+        }
     })
 }
 
@@ -40,6 +42,10 @@ fn run_replicas<Correct: Consensus, Planted: Consensus>(options: &Options, sink:
 fn run_core<C: Consensus>(options: &Options, sink: Option<Sink<'_>>) -> Report {
     let trace = Trace::new(sink.is_some(), label::reader(options.consensus()));
     match options.sites() {
+        #[cfg(not(target_arch = "wasm32"))]
+        None if options.protocol == Protocol::Files => {
+            simulate(quorate_sim_files::FilesWorld::<C>::new(options, trace), options, sink)
+        }
         Some(_) => simulate(CommitWorld::<C>::new(options, trace), options, sink),
         None => simulate(ConsensusWorld::<C>::new(options, trace), options, sink),
     }

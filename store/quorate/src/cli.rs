@@ -2,20 +2,20 @@
 //!
 //! `serve` is special: it takes etcd's flags in etcd's syntax ([`crate::flags`]). So does the whole binary if
 //! it is called `etcd`, for scripts that expect that name. All other commands are parsed by clap, which
-//! [`habits`] adapts to the command lines that etcdctl accepts.
+//! [`etcdctl_compat`] adapts to the command lines that etcdctl accepts.
 
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_client::Options;
+use quorate_ctl::Output;
 
-use crate::verbs::Output;
-use crate::{dev, flags, manual, verbs};
+use crate::{dev, flags, manual, restore};
 
-mod habits;
+mod etcdctl_compat;
 
 /// A replicated transactional store that speaks the etcd v3 API
 #[derive(Debug, Parser)]
@@ -31,11 +31,11 @@ struct Cli {
     #[command(flatten)]
     output: Output,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Run one member of a cluster, with etcd's flags
     #[command(disable_help_flag = true)]
     Serve {
@@ -45,8 +45,8 @@ enum Verb {
     },
     Dev(dev::Dev),
     #[command(flatten)]
-    Client(verbs::Verb),
-    Follow(Box<verbs::follow::Follow>),
+    Client(quorate_ctl::Command),
+    Follow(Box<quorate_ctl::follow::Follow>),
     Bench(quorate_bench::BenchArgs),
     /// Print the completions of a shell
     #[command(visible_alias = "completion")]
@@ -107,7 +107,7 @@ pub(crate) fn main() -> ExitCode {
 }
 
 fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let (mut command, line) = habits::apply(Cli::command(), line);
+    let (mut command, line) = etcdctl_compat::apply(Cli::command(), line);
     let matches = command.try_get_matches_from_mut(line.clone()).map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp => {
             let help = with_short_help(Cli::command()).try_get_matches_from(line);
@@ -122,16 +122,16 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
 const LOCAL: [&str; 5] = ["completions", "dev", "manual", "serve", "version"];
 
 /// Hides the shared flags in the help of each command, so that only the help of `quorate` itself lists them.
-fn with_short_help(mut command: Command) -> Command {
+fn with_short_help(mut command: clap::Command) -> clap::Command {
     command.build();
-    command.mut_subcommands(|verb| match LOCAL.contains(&verb.get_name()) {
-        true => without_shared_flags(verb, None),
-        false => without_shared_flags(verb, Some(SHARED_FLAGS)),
+    command.mut_subcommands(|command| match LOCAL.contains(&command.get_name()) {
+        true => without_shared_flags(command, None),
+        false => without_shared_flags(command, Some(SHARED_FLAGS)),
     })
 }
 
 /// Returns all commands as man pages show them.
-fn described() -> Command {
+fn described() -> clap::Command {
     let command = with_short_help(Cli::command().disable_help_subcommand(true));
     command.mut_subcommand("serve", |_| flags::command())
 }
@@ -139,9 +139,9 @@ fn described() -> Command {
 const SHARED_FLAGS: &str = "The flags for connections (such as --endpoints and --user), TLS and output (-w) are the same \
                             for all commands: see quorate --help.";
 
-fn without_shared_flags(command: Command, note: Option<&'static str>) -> Command {
+fn without_shared_flags(command: clap::Command, note: Option<&'static str>) -> clap::Command {
     let command = command.mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg });
-    let command = command.mut_subcommands(|verb| without_shared_flags(verb, note));
+    let command = command.mut_subcommands(|command| without_shared_flags(command, note));
     match note {
         Some(note) => command.after_help(note),
         None => command,
@@ -158,26 +158,26 @@ fn instead(error: &clap::Error) -> Option<&'static str> {
     INSTEAD.iter().find(|(name, _)| name == word).map(|(_, instead)| *instead)
 }
 
-fn run(Cli { options, output, verb }: Cli) -> u8 {
-    match verb {
-        Verb::Serve { flags } => serve(flags.into_iter().map(OsString::from)),
-        Verb::Dev(dev) => dev::main(&dev),
-        Verb::Client(verb) => verbs::run(verb, &options, output),
-        Verb::Follow(follow) => verbs::follow::main(&follow, &options),
-        Verb::Bench(args) => {
+fn run(Cli { options, output, command }: Cli) -> u8 {
+    match command {
+        Command::Serve { flags } => serve(flags.into_iter().map(OsString::from)),
+        Command::Dev(dev) => dev::main(&dev),
+        Command::Client(command) => quorate_ctl::run(command, &options, output, restore::run),
+        Command::Follow(follow) => quorate_ctl::follow::main(&follow, &options),
+        Command::Bench(args) => {
             // The process may hold thousands of connections.
             quorate_server::raise_file_limit();
             quorate_bench::main(&args, &options)
         }
-        Verb::Completions { shell, no_descriptions: _ } => {
+        Command::Completions { shell, no_descriptions: _ } => {
             clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut std::io::stdout());
             0
         }
-        Verb::Version => {
+        Command::Version => {
             print!("{}{}", version(), etcdctls_version());
             0
         }
-        Verb::Manual(manual) => manual.run(&described()),
+        Command::Manual(manual) => manual.run(&described()),
     }
 }
 

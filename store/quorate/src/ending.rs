@@ -5,8 +5,6 @@
 //! process then ends without a graceful stop, because its memory must not reach that disk.
 
 use std::io;
-use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
@@ -94,11 +92,4 @@ impl ExitReasons {
         let gone = || End::Fatal("the threads that watch for signals are gone".into());
         self.receiver.recv().unwrap_or_else(|_| gone())
     }
-}
-
-/// Returns the exit code of another program as a shell does: 128 plus the signal's number if a signal ended
-/// it.
-pub(crate) fn exit_code(status: ExitStatus) -> u8 {
-    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
 }

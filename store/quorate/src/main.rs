@@ -1,27 +1,5 @@
-//! The quorate binary: a member, a cluster for trying things out, a client, and a load tool.
-//!
-//! | command | module |
-//! |---|---|
-//! | `serve` | [`serve`], with etcd's flags in [`flags`] |
-//! | `dev` | [`dev`]: a whole cluster in one process |
-//! | `get`, `put`, `lock`, `member` and all others of a client | [`verbs`], over [`quorate_client`] |
-//! | `snapshot restore` | [`restore`] |
-//! | `bench` | [`quorate_bench`] |
-//! | `manual`, hidden | [`manual`]: man pages and `docs/operate/flags.md` |
-//!
-//! The simulator, the search and all measurements are in the binary `quorate-lab`, in `proof/lab`.
-
-mod cli;
-mod dev;
-mod ending;
-mod flags;
-mod logging;
-mod manual;
-mod panics;
-mod restore;
-mod serve;
-mod verbs;
+//! The `quorate` binary. All of its code is in the library of this package.
 
 fn main() -> std::process::ExitCode {
-    cli::main()
+    quorate::main()
 }

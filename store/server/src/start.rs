@@ -2,7 +2,7 @@
 //!
 //! In this order: the configuration is checked; [`bootstrap`] finds the member's identity; [`ports`] are
 //! bound; [`data_dir`] opens the log and the states; [`assembly`] puts everything together and starts the
-//! threads; [`keyspace_manager`] starts and stops the groups of keyspaces while the member runs. Every step
+//! threads; [`replica_manager`] starts and stops the other groups while the member runs. Every step
 //! that can fail comes before a thread runs or a peer has heard of the member.
 
 mod assembly;
@@ -12,16 +12,15 @@ pub mod error;
 mod files_dir;
 mod force_new;
 mod groups;
-mod keyspace_manager;
-mod kinds;
 mod leftovers;
 pub mod moved;
 mod ports;
 mod private;
 mod protocols;
-mod publish;
+mod replica_manager;
 pub mod restore;
 pub mod running;
+pub mod services;
 mod tls;
 mod waiting;
 

@@ -1,5 +1,5 @@
-//! Writes what `store/api/src/rpc.rs` needs of each service: the method of each request type, the trait that
-//! the server implements, and the table that maps a method's name to its handler.
+//! Writes what `services/etcd/api/src/rpc.rs` needs of each service: the method of each request type, the
+//! trait that the server implements, and the table that maps a method's name to its handler.
 
 use std::sync::mpsc::Sender;
 

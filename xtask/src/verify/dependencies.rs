@@ -2,11 +2,12 @@
 //! protocols.
 //!
 //! [`EDGES`] is the architecture: adding an edge changes it, and a review should treat it so.
-//! Dev-dependencies are unrestricted, except that the workspace's manifest declares each version once.
+//! Dev-dependencies are not in the table: only [`super::layers`] restricts them. The workspace's manifest
+//! declares each version once.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
-use crate::tree::{CRATE_FOLDERS, Tree};
+use crate::tree::{Package, Tree};
 
 /// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product
 /// lists them.
@@ -19,7 +20,26 @@ const EDGES: &[(&str, &[&str])] = &[
     ("ring", &["protocol"]),
     ("chord", &["protocol"]),
     ("commit", &["protocol"]),
-    ("kv", &["protocol"]),
+    ("directory", &["protocol"]),
+    ("kv", &["protocol", "directory"]),
+    ("volumes", &["protocol", "directory", "kv", "group"]),
+    ("config", &["budget", "duration", "protocol", "tls", "wire"]),
+    (
+        "node",
+        &[
+            "blocks", "budget", "config", "group", "kv", "protocol", "storage", "tls", "volumes", "wal",
+            "wire",
+        ],
+    ),
+    ("duration", &[]),
+    (
+        "etcd-host",
+        &[
+            "api", "budget", "commit", "config", "group", "keyspace", "kv", "node", "protocol", "snapshot",
+            "storage", "tls", "volumes", "wire",
+        ],
+    ),
+    ("s3-host", &["budget", "config", "files", "kv", "node", "protocol", "s3", "storage", "volumes"]),
     ("group", &["protocol", "commit", "kv", "ring"]),
     ("wal", &["protocol"]),
     ("blocks", &["wal"]),
@@ -27,41 +47,86 @@ const EDGES: &[(&str, &[&str])] = &[
     ("s3", &["files", "budget"]),
     ("storage", &["protocol", "kv"]),
     ("wire", &["protocol", "kv"]),
-    ("api", &["kv"]),
+    ("api", &["kv", "duration"]),
     ("snapshot", &["kv", "storage", "api"]),
     ("tls", &[]),
     ("client", &["api", "tls"]),
     ("checker", &[]),
     ("keyspace", &["protocol", "commit", "kv", "group"]),
-    ("files", &["protocol", "kv", "group"]),
+    ("files", &["protocol", "kv", "group", "volumes"]),
     ("golden", &["protocol"]),
     ("harness", &["protocol", "api", "client", "checker", "wire"]),
     (
         "server",
         &[
-            "protocol", "raft", "paxos", "zab", "kv", "group", "wal", "storage", "wire", "api", "snapshot",
-            "tls", "commit", "keyspace", "blocks", "files", "s3", "budget",
+            "api",
+            "blocks",
+            "budget",
+            "config",
+            "etcd-host",
+            "files",
+            "group",
+            "keyspace",
+            "kv",
+            "node",
+            "paxos",
+            "protocol",
+            "raft",
+            "s3",
+            "s3-host",
+            "snapshot",
+            "storage",
+            "tls",
+            "wal",
+            "wire",
+            "zab",
         ],
     ),
     (
-        "sim",
+        "sim-base",
         &[
-            "protocol", "synod", "raft", "paxos", "zab", "commit", "chord", "kv", "group", "keyspace", "wal",
-            "storage", "wire", "checker", "files", "blocks",
+            "checker", "chord", "commit", "files", "group", "keyspace", "kv", "paxos", "protocol", "raft",
+            "synod", "zab",
         ],
+    ),
+    (
+        "sim-nodes",
+        &[
+            "checker", "chord", "commit", "files", "group", "keyspace", "kv", "paxos", "protocol", "raft",
+            "sim-base", "storage", "wal", "wire", "zab",
+        ],
+    ),
+    ("sim-files", &["blocks", "checker", "files", "group", "kv", "protocol", "sim-base", "sim-nodes", "wal"]),
+    (
+        "sim",
+        &["chord", "commit", "group", "keyspace", "kv", "protocol", "sim-base", "sim-nodes", "sim-files"],
     ),
     ("web", &["sim"]),
     ("figures", &["protocol", "raft", "paxos", "zab", "ring", "chord"]),
     ("search", &["protocol", "raft", "paxos", "zab"]),
     ("bench", &["api", "client", "tls"]),
-    ("quorate", &["api", "bench", "client", "server", "tls"]),
+    ("ctl", &["api", "client"]),
+    ("quorate", &["api", "bench", "client", "ctl", "server", "tls"]),
+    ("e2e", &["quorate"]),
     ("lab", &["protocol", "ring", "sim", "figures", "search", "harness"]),
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 12] = [
-    "protocol", "synod", "raft", "paxos", "zab", "ring", "chord", "commit", "kv", "keyspace", "group",
+const PURE: [&str; 14] = [
+    "protocol",
+    "synod",
+    "raft",
+    "paxos",
+    "zab",
+    "ring",
+    "chord",
+    "commit",
+    "kv",
+    "keyspace",
+    "group",
     "files",
+    "directory",
+    "volumes",
 ];
 
 /// JavaScript finds functions by their names, and an attribute that keeps a name counts as unsafe code. So
@@ -78,8 +143,8 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
         &[
             "store/server/src/start/protocols.rs",
             "store/server/src/fuzzing/cores.rs",
-            "proof/sim/src/plant/raft.rs",
-            "proof/sim/src/label/raft.rs",
+            "proof/sim-base/src/plant/raft.rs",
+            "proof/sim-nodes/src/label/raft.rs",
             "proof/figures/src/core.rs",
             "proof/search/src/core/raft.rs",
         ],
@@ -89,8 +154,8 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
         &[
             "store/server/src/start/protocols.rs",
             "store/server/src/fuzzing/cores.rs",
-            "proof/sim/src/plant/paxos.rs",
-            "proof/sim/src/label/paxos.rs",
+            "proof/sim-base/src/plant/paxos.rs",
+            "proof/sim-nodes/src/label/paxos.rs",
             "proof/figures/src/core.rs",
             "proof/search/src/core/paxos.rs",
         ],
@@ -100,8 +165,8 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
         &[
             "store/server/src/start/protocols.rs",
             "store/server/src/fuzzing/cores.rs",
-            "proof/sim/src/plant/zab.rs",
-            "proof/sim/src/label/zab.rs",
+            "proof/sim-base/src/plant/zab.rs",
+            "proof/sim-nodes/src/label/zab.rs",
             "proof/figures/src/core.rs",
             "proof/search/src/core/zab.rs",
         ],
@@ -110,8 +175,9 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (folder, package) in tree.packages() {
-        let manifest = format!("{folder}{package}/Cargo.toml");
+    for entry in tree.packages() {
+        let package = entry.name;
+        let manifest = entry.manifest_path();
         let Some((_, allowed)) = EDGES.iter().find(|(name, _)| *name == package) else {
             let remedy = "say in EDGES of xtask/src/verify/dependencies.rs what it may depend on";
             findings.push(Finding::new(
@@ -122,7 +188,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
             ));
             continue;
         };
-        dependencies(tree.text(&manifest).unwrap_or(""), |line, table, name, value| {
+        dependencies(entry.manifest, |line, table, name, value| {
             let found = |what: String, remedy: &str| Finding::new(&manifest, line, what, remedy);
             if table == "build-dependencies" {
                 findings.push(found(
@@ -134,11 +200,11 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                 let remedy = "declare it once in the workspace's Cargo.toml and write { workspace = true }";
                 findings.push(found(format!("{name} has a version of its own"), remedy));
             }
-            if table != "dependencies" {
+            if table.rsplit('.').next() != Some("dependencies") {
                 return;
             }
             let name = name.trim_end_matches(".workspace");
-            match name.strip_prefix("quorate-") {
+            match name.strip_prefix("quorate-").or((name == "quorate").then_some(name)) {
                 Some(other) if !allowed.contains(&other) => {
                     let remedy = "dependencies point one way: move what is needed down, or pass it in";
                     findings.push(found(format!("{package} may not depend on {other}"), remedy));
@@ -150,14 +216,14 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                 _ => {}
             }
         });
-        findings.extend(attributes(tree, folder, package));
+        findings.extend(attributes(tree, entry));
     }
     findings.extend(protocols(tree));
     findings
 }
 
 /// Calls `each` with line, table, name and value of every dependency in a manifest.
-fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &str, &str)) {
+pub(super) fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &str, &str)) {
     let mut table = "";
     for (at, line) in manifest.lines().enumerate() {
         let line = line.trim();
@@ -172,8 +238,8 @@ fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &str, &str)) {
 }
 
 /// The attributes that a crate's root must have.
-fn attributes(tree: &Tree, folder: &str, package: &str) -> Vec<Finding> {
-    let library = format!("{folder}{package}/src/lib.rs");
+fn attributes(tree: &Tree, Package { folder, name: package, .. }: Package<'_>) -> Vec<Finding> {
+    let library = format!("{folder}/src/lib.rs");
     let Some(text) = tree.text(&library) else { return Vec::new() };
     let code = Source::new(text).code;
     let mut wanted =
@@ -191,12 +257,13 @@ fn attributes(tree: &Tree, folder: &str, package: &str) -> Vec<Finding> {
 /// Where a protocol is named that must not be.
 fn protocols(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
+    let sources: Vec<String> =
+        tree.packages().iter().map(|package| format!("{}/src/", package.folder)).collect();
     for (protocol, allowed) in PROTOCOLS {
         let name = format!("quorate_{protocol}");
         for (path, text) in tree.ending(".rs") {
             let own = path.starts_with(&format!("protocols/{protocol}/"));
-            let product =
-                CRATE_FOLDERS.iter().any(|folder| path.starts_with(folder)) && path.contains("/src/");
+            let product = sources.iter().any(|source| path.starts_with(source));
             if own || !product || allowed.contains(&path) {
                 continue;
             }
@@ -241,6 +308,7 @@ mod tests {
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("store/group/Cargo.toml:5: group may not depend on raft"), "{found:?}");
         assert_eq!(with("kv", "dependencies", "quorate-group.workspace = true").len(), 1);
+        assert_eq!(with("ctl", "dependencies", "quorate.workspace = true").len(), 1);
     }
 
     #[test]
@@ -261,22 +329,27 @@ mod tests {
 
     #[test]
     fn a_crate_that_does_not_say_it_is_pure_is_found() {
-        let manifest = ("store/kv/Cargo.toml", "[dependencies]\n");
+        let manifest = ("platform/kv/Cargo.toml", "[dependencies]\n");
         let without = |attribute: &str| PURE_LIB.replace(attribute, "");
         for attribute in ["#![no_std]", "#![forbid(unsafe_code)]"] {
-            let found = found(&[manifest, ("store/kv/src/lib.rs", &without(attribute))]);
+            let found = found(&[manifest, ("platform/kv/src/lib.rs", &without(attribute))]);
             assert!(found.len() == 1 && found[0].contains(attribute), "{found:?}");
         }
         let commented = without("#![no_std]") + "// #![no_std]\n";
-        assert_eq!(found(&[manifest, ("store/kv/src/lib.rs", &commented)]).len(), 1);
+        assert_eq!(found(&[manifest, ("platform/kv/src/lib.rs", &commented)]).len(), 1);
     }
 
     #[test]
     fn a_protocol_named_outside_its_place_is_found() {
         let names = "//! Essay.\nuse quorate_raft::Raft;\n";
-        assert_eq!(found(&[("store/server/src/group/consensus.rs", names)]).len(), 1);
-        assert_eq!(found(&[("store/server/src/start/protocols.rs", names)]).len(), 0);
-        assert_eq!(found(&[("protocols/raft/src/core.rs", names)]).len(), 0);
-        assert_eq!(found(&[("store/wal/src/lib.rs", "//! Not `quorate_raft`.\n")]).len(), 0);
+        let count = |folder: &str, file: &str, text: &str| {
+            found(&[(&format!("{folder}/Cargo.toml"), ""), (&format!("{folder}/src/{file}"), text)]).len()
+        };
+        assert_eq!(count("store/server", "group/consensus.rs", names), 1);
+        assert_eq!(count("services/s3/files", "bucket.rs", names), 1);
+        assert_eq!(count("platform/wal", "segment.rs", names), 1);
+        assert_eq!(count("store/server", "start/protocols.rs", names), 0);
+        assert_eq!(count("protocols/raft", "core.rs", names), 0);
+        assert_eq!(count("platform/wal", "segment.rs", "//! Not `quorate_raft`.\n"), 0);
     }
 }

@@ -14,12 +14,23 @@ use crate::scan::Source;
 use crate::tree::Tree;
 
 /// A word in backticks that starts with one of these is a path.
-const FOLDERS: [&str; 9] =
-    ["protocols/", "store/", "proof/", "compute/", "docs/", "xtask/", "tools/", ".ci/", ".cargo/"];
+const FOLDERS: [&str; 11] = [
+    "protocols/",
+    "platform/",
+    "services/",
+    "store/",
+    "proof/",
+    "compute/",
+    "docs/",
+    "xtask/",
+    "tools/",
+    ".ci/",
+    ".cargo/",
+];
 
 /// The binaries, and the files that declare their commands.
 const BINARIES: [(&str, &[&str]); 3] = [
-    ("quorate", &["store/quorate/src/cli.rs", "store/quorate/src/verbs.rs"]),
+    ("quorate", &["store/quorate/src/cli.rs", "store/ctl/src/commands.rs"]),
     ("quorate-lab", &["proof/lab/src/cli.rs"]),
     ("quorate-compute", &["compute/cli/src/main.rs", "compute/cluster/src/command.rs"]),
 ];
@@ -52,7 +63,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         findings.extend(spans.filter_map(|part| named_path(tree, path, part)));
     }
     let map = tree.text(MAP).unwrap_or("");
-    let absent = tree.packages().into_iter().map(|(folder, name)| format!("`{folder}{name}`"));
+    let absent = tree.packages().into_iter().map(|package| format!("`{}`", package.folder));
     let absent = absent.filter(|name| !map.contains(name));
     findings.extend(absent.map(|name| {
         Finding::new(
@@ -284,6 +295,7 @@ mod tests {
             0
         );
         assert_eq!(found("README.md", "`store/none/`, `docs/raft.md:x`").len(), 2);
+        assert_eq!(found("README.md", "`platform/none`, `services/s3/none.rs`").len(), 2);
         assert_eq!(
             found("store/quorate/src/a.rs", "// see `docs/none.md`\nlet a = \"`docs/none.md`\";").len(),
             1
@@ -311,5 +323,7 @@ mod tests {
     #[test]
     fn a_crate_that_is_not_listed_is_found() {
         assert_eq!(found("store/attic/Cargo.toml", "").len(), 1);
+        assert_eq!(found("platform/attic/Cargo.toml", "").len(), 1);
+        assert_eq!(found("services/s3/attic/Cargo.toml", "").len(), 1);
     }
 }

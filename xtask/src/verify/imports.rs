@@ -1,7 +1,7 @@
 //! Imports inside a crate form layers, not circles.
 //!
 //! Three rules. At most [`LARGEST_CYCLE`] files may import each other in a circle. The folders of a crate's
-//! `src` never do. The folders of the server have an order ([`LAYERS`]), and imports point down it.
+//! `src` never do. The folders of the largest crates have an order ([`LAYERS`]), and imports point down it.
 //!
 //! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It leads
 //! to the file that defines the item: re-exports are followed. A path into a module's own children is none,
@@ -20,34 +20,25 @@ use paths::Modules;
 /// Files that may import each other in a circle, at most.
 const LARGEST_CYCLE: usize = 4;
 
-/// The server's folders from top to bottom. Takes effect once all of them exist.
-const LAYERS: [(&str, u8); 8] = [
-    ("start", 0),
-    ("edge", 1),
-    ("services", 1),
-    ("files", 2),
-    ("group", 3),
-    ("replica", 4),
-    ("node", 5),
-    ("config", 6),
+/// The folders of crates, from top to bottom.
+const LAYERS: [(&str, &[&str]); 2] = [
+    ("node", &["readings", "volumes", "cluster", "ports", "replica", "node"]),
+    ("etcd-host", &["service", "edge", "grpc", "keyspace", "jwt", "metrics"]),
 ];
-
-const SERVER: &str = "server";
 
 /// From a file to the files it imports, each with the line of the first import.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let compute = tree.packages_of("compute/").into_iter().map(|name| ("compute/", name));
-    for (workspace, package) in tree.packages().into_iter().chain(compute) {
-        let source = format!("{workspace}{package}/src/");
+    for package in tree.all_packages() {
+        let source = format!("{}/src/", package.folder);
         let modules = Modules::read(tree, &source);
         let imports = modules.imports();
         findings.extend(file_cycles(&imports));
         findings.extend(folder_cycles(&imports, &source));
-        if package == SERVER && LAYERS.iter().all(|(folder, _)| tree.has(&format!("{source}{folder}"))) {
-            findings.extend(upward(&imports, &source));
+        if let Some((_, layers)) = LAYERS.iter().find(|(name, _)| *name == package.name) {
+            findings.extend(upward(&imports, &source, layers));
         }
     }
     findings
@@ -96,10 +87,10 @@ fn folder_cycles(imports: &Imports<'_>, source: &str) -> Vec<Finding> {
 }
 
 /// Imports of a folder in a higher layer.
-fn upward(imports: &Imports<'_>, source: &str) -> Vec<Finding> {
+fn upward(imports: &Imports<'_>, source: &str, layers: &[&str]) -> Vec<Finding> {
     let layer = |path| {
         let folder = folder(path, source)?;
-        LAYERS.iter().find(|(name, _)| *name == folder).map(|(_, layer)| *layer)
+        layers.iter().position(|name| *name == folder)
     };
     let wrong = between_folders(imports, source).filter(|(from, to, _)| match (layer(from), layer(to)) {
         (Some(from), Some(to)) => to < from,
@@ -153,9 +144,9 @@ mod tests {
 
     fn found(files: &[(&str, &str)]) -> Vec<String> {
         let files: Vec<(String, &str)> =
-            files.iter().map(|(path, text)| (format!("store/server/{path}"), *text)).collect();
+            files.iter().map(|(path, text)| (format!("platform/node/{path}"), *text)).collect();
         let mut files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), *text)).collect();
-        files.push(("store/server/Cargo.toml", ""));
+        files.push(("platform/node/Cargo.toml", "[package]\nname = \"quorate-node\"\n"));
         check(&Tree::planted(&files)).iter().map(ToString::to_string).collect()
     }
 
@@ -182,25 +173,24 @@ mod tests {
             [("src/a/x.rs", "use crate::b::y;"), ("src/b/y.rs", "use crate::a::z;"), ("src/a/z.rs", "")];
         let both = found(&files);
         assert_eq!(both.len(), 2, "{both:?}");
-        assert!(both[0].starts_with("store/server/src/a/x.rs:1: the folders a, b"), "{both:?}");
+        assert!(both[0].starts_with("platform/node/src/a/x.rs:1: the folders a, b"), "{both:?}");
         assert_eq!(found(&files[..2]).len(), 0);
     }
 
     #[test]
-    fn an_import_of_a_higher_layer_is_found_once_the_layers_exist() {
+    fn an_import_of_a_higher_layer_is_found() {
         let mut files = vec![
-            ("src/start/open.rs", "use crate::group::apply;"),
-            ("src/edge/http.rs", ""),
-            ("src/services/kv.rs", ""),
-            ("src/node/log.rs", "\nuse crate::group::apply;"),
-            ("src/config/url.rs", ""),
-            ("src/group/apply.rs", ""),
+            ("src/cluster/levels.rs", "use crate::replica::apply;"),
             ("src/replica/apply.rs", ""),
-            ("src/files/host.rs", ""),
+            ("src/ports/bind.rs", ""),
+            ("src/node/log.rs", "\nuse crate::ports::bind;"),
         ];
         let upward = found(&files);
-        assert!(upward.len() == 1 && upward[0].starts_with("store/server/src/node/log.rs:2: "), "{upward:?}");
-        files.remove(4);
+        assert!(
+            upward.len() == 1 && upward[0].starts_with("platform/node/src/node/log.rs:2: "),
+            "{upward:?}"
+        );
+        files.pop();
         assert_eq!(found(&files), [""; 0]);
     }
 }

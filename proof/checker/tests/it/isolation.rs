@@ -1,12 +1,13 @@
 //! Each anomaly in its own history is found and classified; correct histories pass; a large one takes
 //! seconds.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::txns::*;
 use quorate_checker::isolation::{
     Anomaly, Kind, Level, Op, Time, Transaction, anomalies, bank, check, fractured, long_fork,
 };
+use rustix::time::{ClockId, clock_gettime};
 
 #[track_caller]
 fn worst(history: &[Transaction], level: Level) -> Anomaly {
@@ -293,14 +294,24 @@ fn serial(count: u64) -> Vec<Transaction> {
         .collect()
 }
 
+/// Checks a history without anomalies. Returns the processor time that this took.
+fn cost_of_checking(history: &[Transaction]) -> Duration {
+    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+    let begun = now();
+    fine(history);
+    now() - begun
+}
+
 #[test]
-fn a_hundred_thousand_transactions_take_seconds() {
+fn the_cost_of_a_hundred_thousand_transactions_is_far_from_quadratic() {
+    // As many transactions in 50 histories cost the same if the check is linear, and 50 times less if it is
+    // quadratic.
+    let short = serial(2000);
+    let in_parts: Duration = (0..50).map(|_| cost_of_checking(&short)).sum();
     let mut history = serial(100_000);
-    let begun = Instant::now();
-    fine(&history);
-    let took = begun.elapsed();
-    println!("{took:?}");
-    assert!(took < Duration::from_secs(10), "{took:?}");
+    let at_once = cost_of_checking(&history);
+    println!("{at_once:?} at once, {in_parts:?} in parts");
+    assert!(at_once < 8 * in_parts, "{at_once:?} at once, {in_parts:?} in parts");
 
     // One stale read among them is found, and reported in a few steps.
     let stale = history[50_000..].iter().find_map(|txn| {
@@ -322,5 +333,5 @@ fn a_hundred_thousand_transactions_take_seconds() {
     check(&history, Level::Serializable).unwrap();
     let found = &found[0];
     assert!(found.detail.lines().count() < 10, "{found}");
-    println!("{:?} {found}", begun.elapsed());
+    println!("{found}");
 }

@@ -22,12 +22,12 @@ pub(crate) struct SimArgs {
     /// Worlds at a time [default: one for each core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// What the nodes speak: raft, paxos or zab, two-phase or three-phase, or chord; "consensus" for the
-    /// first three one after the other, "all" for all of these; or files, the object store [default: raft]
+    /// What the nodes speak: raft, paxos or zab, two-phase or three-phase, chord, or files, the object store;
+    /// "consensus" for the first three one after the other, "all" for all of these [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
     /// Of two-phase and three-phase: by what each site is replicated, raft, paxos or zab, or "none" for
-    /// single processes [default: as the seed says]
+    /// single processes. Of files: by what the buckets are replicated [default: as the seed says]
     #[arg(long, value_name = "NAME")]
     pub(super) groups: Option<String>,
     /// Replicas, or sites [default: as the seed says]
@@ -82,10 +82,7 @@ impl fmt::Display for Mistake {
         match self {
             Mistake::Protocol(name) => {
                 let known = names(&Protocol::ALL);
-                write!(
-                    f,
-                    "no world runs the protocol {name:?}: choose one of {known}, {FILES}, consensus, or all"
-                )
+                write!(f, "no world runs the protocol {name:?}: choose one of {known}, consensus, or all")
             }
             Mistake::Groups(name) => {
                 let known = Sites::ALL.map(Sites::name).join(", ");
@@ -117,9 +114,6 @@ const EACH: &str = "all";
 
 /// The `--protocol` value that selects the consensus protocols.
 const CONSENSUS: &str = "consensus";
-
-/// The `--protocol` value for the world of the object store, which has faults and bugs of its own.
-pub(super) const FILES: &str = "files";
 
 /// The maximum number of nodes that replicate one log.
 const MOST_NODES: usize = 9;

@@ -43,7 +43,7 @@ pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     }
     print!("{}", drawn(&shown));
     println!("{}", shown.detail);
-    if shown.at_us <= LONGEST_US {
+    if shown.at_us <= LONGEST_US && shown.options.protocol != quorate_sim::Protocol::Files {
         println!("\nTo watch it in a browser, run `cargo xtask lab` and open\n{}", link(&shown));
     }
 }

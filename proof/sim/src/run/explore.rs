@@ -29,8 +29,7 @@ pub fn explore(
     stats
 }
 
-/// Works like `explore`, for any kind of run.
-pub fn in_parallel<R>(
+fn in_parallel<R>(
     seeds: Range<u64>,
     jobs: usize,
     run: impl Fn(u64) -> R + Sync,

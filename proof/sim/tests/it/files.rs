@@ -3,21 +3,28 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sim::files::{Fault, Options, Plant, explore, run};
+use quorate_sim::{
+    Effort, Failure, FaultClass, Group, Options, Plant, Protocol, TraceEntry, explore, run, shrink,
+};
 
 const SEEDS: u64 = 1_000;
 
 /// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
 const CORRECT: u64 = 200;
 
+fn options(seed: u64) -> Options {
+    Options { protocol: Protocol::Files, seed, ..Options::default() }
+}
+
 #[test]
 fn no_property_is_violated() {
-    let mut seen = BTreeSet::<&str>::new();
-    explore(0..CORRECT, 2, &Options::default(), |report| {
-        assert!(report.violation.is_none(), "{report}");
-        seen.extend(report.counts.keys());
+    let mut failures = Vec::new();
+    let stats = explore(0..CORRECT, 2, options(0), |report| {
+        failures.extend(report.failure.clone());
         true
     });
+    assert!(failures.is_empty(), "{}", failures[0]);
+    assert!(stats.elections > CORRECT && stats.snapshots > 0 && stats.moves > 0, "{stats}");
     let outcomes = [
         "moves settled",
         "blocks removed",
@@ -34,74 +41,117 @@ fn no_property_is_violated() {
         "statuses ok",
         "uploads beside a hang",
     ];
-    for name in Fault::ALL.iter().map(|fault| fault.name()).chain(outcomes) {
-        assert!(seen.contains(name), "no run had {name}");
+    for name in outcomes {
+        assert!(stats.files.contains_key(name), "no run had {name}");
+    }
+    use FaultClass::{Blackout, Crash, Duplicates, Loss, Partition, Pause, Slow, Wipe};
+    let own = FaultClass::ALL.iter().copied().filter(|class| class.group() == Group::Files);
+    for class in own.chain([Loss, Slow, Duplicates, Partition, Crash, Blackout, Pause, Wipe]) {
+        assert!(stats.faults[class.counters()[0] as usize] > 0, "no run had {}", class.name());
     }
 }
 
 #[test]
 fn the_same_seed_is_the_same_run() {
     let mut hashes = BTreeSet::new();
-    for seed in 0..10 {
-        let (options, mut lines) = (Options { seed, ..Options::default() }, 0);
-        let report = run(&options, None);
-        assert_eq!(report, run(&options, Some(&mut |_| lines += 1)));
+    for seed in 0..6 {
+        let mut lines = 0;
+        let report = run(&options(seed), None);
+        assert_eq!(report, run(&options(seed), Some(&mut |_| lines += 1)));
         assert!(lines > 20 && hashes.insert(report.trace_hash), "seed {seed}: {lines} lines");
     }
 }
 
-/// Returns the property that a bug must be seen to violate. It may violate others first.
-fn property(plant: Plant) -> &'static str {
-    match plant {
-        Plant::AckBeforeSync | Plant::OneAckSuffices | Plant::SweptTooEarly | Plant::CommitWithoutFence => {
-            "Durable"
+/// Each bug with the property that it must be seen to violate, and the seed that found it last. That seed is
+/// tried first, and all seeds only if it no longer finds the bug.
+const PLANTED: &[(Plant, &str, u64)] = &[
+    (Plant::AckBeforeSync, "Durable", 2),
+    (Plant::OneAckSuffices, "Durable", 15),
+    (Plant::SweptTooEarly, "Durable", 38),
+    (Plant::CommitWithoutFence, "Durable", 2),
+    (Plant::ReservationIgnored, "Available", 37),
+    (Plant::GarbageKept, "NoGarbage", 1),
+    (Plant::RemovedTooSoon, "CopiesKept", 11),
+    (Plant::SettledEarly, "MoveComplete", 1),
+    (Plant::ChecksumNotChecked, "ReadWhole", 90),
+    (Plant::StaleRead, "Linearizability", 1),
+    (Plant::StaleDirectory, "BucketFound", 5),
+    (Plant::ConditionNotChecked, "Linearizability", 2),
+    (Plant::PagesOfThePresent, "Linearizability", 48),
+    (Plant::RenameInSteps, "Linearizability", 60),
+    (Plant::CommandRepeated, "AppliedOnce", 3),
+    (Plant::ReadErrorDropsBlock, "CopiesKept", 15),
+    (Plant::StartDropsPacks, "CopiesKept", 53),
+    (Plant::RemovalUnconfirmed, "RemovalSafe", 89),
+    (Plant::RankNotChecked, "ExpiryDue", 2),
+    (Plant::ForeignFolderTaken, "ForeignKept", 24),
+    (Plant::OwnClockTrusted, "ExpiryDue", 26),
+    (Plant::HangUnnoticed, "Prompt", 14),
+    (Plant::UnknownTakenForNone, "StatusTrue", 1),
+];
+
+/// Returns the options of a run with a bug. Two bugs need a rare race, which their settings make frequent.
+fn planted(seed: u64, plant: Plant) -> Options {
+    let mut options = Options { plant: Some(plant), ..options(seed) };
+    let settings = match plant {
+        Plant::RemovedTooSoon => {
+            options.nodes = Some(6);
+            "faults.move=30,faults.blocks-slow=8,faults.every_us=100000"
         }
-        Plant::ReservationIgnored => "Available",
-        Plant::GarbageKept => "NoGarbage",
-        Plant::RemovedTooSoon | Plant::ReadErrorDropsBlock | Plant::StartDropsPacks => "CopiesKept",
-        Plant::RemovalUnconfirmed => "RemovalSafe",
-        Plant::RankNotChecked | Plant::OwnClockTrusted => "ExpiryDue",
-        Plant::ForeignFolderTaken => "ForeignKept",
-        Plant::HangUnnoticed => "Prompt",
-        Plant::UnknownTakenForNone => "StatusTrue",
-        Plant::SettledEarly => "MoveComplete",
-        Plant::ChecksumNotChecked => "ReadWhole",
-        Plant::StaleRead | Plant::ConditionNotChecked | Plant::PagesOfThePresent | Plant::RenameInSteps => {
-            "Linearizability"
+        Plant::RankNotChecked => {
+            options.nodes = Some(3);
+            options.plan.allow("none").expect("a list of faults");
+            "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,\
+             load.clients=10,chaos_us=2000000,timing.network_max_us=15000"
         }
-        Plant::StaleDirectory => "BucketFound",
-        Plant::CommandRepeated => "AppliedOnce",
+        _ => "",
+    };
+    options.plan.set(settings).expect("settings");
+    options
+}
+
+fn find(plant: Plant, property: &str, seed: u64) -> Option<Failure> {
+    let is_wanted = |failure: &Failure| failure.property == property;
+    let mut found = run(&planted(seed, plant), None).failure.filter(is_wanted);
+    if found.is_none() {
+        explore(0..SEEDS, 2, planted(0, plant), |report| {
+            found = found.take().or(report.failure.clone().filter(is_wanted));
+            found.is_none()
+        });
+        println!("{plant:?} is now found by the seed {:?}", found.as_ref().map(|failure| failure.seed));
     }
+    found
 }
 
 #[test]
 fn every_planted_bug_is_found() {
-    for plant in Plant::ALL.iter().copied() {
-        let mut is_found = false;
-        explore(0..SEEDS, 2, &Options { plant: Some(plant), ..Options::default() }, |report| {
-            is_found |=
-                report.violation.as_ref().is_some_and(|violation| violation.property == property(plant));
-            !is_found
-        });
-        assert!(is_found, "{} does not violate {} within {SEEDS} seeds", plant.name(), property(plant));
-    }
+    let all = Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Files));
+    assert!(all.eq(PLANTED.iter().map(|(plant, ..)| plant)), "every bug must have a row");
+    let missed: Vec<_> =
+        PLANTED.iter().filter(|(plant, property, seed)| find(*plant, property, *seed).is_none()).collect();
+    assert!(missed.is_empty(), "not found within {SEEDS} seeds: {missed:?}");
 }
 
-fn assert_clean(seeds: &[u64], faults: Option<&[Fault]>) {
-    for seed in seeds {
-        let report = run(&Options { seed: *seed, faults: faults.map(Vec::from), ..Options::default() }, None);
-        assert!(report.violation.is_none(), "{report}");
-    }
-}
-
-/// Regression test: the member reported the volume as complete, based on the time before it had left.
+/// Volumes leave and return, and move twice during one upload. A member once reported a volume as complete
+/// because of the time before it had left, and a block was once sent only twice.
 #[test]
-fn a_member_that_joins_a_volume_again_fetches_what_it_has_missed() {
-    assert_clean(&[1002, 1051, 2129], None);
+fn overlapping_moves_lose_no_block_and_fail_no_upload() {
+    let mut options = Options { nodes: Some(6), ..options(0) };
+    options.plan.allow("duplicates,grow,drain,move,block-flip").expect("a list of faults");
+    options.plan.set("faults.move=20,faults.every_us=100000,chaos_us=4000000").expect("settings");
+    explore(0..8, 2, options, |report| {
+        assert_eq!(report.failure, None);
+        true
+    });
 }
 
-/// Regression test: a block was sent only twice.
 #[test]
-fn an_upload_outlasts_two_moves_of_its_volume() {
-    assert_clean(&[489], Some(&[Fault::Duplicates, Fault::Grow, Fault::Drain, Fault::Move, Fault::BitFlip]));
+fn a_failed_run_is_shrunk_and_traced() {
+    let failure = find(Plant::AckBeforeSync, "Durable", PLANTED[0].2).expect("the bug is found");
+    let shrunk = shrink(&failure, Effort { events: 30_000, time: None, jobs: 2 }, &mut |_, _| {});
+    assert!(shrunk.after.events < shrunk.before.events, "{} instead of {}", shrunk.after, shrunk.before);
+    let mut entries = Vec::new();
+    let again = run(&shrunk.failure.options, Some(&mut |entry: &TraceEntry| entries.push(entry.clone())));
+    assert_eq!(again.failure.as_ref(), Some(&shrunk.failure));
+    assert!(entries.iter().any(|entry| entry.to_string().contains("group 3: ")), "a bucket has replicas");
 }

@@ -43,7 +43,7 @@ fn seeds_that_found_bugs_pass() {
         // its promise.
         (Protocol::Paxos, 3455),
         (Protocol::Paxos, 5422),
-        // A late report settled a later move to the same members: `store/group/tests/moves.rs`.
+        // A late report settled a later move to the same members: `platform/group/tests/moves.rs`.
         (Protocol::Paxos, 4184),
         (Protocol::Paxos, 5580),
         (Protocol::Raft, 7460),

@@ -1,6 +1,6 @@
 //! Runs without violations, and runs that repeat.
 
-use quorate_sim::{Fault, Options, Protocol, TraceEntry, explore, run};
+use quorate_sim::{FaultClass, Group, Options, Protocol, TraceEntry, explore, run};
 
 /// Enough seeds for every fault to occur. `quorate-lab sim` runs more.
 const SEEDS: u64 = 100;
@@ -14,7 +14,9 @@ fn no_property_is_violated_and_every_fault_occurs() {
     });
     assert!(failures.is_empty(), "{}", failures[0]);
     assert_eq!(stats.runs, SEEDS);
-    for fault in Fault::ALL {
+    // The classes of the group `files` occur only in the world of files, which has its own test.
+    let classes = FaultClass::ALL.iter().filter(|class| class.group() != Group::Files);
+    for fault in classes.flat_map(|class| class.counters()) {
         assert!(stats.faults[*fault as usize] > 0, "no run had {}", fault.name());
     }
     assert!(stats.snapshots > 0 && stats.watched > 0 && stats.ambiguous > 0, "{stats}");

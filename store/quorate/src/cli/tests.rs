@@ -145,7 +145,7 @@ fn table() -> Vec<(&'static str, &'static str)> {
 }
 
 /// Returns our command for one of etcdctl's, or `None` if there is advice instead.
-fn counterpart(theirs: &str, ours: &str) -> Option<Command> {
+fn counterpart(theirs: &str, ours: &str) -> Option<clap::Command> {
     let Some(ours) = ours.strip_prefix("`quorate ").and_then(|rest| rest.split('`').next()) else {
         let word = theirs.split(' ').next_back().unwrap_or("");
         let is_known = INSTEAD.iter().any(|(name, _)| *name == word || theirs.starts_with(name));

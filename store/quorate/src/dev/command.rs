@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use quorate_ctl::exit_code;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::cluster::Cluster;
-use crate::ending::{End, exit_code};
+use crate::ending::End;
 
 /// Interval between checks whether the command has ended.
 const POLL: Duration = Duration::from_millis(20);

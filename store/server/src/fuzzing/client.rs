@@ -12,16 +12,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, timeout};
 
-use crate::config::{Config, Url};
-use crate::edge::connection::Connection;
-use crate::edge::drain::{Drain, DrainGuard, open};
-use crate::edge::http1;
-use crate::edge::lenient::PREFACE;
-use crate::edge::listener::read_preface;
-use crate::edge::port::Content;
-use crate::edge::routing::KeyspaceRouter;
-use crate::edge::worker::{Worker, Workers};
 use crate::start::running::Node;
+use quorate_config::{Config, Url};
+use quorate_etcd_host::edge::PortKind;
+use quorate_etcd_host::edge::connection::Connection;
+use quorate_etcd_host::edge::http1;
+use quorate_etcd_host::edge::lenient::PREFACE;
+use quorate_etcd_host::edge::routing::KeyspaceRouter;
+use quorate_etcd_host::edge::worker::{Worker, Workers};
+use quorate_node::ports::drain::{Drain, DrainGuard, open};
+use quorate_node::ports::read_preface;
 
 /// How long a client that has sent everything waits for more answers.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1);
@@ -57,7 +57,7 @@ fn start() -> Server {
         ..Config::default()
     };
     let node = Node::start(config).expect("a node");
-    let router = KeyspaceRouter::new(Arc::clone(node.first()));
+    let router = KeyspaceRouter::new(node.first());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let (closer, open) = open();
     let workers = Arc::new(Workers::new(router.clone()));
@@ -77,18 +77,18 @@ pub fn run(data: &[u8]) {
 
 impl Server {
     fn worker(&self) -> Arc<Worker> {
-        self.workers.of(&self.router.cluster)
+        self.workers.of(&self.router.default)
     }
 
     async fn serve(&self, mut connection: DuplexStream) -> io::Result<()> {
-        let begun = read_preface(&mut connection).await?;
+        let begun = read_preface(&mut connection, PREFACE).await?;
         let (info, open) = (Arc::default(), self.open.clone());
         if begun == PREFACE {
             let (workers, router) = (Arc::clone(&self.workers), self.router.clone());
             let served = Connection { workers, info, router }.serve(connection, open).await;
             return served.map_err(io::Error::other);
         }
-        http1::serve(self.router.clone(), Content::Clients, connection, info, begun, open).await;
+        http1::serve(self.router.clone(), PortKind::Clients, connection, info, begun, open).await;
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_kv::{KeyValue, MemoryStorage, Meta, Record, Revision, Storage};
 use quorate_storage::image::{decode, encode};
 
-/// See `store/storage/src/image.rs`.
+/// See `platform/storage/src/image.rs`.
 const MAGIC_AND_VERSION: [u8; 3] = [b'Q', b'i', 2];
 const HEADER_BYTES: usize = 16;
 

@@ -14,9 +14,9 @@ use quorate_protocol::codec::Writer;
 use quorate_wire::{Kind, Packet, PeerRequest, PeerResponse, SnapshotChunk, encode_frame};
 use socket2::SockRef;
 
-use crate::node::peers::any_group::{hello, peers};
-use crate::node::peers::receiver::serve;
-use crate::node::peers::registry::Peers;
+use quorate_node::peers::any_group::{hello, peers};
+use quorate_node::peers::receiver::serve;
+use quorate_node::peers::registry::Peers;
 
 static PORT: LazyLock<(Arc<Peers>, TcpListener)> =
     LazyLock::new(|| (peers(8), TcpListener::bind("127.0.0.1:0").expect("a port")));

@@ -13,10 +13,10 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use quorate_kv::Auth;
 use ring::hmac;
 
-use crate::config::{JwtOptions, SignMethod};
-use crate::group::authenticator::Tokens;
-use crate::node::groups::FIRST_GROUP;
-use crate::node::jwt::Jwt;
+use quorate_config::{JwtOptions, SignMethod};
+use quorate_etcd_host::jwt::Jwt;
+use quorate_etcd_host::keyspace::authenticator::Tokens;
+use quorate_node::groups::FIRST_GROUP;
 
 const SECRET: &[u8] = b"secret";
 

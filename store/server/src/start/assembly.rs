@@ -17,84 +17,92 @@ use super::data_dir::{self, Opened};
 use super::error::{StartError, io};
 use super::files_dir;
 use super::force_new;
-use super::groups::{RunningGroup, StartGroup, Threads, entropy};
-use super::keyspace_manager::KeyspaceManager;
-use super::kinds;
-use super::ports::{self, Ports};
+use super::groups::{RunningGroup, StartGroup, Threads};
+use super::ports::Ports;
+use super::replica_manager::ReplicaManager;
 use super::running::Node;
+use super::services::{Services, Table};
 use super::tls;
-use crate::config::{AuthToken, Config};
-use crate::edge::listener::ClientPorts;
-use crate::files::{self, Folder, RunningFiles};
-use crate::group::Scope;
-use crate::node::descriptors::{Descriptors, raise_file_limit};
-use crate::node::identity::Identity;
-use crate::node::jwt::Jwt;
-use crate::node::level::Level;
-use crate::node::log::{LogWriter, prepare_segments};
-use crate::node::log_input::LogInput;
-use crate::node::mailbox::{Receiver, mailbox};
-use crate::node::metrics::Metrics;
-use crate::node::peers::receiver;
-use crate::node::peers::registry::{Local, Peers};
-use crate::node::peers::stream::PeerTls;
-use crate::node::readiness::Readiness;
-use crate::node::stop_signal::{StopReason, StopSignal};
-use crate::node::threads::ThreadBudget;
-use crate::node::{KeyspacesInput, NodeContext};
-use crate::replica::consensus::Core;
+use quorate_config::Config;
+use quorate_kv::{DEFAULT_KEYSPACE, GroupKind, GroupSettings, State};
+use quorate_node::Cluster;
+use quorate_node::cluster::{Hosted, NewReplica};
+use quorate_node::descriptors::{Descriptors, raise_file_limit};
+use quorate_node::identity::Identity;
+use quorate_node::level::Level;
+use quorate_node::log::{LogWriter, prepare_segments};
+use quorate_node::log_input::LogInput;
+use quorate_node::mailbox::{Receiver, mailbox};
+use quorate_node::metrics::Metrics;
+use quorate_node::peers::receiver;
+use quorate_node::peers::registry::{Local, Peers};
+use quorate_node::peers::stream::PeerTls;
+use quorate_node::ports::{ClientPorts, Listener, check_free};
+use quorate_node::readiness::Readiness;
+use quorate_node::replica::consensus::Core;
+use quorate_node::stop_signal::{StopReason, StopSignal};
+use quorate_node::threads::ThreadBudget;
+use quorate_node::volumes::{self, Folder, RunningVolumes};
+use quorate_node::workers::Workers;
+use quorate_node::{ManagerInput, NodeContext};
+use quorate_storage::{StorageError, Store};
 
 /// Starts a member whose groups run this protocol.
-pub fn start<C: Core>(config: Config) -> Result<Node, StartError> {
-    assemble(config, C::NAME, RunningGroup::start::<C>)
+pub fn start<C: Core>(config: Config, table: Table) -> Result<Node, StartError> {
+    assemble(config, table, C::NAME, RunningGroup::start::<C>)
 }
 
-fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> Result<Node, StartError> {
+fn assemble(
+    config: Config,
+    table: Table,
+    protocol: &'static str,
+    start_group: StartGroup,
+) -> Result<Node, StartError> {
     // Raise the limit before the states of all groups are opened.
     raise_file_limit();
-    let signer = signer(&config)?;
+    let services = Services::new(table, &config)?;
+    let listeners = services.listeners(&config);
     // A member that has to ask others does so before they can reach it.
-    let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol)).transpose()?;
+    let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol, &listeners)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
-    let Ports { runtime, clients, peers, handshakes } = Ports::bind(&config)?;
+    let Ports { runtime, clients, peers, binder } = Ports::bind(&config, &listeners)?;
     let found = asked.map_or_else(|| bootstrap(&config, protocol), Ok)?;
-    let (Opened { identity, wal, groups, promises, .. }, folder) = open_disks(&config, protocol, found)?;
-    let files_runtime =
-        files::runtime(&config).map_err(io("cannot start the threads of the object store"))?;
-
+    let (Opened { identity, wal, groups, promises, .. }, folder) =
+        open_disks(&config, &services, protocol, found)?;
+    let files_runtime = volumes::runtime(&config).map_err(io("cannot start the threads of the volumes"))?;
     let level = Arc::new(Level::new(wal.level()));
-    let (node, inputs) = context(config, protocol, identity, level, signer, peer_tls, runtime.handle());
+    let (node, inputs) = context(config, protocol, identity, level, peer_tls, runtime.handle());
+
     let mut threads = Threads { list: Vec::new(), member: node.config.name.clone() };
     let mut found = groups.into_iter();
     let first = found.next().expect("the first group is always there");
     let (replica, store, recovered) = first.into_replica(&node, None);
-    let (cluster, service) = kinds::keyspace(Scope::Cluster, &replica, store)?;
-    let first = start_group(replica, recovered, service, false);
+    let cluster = Cluster::new(&replica);
+    let volumes = RunningVolumes::new(&cluster, files_runtime, folder);
+    services.build(&cluster);
+    let hosted = host_first_group(&cluster, store).inspect_err(|_| cluster.stop())?;
+    let first = start_group(&cluster, replica, recovered, hosted, false);
     start_log(&mut threads, &node, wal, inputs.log);
-    cluster.update_links();
-    let files = RunningFiles::start(&cluster, files_runtime, folder, entropy);
-    let (ports, opener, edge_threads) = ClientPorts::open(&cluster, runtime.handle(), clients);
-    edge_threads.into_iter().for_each(|work| threads.spawn("edge", work));
+    cluster.first.update_links();
+    volumes.start();
+
+    let (ports, opener) = ClientPorts::new(&node, binder);
+    for (service, ports) in cluster.services().into_iter().zip(clients) {
+        service.start(ports, &opener).into_iter().for_each(|(name, work)| threads.spawn(name, work));
+    }
+    cluster.workers().into_iter().for_each(|worker| _ = node.workers.spawn(&node.runtime, worker));
     let groups = Arc::new(Mutex::new(vec![first]));
-    let mut manager = KeyspaceManager::new(
-        (&cluster, &files.buckets),
-        found,
-        promises,
-        &groups,
-        start_group,
-        opener,
-        handshakes,
-    );
+    let mut manager = ReplicaManager::new(&cluster, found, promises, &groups, start_group);
     manager.follow_or_fail();
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
     let manager = std::thread::Builder::new()
-        .name(format!("keyspaces {}", node.config.name))
-        .spawn(move || manager.run(&inputs.keyspaces));
+        .name(format!("replicas {}", node.config.name))
+        .spawn(move || manager.run(&inputs.manager));
     Ok(Node {
         node,
         cluster,
         groups,
-        files,
+        volumes,
         runtime: Some(runtime),
         clients: Some(ports),
         threads: threads.list,
@@ -104,23 +112,27 @@ fn assemble(config: Config, protocol: &'static str, start_group: StartGroup) -> 
     })
 }
 
-fn first_bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
-    // Check the ports first, or a member that is started twice would be told that it has lost its disk.
-    ports::check(config)?;
-    bootstrap(config, protocol)
+/// The first group is the default keyspace.
+fn host_first_group(cluster: &Cluster, store: State<Store>) -> Result<Hosted, StorageError> {
+    let service = cluster.service(GroupKind::Keyspace).expect("a kind with consensus has a service");
+    let settings = GroupSettings::default();
+    service.start_replica(NewReplica { name: DEFAULT_KEYSPACE, settings, replica: &cluster.first, store })
 }
 
-fn signer(config: &Config) -> Result<Option<Arc<Jwt>>, StartError> {
-    Ok(match &config.auth_token {
-        AuthToken::Simple => None,
-        AuthToken::Jwt(options) => Some(Arc::new(Jwt::load(options)?)),
-    })
+fn first_bootstrap(
+    config: &Config,
+    protocol: &str,
+    listeners: &[Vec<Listener>],
+) -> Result<Bootstrap, StartError> {
+    // Check the ports first, or a member that is started twice would be told that it has lost its disk.
+    check_free(config, &listeners.concat())?;
+    bootstrap(config, protocol)
 }
 
 /// The receivers for the inputs of a member's threads.
 struct Inputs {
     log: Receiver<LogInput>,
-    keyspaces: Receiver<KeyspacesInput>,
+    manager: Receiver<ManagerInput>,
     stop_reasons: crossbeam_channel::Receiver<StopReason>,
 }
 
@@ -130,21 +142,19 @@ fn context(
     protocol: &'static str,
     identity: Identity,
     level: Arc<Level>,
-    signer: Option<Arc<Jwt>>,
     peer_tls: PeerTls,
     runtime: &Handle,
 ) -> (Arc<NodeContext>, Inputs) {
     let (cluster, member) = (identity.cluster, NodeId(identity.member));
     let local =
         Local { protocol, cluster, node: member, incarnation: incarnation(), level: Arc::clone(&level) };
-    let ((log, log_inputs), (keyspaces, keyspaces_inputs)) = (mailbox(), mailbox());
+    let ((log, log_inputs), (manager, manager_inputs)) = (mailbox(), mailbox());
     let (reasons, stop_reasons) = unbounded();
     let known_groups = Arc::default();
     let descriptors = Descriptors::of_process(&config);
     let memory = Some(config.files.limits.request_memory_bytes)
         .filter(|bytes| *bytes > 0)
         .map_or_else(Memory::default, Memory::new);
-    let metrics = Metrics::new(config.has_extensive_metrics);
     let node = Arc::new(NodeContext {
         peers: Arc::new(Peers::new(
             local,
@@ -157,12 +167,12 @@ fn context(
         config,
         identity,
         level,
-        signer,
         runtime: runtime.clone(),
         groups: known_groups,
         log,
-        keyspaces,
-        metrics,
+        manager,
+        metrics: Metrics::default(),
+        workers: Workers::default(),
         stop_signal: StopSignal::new(reasons),
         readiness: Readiness::default(),
         shutdown: Arc::default(),
@@ -171,29 +181,35 @@ fn context(
         waiting_replicas: 0.into(),
         started: Instant::now(),
     });
-    (node, Inputs { log: log_inputs, keyspaces: keyspaces_inputs, stop_reasons })
+    (node, Inputs { log: log_inputs, manager: manager_inputs, stop_reasons })
 }
 
 /// Opens the data directory and the folder of the blocks, which must belong together.
 fn open_disks(
     config: &Config,
+    services: &Services,
     protocol: &'static str,
     found: Bootstrap,
 ) -> Result<(Opened, Folder), StartError> {
     files_dir::check_before_founding(config, &found)?;
-    let opened = open_data(config, protocol, found)?;
+    let opened = open_data(config, services, protocol, found)?;
     files_dir::open(config, &opened).map(|folder| (opened, folder))
 }
 
 /// Opens the data directory, after applying `--force-new-cluster` if it is set.
-fn open_data(config: &Config, protocol: &'static str, found: Bootstrap) -> Result<Opened, StartError> {
+fn open_data(
+    config: &Config,
+    services: &Services,
+    protocol: &'static str,
+    found: Bootstrap,
+) -> Result<Opened, StartError> {
     let has_run = matches!(found, Bootstrap::Restart(_));
     let opened = data_dir::open(config, protocol, found)?;
     if !config.force_new_cluster || !has_run {
         return Ok(opened);
     }
     let identity = opened.identity;
-    force_new::make_only_member(config, opened)?;
+    force_new::make_only_member(config, services, opened)?;
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
 }
 

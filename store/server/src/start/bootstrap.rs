@@ -31,10 +31,10 @@ use quorate_wire::{PeerRequest, PeerResponse, Roster};
 use super::error::StartError;
 use super::leftovers::exists;
 use super::tls;
-use crate::config::{ClusterState, Config, Url, same_urls};
-use crate::node::identity::{Identity, InitialCluster};
-use crate::node::peers::question;
-use crate::node::peers::stream::PeerTls;
+use quorate_config::{ClusterState, Config, Url, same_urls};
+use quorate_node::identity::{Identity, InitialCluster};
+use quorate_node::peers::question;
+use quorate_node::peers::stream::PeerTls;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 

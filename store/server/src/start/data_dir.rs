@@ -44,13 +44,13 @@ use quorate_wire::Roster;
 use super::bootstrap::{self, Bootstrap};
 use super::error::{StartError, io};
 use super::{leftovers, moved, private};
-use crate::config::Config;
-use crate::node::NodeContext;
-use crate::node::groups::{FIRST_GROUP, GroupId};
-use crate::node::identity::{Identity, InitialCluster, InitialMember};
-use crate::node::peers::registry::PeerAddresses;
-use crate::replica::cluster_view::roster_addresses;
-use crate::replica::{Replica, StateFiles};
+use quorate_config::Config;
+use quorate_node::NodeContext;
+use quorate_node::groups::{FIRST_GROUP, GroupId};
+use quorate_node::identity::{Identity, InitialCluster, InitialMember};
+use quorate_node::peers::registry::PeerAddresses;
+use quorate_node::replica::cluster_view::roster_addresses;
+use quorate_node::replica::{Replica, StateFiles};
 
 /// How long the last log message may take to be written.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
@@ -138,12 +138,12 @@ pub fn restore(
     Ok(())
 }
 
-/// Creates the state of a keyspace that has never been here. `founding` is its first membership, if this
+/// Creates the state of a group that has never been here. `founding` is its first membership, if this
 /// member is a founder. Other members start empty, and a leader sends them the data.
 ///
 /// # Errors
 /// The disk has failed.
-pub fn create_keyspace(
+pub fn create_state(
     config: &Config,
     id: GroupId,
     founding: Option<&Membership>,

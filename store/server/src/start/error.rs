@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
+use quorate_node::ports::BindError;
+use quorate_node::replica::replay::ReplayError;
 use quorate_snapshot::SnapshotError;
 use quorate_storage::StorageError;
 use quorate_wal::WalError;
 
-use crate::config::ConfigError;
+use quorate_config::ConfigError;
 use quorate_group::machine::UnknownEntry;
 
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +24,7 @@ pub enum StartError {
     #[error(transparent)]
     Blocks(#[from] quorate_blocks::BlockError),
     #[error(transparent)]
-    Folder(#[from] crate::files::FolderError),
+    Folder(#[from] quorate_node::volumes::FolderError),
     /// `--force-new-cluster` has found an entry that this release does not know.
     #[error(transparent)]
     Entry(#[from] UnknownEntry),
@@ -34,7 +36,7 @@ pub enum StartError {
     Tls { who: &'static str, error: quorate_tls::TlsError },
     /// The keys for signed tokens cannot be used.
     #[error(transparent)]
-    AuthToken(#[from] crate::node::jwt::KeyError),
+    AuthToken(#[from] quorate_etcd_host::jwt::KeyError),
     /// There is a state without a log: the promises this member made to the others are lost.
     #[error(
         "{directory} holds a state but no log: what this member promised to the others is lost. If the log is on a disk of its own, \
@@ -119,6 +121,21 @@ pub enum StartError {
          member all the same, move the directory away first.)"
     )]
     NotLost { directory: PathBuf },
+}
+
+impl From<BindError> for StartError {
+    fn from(BindError { what, error }: BindError) -> Self {
+        StartError::Io { what, error }
+    }
+}
+
+impl From<ReplayError> for StartError {
+    fn from(error: ReplayError) -> Self {
+        match error {
+            ReplayError::State(error) => error.into(),
+            ReplayError::Entry(error) => error.into(),
+        }
+    }
 }
 
 fn list(refusals: &[String]) -> String {

@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use quorate_files::folder::Origin;
 use quorate_keyspace::request::decode_request;
-use quorate_kv::{Command, GroupKind, KeyspaceChange, Members};
+use quorate_kv::{Command, DirectoryChange, GroupKind, Members};
 use quorate_protocol::{Entry, EntryKind};
 
 use super::bootstrap::Bootstrap;
 use super::data_dir::{self, Opened, OpenedGroup};
 use super::error::StartError;
-use super::groups::entropy;
 use super::leftovers::exists;
 use super::private;
-use crate::config::Config;
-use crate::files::{Folder, Known};
-use crate::node::groups::FIRST_GROUP;
+use quorate_config::Config;
+use quorate_node::entropy;
+use quorate_node::groups::FIRST_GROUP;
+use quorate_node::volumes::{Folder, Known};
 
 /// Refuses to initialize an empty data directory if there are old blocks: its disk may just not be mounted.
 ///
@@ -73,7 +73,7 @@ fn creates_volumes(entry: &Entry) -> bool {
         && decode_request(entry.data.clone()).is_ok_and(|request| {
             matches!(
                 request.command,
-                Command::Keyspace(KeyspaceChange::CreateAll { kind: GroupKind::Volume, .. })
+                Command::Keyspace(DirectoryChange::CreateAll { kind: GroupKind::Volume, .. })
             )
         })
 }

@@ -15,25 +15,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_files::bucket::Buckets;
-use quorate_group::machine::{UnknownEntry, decode};
-use quorate_group::{FIRST_GROUP, Kind, Machine, Now, Replicated, applied_id};
-use quorate_keyspace::Executor;
+use quorate_group::FIRST_GROUP;
 use quorate_kv::{Directory, GroupKind, Member, Members, Meta, State, Storage};
-use quorate_protocol::{Ballot, Index, Levels, LogId, Membership, NodeId, Recovered, WriteOp};
+use quorate_node::replica::replay::Replay;
+use quorate_protocol::{LogId, Membership, NodeId, WriteOp};
 use quorate_storage::Store;
 
 use super::data_dir::{Opened, OpenedGroup};
 use super::error::StartError;
-use crate::config::Config;
-use crate::group::StateMachine;
-use crate::node::groups::GroupId;
+use super::services::Services;
+use quorate_config::Config;
+use quorate_node::groups::GroupId;
 
 /// Makes this member the only one, on disk. The directory must then be opened again.
 ///
 /// # Errors
 /// The member has no data yet, or its disk fails.
-pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartError> {
+pub fn make_only_member(config: &Config, services: &Services, opened: Opened) -> Result<(), StartError> {
     let Opened { identity, mut wal, groups, .. } = opened;
     if groups[0].state.meta().applied_index == 0 {
         return Err(StartError::NothingToKeep { directory: config.data_dir.clone() });
@@ -46,65 +44,48 @@ pub fn make_only_member(config: &Config, opened: Opened) -> Result<(), StartErro
     for OpenedGroup { id, state, files, recovered, .. } in groups {
         let listed =
             directory.iter().flat_map(|directory| directory.iter()).find(|(_, group)| group.id == id);
-        let kind = listed.map(|(name, _)| GroupKind::of(name));
-        let (mut keyspace, mut bucket): (StateMachine, State<Store>);
-        let (end, state) = match kind {
-            Some(GroupKind::Bucket) => {
-                bucket = state;
-                (apply_log(Buckets::default(), &mut bucket, recovered)?, &mut bucket)
-            }
+        let kind = match listed {
+            Some((name, _)) => GroupKind::of(name),
+            None if id == FIRST_GROUP => GroupKind::Keyspace,
             // The group is deleted, and its files are removed at startup.
-            None if id != FIRST_GROUP => continue,
-            _ => {
-                keyspace = files.restore(state)?;
-                let executor = Executor::new(quorate_keyspace::Config::new(id, 0));
-                (apply_log(executor, &mut keyspace, recovered)?, keyspace.store_mut())
-            }
+            None => continue,
         };
-        directory = directory.or_else(|| state.meta().directory.clone());
-        let only = Membership::new([NodeId(identity.member)], []);
-        let former = state.members().len().saturating_sub(1);
-        let meta = Meta {
-            members: Arc::new(without_others(config, state.members(), identity.member)),
-            membership: only.to_bytes(),
-            directory: state.meta().directory.as_deref().map(|found| reduced(found, identity.member, &here)),
-            ..state.meta().clone()
+        let Some(service) = services.of(kind) else { continue };
+        let mut last = LogId::default();
+        let mut former = 0;
+        let mut revision = 0;
+        let mut finish = |state: &mut State<Store>, end| {
+            last = end;
+            directory = directory.take().or_else(|| state.meta().directory.clone());
+            let only = Membership::new([NodeId(identity.member)], []);
+            revision = state.meta().revision;
+            former = state.members().len().saturating_sub(1);
+            let meta = Meta {
+                members: Arc::new(without_others(config, state.members(), identity.member)),
+                membership: only.to_bytes(),
+                directory: state
+                    .meta()
+                    .directory
+                    .as_deref()
+                    .map(|found| reduced(found, identity.member, &here)),
+                ..state.meta().clone()
+            };
+            let store = state.storage_mut();
+            store.set_meta(&meta);
+            store.checkpoint(true)?;
+            Ok(())
         };
-        let store = state.storage_mut();
-        store.set_meta(&meta);
-        store.checkpoint(true)?;
-        wal.append(id, &[WriteOp::Reset { id: end }])?;
+        service.replay(Replay { group: id, store: state, files, recovered, finish: &mut finish })?;
+        wal.append(id, &[WriteOp::Reset { id: last }])?;
         wal.commit()?;
         tracing::warn!(
             group = id,
             former,
-            revision = meta.revision,
+            revision,
             "this member is the only one now, with the data it had; start it without --force-new-cluster from now on"
         );
     }
     Ok(wal.seal()?)
-}
-
-/// Applies the entries in the log, and then a final entry that comes after all that the log has ever held.
-fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<LogId, UnknownEntry> {
-    let applied = applied_id(state.store().meta());
-    let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);
-    let (ballot, last) = ids.fold((Ballot::default(), Index(0)), |(ballot, index), id| {
-        (ballot.max(id.ballot), index.max(id.index))
-    });
-    let mut machine = Machine::new(kind, state);
-    for entry in recovered.entries.into_iter().filter(|entry| entry.id.index > applied.index) {
-        let after = state.store().meta().applied_index;
-        if entry.id.index.0 != after + 1 {
-            tracing::warn!(after, "the log has a hole: what follows is lost");
-            break;
-        }
-        machine.apply(state, [decode::<K>(entry, Levels::OWN.max)?], Now::default(), &mut Vec::new());
-    }
-    let end = LogId { ballot, index: last.next() };
-    state.store_mut().apply_noop(end.index.0, (ballot.round, ballot.node.0));
-    state.save();
-    Ok(end)
 }
 
 /// Returns the directory reduced to the keyspaces that have a replica here.

@@ -1,50 +1,24 @@
 //! Starts and stops the threads and tasks of a group.
 
-use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 use quorate_group::cluster::election_priority;
 use quorate_group::orderer::{Limits, Orderer, Resting};
+use quorate_node::cluster::{Hosted, Job};
+use quorate_node::{Cluster, entropy};
 use quorate_protocol::{self as protocol, NodeId, Random, Recovered};
 use tokio::task::AbortHandle;
 
-use crate::config::Config;
-use crate::replica::consensus::{self, ConsensusInput, Core};
-use crate::replica::handles::{AnyMachine, ApplyInput};
-use crate::replica::ticks::TICK;
-use crate::replica::{Replica, checkpoint, consensus_handle};
+use quorate_config::Config;
+use quorate_node::replica::consensus::{self, ConsensusInput, Core};
+use quorate_node::replica::handles::ApplyInput;
+use quorate_node::replica::ticks::TICK;
+use quorate_node::replica::{Replica, checkpoint, consensus_handle};
 
 /// Time without requests after which a leader quiesces its group.
 const IDLE_MS: u64 = 2_000;
-
-pub type Task = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
-type Job = Box<dyn FnOnce() + Send>;
-
-/// The parts that a kind of group adds to a replica.
-pub struct Service {
-    pub machine: Arc<dyn AnyMachine>,
-    /// The kind's threads, each with its name.
-    pub threads: Vec<(&'static str, Job)>,
-    pub tasks: Vec<Task>,
-    /// Called once the replica runs, to make it visible to clients.
-    pub on_start: Job,
-    /// Tells the kind's threads to stop.
-    pub on_stop: Box<dyn Fn() + Send>,
-}
-
-impl Service {
-    pub fn new(machine: Arc<dyn AnyMachine>) -> Self {
-        Service {
-            machine,
-            threads: Vec::new(),
-            tasks: Vec::new(),
-            on_start: Box::new(|| {}),
-            on_stop: Box::new(|| {}),
-        }
-    }
-}
 
 /// A replica with its threads and tasks.
 pub struct RunningGroup {
@@ -56,26 +30,27 @@ pub struct RunningGroup {
 }
 
 /// [`RunningGroup::start`] for the member's protocol.
-pub type StartGroup = fn(Arc<Replica>, Recovered, Service, bool) -> RunningGroup;
+pub type StartGroup = fn(&Cluster, Arc<Replica>, Recovered, Hosted, bool) -> RunningGroup;
 
 /// The groups of a member; the first group comes first.
 pub type RunningGroups = Arc<Mutex<Vec<RunningGroup>>>;
 
 impl RunningGroup {
-    /// Starts a replica's threads and tasks. `begins` means that this member should be the group's first
-    /// leader.
+    /// Starts a replica's threads and tasks. `is_first_leader` means that this member should be the group's
+    /// first leader.
     pub fn start<C: Core>(
+        cluster: &Cluster,
         replica: Arc<Replica>,
         recovered: Recovered,
-        service: Service,
-        begins: bool,
+        hosted: Hosted,
+        is_first_leader: bool,
     ) -> Self {
-        let Service { machine, threads: own_threads, tasks, on_start, on_stop } = service;
+        let Hosted { host, machine, threads: own_threads, workers, on_start, on_stop } = hosted;
         let (node, is_first) = (&replica.node, replica.is_first());
         let core = C::recover(core_config(&replica, &recovered), recovered, Random::new(entropy()));
         let core = consensus_handle::connect(
             &replica,
-            Orderer::new(core, limits(&node.config, is_first, begins)),
+            Orderer::new(core, limits(&node.config, is_first, is_first_leader)),
             &machine,
         );
 
@@ -87,7 +62,8 @@ impl RunningGroup {
         threads.spawn("checkpoint", move || checkpoint::run(&saved, &state));
         let clocked = Arc::clone(&core);
         threads.spawn("consensus", move || consensus::run(&clocked, !is_first));
-        let tasks = tasks.into_iter().map(|task| node.runtime.spawn(task).abort_handle()).collect();
+        let tasks = workers.into_iter().map(|worker| node.workers.spawn(&node.runtime, worker)).collect();
+        cluster.add_host(replica.id, host);
         on_start();
 
         let stop = Box::new(move || {
@@ -154,7 +130,7 @@ fn ticks(ms: u64) -> u32 {
 
 /// Returns the orderer's limits. `--snapshot-count` is the number of applied entries kept for followers that
 /// fall behind.
-fn limits(config: &Config, is_first: bool, begins: bool) -> Limits {
+fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
     let retain_entries = usize::try_from(config.snapshot_count).unwrap_or(usize::MAX);
     let election_ticks = ticks(config.election_timeout_ms);
     let resting = Resting { idle_ticks: ticks(IDLE_MS).into(), answer_ticks: (election_ticks / 2).into() };
@@ -162,17 +138,10 @@ fn limits(config: &Config, is_first: bool, begins: bool) -> Limits {
         retain_entries,
         single_voter_ticks: 4 * election_ticks,
         // Use the longest election timeout, so that the replica campaigns on its first tick.
-        first_leader_ticks: if begins { 2 * election_ticks } else { 0 },
+        first_leader_ticks: if is_first_leader { 2 * election_ticks } else { 0 },
         resting: (!is_first).then_some(resting),
         ..Limits::default()
     }
-}
-
-/// Returns a random number, to randomize timeouts and to number requests. It differs between incarnations of
-/// a member.
-pub fn entropy() -> u64 {
-    // The standard library seeds its hashers from the operating system.
-    std::collections::hash_map::RandomState::new().build_hasher().finish()
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use quorate_wal::{RealDisk, Wal};
 use super::data_dir::{files, remove_state};
 use super::error::{StartError, io};
 use super::private;
-use crate::config::Config;
-use crate::node::groups::{FIRST_GROUP, GroupId};
+use quorate_config::Config;
+use quorate_node::groups::{FIRST_GROUP, GroupId};
 
 /// Returns true if the path exists, following symbolic links.
 pub fn exists(path: &Path) -> Result<bool, StartError> {

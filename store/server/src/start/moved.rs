@@ -12,7 +12,7 @@ use quorate_storage::{StorageError, Store};
 
 use super::bootstrap::identity_in;
 use super::error::StartError;
-use crate::config::{Protocol, Url};
+use quorate_config::{Protocol, Url};
 
 /// Returns the id of the member whose data directory this is; `None` if it has not run yet.
 ///

@@ -11,13 +11,21 @@ use quorate_zab::Zab;
 use super::assembly;
 use super::error::StartError;
 use super::running::Node;
-use crate::config::{Config, Protocol};
+use super::services::Table;
+use quorate_config::{Config, Protocol};
 
-pub fn start(config: Config) -> Result<Node, StartError> {
-    match config.protocol {
-        Protocol::Raft => assembly::start::<Raft>(config),
-        Protocol::Paxos => assembly::start::<Paxos>(config),
-        Protocol::Zab => assembly::start::<Zab>(config),
+impl Node {
+    /// Starts a member with the services of this table.
+    pub(crate) fn start_with(config: Config, table: Table) -> Result<Node, StartError> {
+        match config.has_run() {
+            true => config.validate_again()?,
+            false => config.validate()?,
+        }
+        match config.protocol {
+            Protocol::Raft => assembly::start::<Raft>(config, table),
+            Protocol::Paxos => assembly::start::<Paxos>(config, table),
+            Protocol::Zab => assembly::start::<Zab>(config, table),
+        }
     }
 }
 

@@ -12,8 +12,8 @@ use std::path::Path;
 use super::data_dir::{self, Snapshot};
 use super::error::{StartError, io};
 use super::leftovers::exists;
-use crate::config::Config;
-use crate::node::identity::InitialCluster;
+use quorate_config::Config;
+use quorate_node::identity::InitialCluster;
 
 /// Creates `config.data_dir`. The member can then be started with the same configuration.
 ///

@@ -1,5 +1,6 @@
 //! A running member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -7,22 +8,23 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::Receiver;
 use quorate_api::ApiError;
 use quorate_group::cluster::placement;
-use quorate_kv::{Command, KeyspaceChange, KeyspaceSettings};
+use quorate_kv::{Command, DirectoryChange, GroupSettings};
 use quorate_protocol::NodeId;
 use tokio::runtime::Runtime;
 
-use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups};
-use super::protocols;
-use crate::config::{Config, Url};
-use crate::edge::listener::ClientPorts;
-use crate::files::RunningFiles;
-use crate::group::Group;
-use crate::node::log_input::LogInput;
-use crate::node::stop_signal::StopReason;
-use crate::node::{KeyspacesInput, NodeContext};
-use crate::replica::Replica;
-use crate::replica::checkpoint::checkpoint;
+use quorate_config::Url;
+use quorate_etcd_host::keyspace::KeyspaceReplica;
+use quorate_node::Cluster;
+use quorate_node::groups::FIRST_GROUP;
+use quorate_node::log_input::LogInput;
+use quorate_node::ports::ClientPorts;
+use quorate_node::replica::Replica;
+use quorate_node::replica::checkpoint::checkpoint;
+use quorate_node::stop_signal::StopReason;
+use quorate_node::volumes::RunningVolumes;
+use quorate_node::workers::WorkerStatus;
+use quorate_node::{ManagerInput, NodeContext};
 
 /// How long the requests in progress may take, and their clients to close their connections.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,13 +38,12 @@ const FAREWELL_HEARTBEATS: u32 = 3;
 
 pub struct Node {
     pub(super) node: Arc<NodeContext>,
-    /// The first group.
-    pub(super) cluster: Arc<Group>,
+    pub(super) cluster: Arc<Cluster>,
     pub(super) groups: RunningGroups,
-    pub(super) files: RunningFiles,
+    pub(super) volumes: RunningVolumes,
     pub(super) runtime: Option<Runtime>,
     pub(super) threads: Vec<JoinHandle<()>>,
-    /// The thread that starts and stops the groups of keyspaces.
+    /// The thread that starts and stops the other groups.
     pub(super) manager: Option<JoinHandle<()>>,
     pub(super) stop_reasons: Receiver<StopReason>,
     pub(super) clients: Option<ClientPorts>,
@@ -50,21 +51,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a member. It serves clients once it has applied all entries committed earlier, for which it
-    /// needs a majority.
-    ///
-    /// # Errors
-    /// See [`StartError`]; nothing that matters has changed on disk.
-    pub fn start(config: Config) -> Result<Node, StartError> {
-        match config.has_run() {
-            true => config.validate_again()?,
-            false => config.validate()?,
-        }
-        protocols::start(config)
+    /// Returns the default keyspace.
+    pub(crate) fn first(&self) -> Arc<KeyspaceReplica> {
+        self.cluster.host(FIRST_GROUP).expect("it runs until the member has stopped")
     }
 
-    pub(crate) fn first(&self) -> &Arc<Group> {
-        &self.cluster
+    /// Returns the state of the background tasks, by name.
+    pub fn workers(&self) -> BTreeMap<&'static str, WorkerStatus> {
+        self.node.workers.statuses()
     }
 
     /// Returns the member's id.
@@ -74,7 +68,7 @@ impl Node {
 
     /// Returns the leader's id, if known.
     pub fn leader(&self) -> Option<u64> {
-        self.first().leadership.leader()
+        self.cluster.first.leadership.leader()
     }
 
     /// Returns the advertised client URLs.
@@ -99,12 +93,13 @@ impl Node {
     /// # Errors
     /// The name is invalid, or the cluster does not answer.
     pub fn create_keyspace(&self, name: &str) -> Result<(), ApiError> {
-        let settings = KeyspaceSettings::default();
-        let (name, write_quorum) = (name.to_owned(), self.cluster.view.write_quorum());
-        let directory = self.cluster.state.read().meta().directory.clone().unwrap_or_default();
-        let replicas = placement::choose(&self.cluster.view.table(), &directory, settings.wanted_replicas());
-        let change = KeyspaceChange::Create { name, settings, write_quorum, replicas };
-        match self.node.runtime.block_on(self.cluster.propose_as_node(&Command::Keyspace(change)))?.outcome {
+        let settings = GroupSettings::default();
+        let (name, write_quorum) = (name.to_owned(), self.cluster.first.view.write_quorum());
+        let directory = self.cluster.directory();
+        let replicas =
+            placement::choose(&self.cluster.first.view.table(), &directory, settings.wanted_replicas());
+        let change = DirectoryChange::Create { name, settings, write_quorum, replicas };
+        match self.node.runtime.block_on(self.first().propose_as_node(&Command::Keyspace(change)))?.outcome {
             Ok(_) | Err(quorate_kv::Error::KeyspaceExists) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -188,7 +183,7 @@ impl Node {
     fn finish_transfers(&mut self) {
         let timeout = self.node.config.files.limits.s3_stop_timeout;
         if let (Some(runtime), Some(clients)) = (&self.runtime, &mut self.clients)
-            && !runtime.block_on(clients.close_s3(timeout))
+            && !runtime.block_on(clients.close_transfers(timeout))
         {
             tracing::warn!(
                 "S3 transfers have not finished within {timeout:?} (--s3-stop-timeout), and are cut"
@@ -200,13 +195,13 @@ impl Node {
     /// and makes everything durable.
     pub fn shutdown(mut self) {
         self.finish_transfers();
-        self.node.keyspaces.send(KeyspacesInput::Stop);
+        self.node.manager.send(ManagerInput::Stop);
         if let Some(manager) = self.manager.take() {
             let _ = manager.join();
         }
         let transferred = self.transfer_leadership();
         self.drain_clients();
-        self.files.stop();
+        self.volumes.stop();
         if let Some(at) = transferred {
             let heartbeat = Duration::from_millis(self.node.config.heartbeat_interval_ms);
             let end = at + FAREWELL_HEARTBEATS * heartbeat;
@@ -221,6 +216,7 @@ impl Node {
             let _ = std::net::TcpStream::connect_timeout(address, Duration::from_millis(200));
         }
         groups.iter_mut().for_each(RunningGroup::join);
+        self.cluster.stop();
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
@@ -231,8 +227,7 @@ impl Node {
                 tracing::warn!("the last checkpoint failed; the log is replayed at the next start: {error}");
             }
         }
-        self.cluster.keyspaces.clear();
-        self.cluster.others.write().clear();
+        self.cluster.first.others.write().clear();
         self.node.groups.clear();
         tracing::info!("stopped");
     }

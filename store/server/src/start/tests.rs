@@ -1,7 +1,7 @@
 //! Tests that need a running member and look inside it.
 
 mod admission;
-pub mod another_kind;
+mod another_kind;
 mod auth;
 mod batch;
 mod client_ports;
@@ -15,7 +15,7 @@ mod waiting;
 use std::net::TcpListener;
 use std::path::Path;
 
-use crate::config::{Config, Url};
+use quorate_config::{Config, Url};
 
 /// Returns ports that are free now.
 fn free_ports(count: usize) -> Vec<u16> {

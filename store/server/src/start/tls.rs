@@ -1,30 +1,29 @@
 //! Builds the TLS settings of the member's ports from the configuration.
 
+use quorate_node::ports::Listener;
 use quorate_tls::{Client, KeyPair, Server, ServerSettings, issue};
 
 use super::error::StartError;
-use crate::config::{Config, Tls, Url};
-use crate::node::peers::stream::PeerTls;
+use quorate_config::{Config, Tls, Url};
+use quorate_node::peers::stream::PeerTls;
 
 /// Application protocols for clients. Go clients refuse a server that does not name `h2`.
 const CLIENT_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-/// The TLS servers for the ports of etcd's clients, and for the S3 ports if one has TLS. S3 uses the same
-/// certificate but requests none from clients: its requests are signed, and most of its clients cannot
-/// present one.
+/// The TLS servers for the [listeners](Listener) that ask clients for certificates, and for the others. Both
+/// present the same certificate.
 #[derive(Default)]
 pub struct ClientTls {
-    pub clients: Option<Server>,
-    pub s3: Option<Server>,
+    pub with_certificates: Option<Server>,
+    pub without_certificates: Option<Server>,
 }
 
 /// Returns the TLS servers for the client ports; none if no client URL has TLS.
 ///
 /// # Errors
 /// A file cannot be read or used.
-pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
-    let listeners = config.client_listeners();
-    let urls: Vec<Url> = listeners.iter().flat_map(|(_, urls)| *urls).cloned().collect();
+pub fn for_clients(config: &Config, listeners: &[Listener]) -> Result<ClientTls, StartError> {
+    let urls: Vec<Url> = listeners.iter().flat_map(|listener| &listener.urls).cloned().collect();
     if !urls.iter().any(Url::is_secure) {
         if config.client_tls.is_set() {
             tracing::warn!(
@@ -41,12 +40,14 @@ pub fn for_clients(config: &Config) -> Result<ClientTls, StartError> {
     warn_of_weak_suites(config);
     let made = certificate(config, &config.client_tls, "client", &urls)?;
     let settings = config.client_tls.server(made, &config.tls_policy, CLIENT_PROTOCOLS);
-    let s3 = settings.clone().filter(|_| config.files.listen_s3_urls.iter().any(Url::is_secure));
-    let s3 = s3.map(|settings| ServerSettings { trusted_ca_file: None, crl_file: None, ..settings });
+    let asks_for_none = |it: &Listener| !it.asks_for_certificates && it.urls.iter().any(Url::is_secure);
+    let anonymous = settings.clone().filter(|_| listeners.iter().any(asks_for_none));
+    let anonymous =
+        anonymous.map(|settings| ServerSettings { trusted_ca_file: None, crl_file: None, ..settings });
     let server = |settings: Option<ServerSettings>| {
         settings.map(Server::new).transpose().map_err(|error| StartError::Tls { who: "clients", error })
     };
-    Ok(ClientTls { clients: server(settings)?, s3: server(s3)? })
+    Ok(ClientTls { with_certificates: server(settings)?, without_certificates: server(anonymous)? })
 }
 
 /// Returns the TLS settings for peer connections in both directions. They are empty if no peer URL has TLS

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use quorate_group::cluster::Origin;
 
-use crate::node::Shortage;
-use crate::node::groups::GroupId;
+use quorate_node::Shortage;
+use quorate_node::groups::GroupId;
 
 #[derive(Default)]
 pub struct Waiting {

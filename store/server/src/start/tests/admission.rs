@@ -8,8 +8,8 @@ use quorate_api::schema::Schema;
 use tower::Service;
 
 use super::{config, free_ports};
-use crate::services;
 use crate::start::running::Node;
+use quorate_etcd_host::grpc;
 
 /// Returns all RPCs but gRPC's own, as (service, method).
 pub(super) fn rpcs() -> Vec<(String, String)> {
@@ -38,9 +38,9 @@ fn every_rpc_is_admitted_first() {
     // requires one.
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(config(0, &free_ports(4), directory.path())).expect("a node");
-    let group = node.first();
+    let group = &node.first();
     for (service, method) in &rpcs {
-        let mut routes = services::routes(group);
+        let mut routes = grpc::routes(group);
         let response = node
             .node
             .runtime
@@ -57,14 +57,14 @@ fn every_rpc_is_admitted_first() {
 fn no_rpc_is_unimplemented() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(config(0, &free_ports(2), directory.path())).expect("a node");
-    let group = node.first();
+    let group = &node.first();
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
-    while !group.leadership.is_leader() {
+    while !group.replica.leadership.is_leader() {
         assert!(std::time::Instant::now() < deadline, "it does not lead");
         std::thread::sleep(Duration::from_millis(10));
     }
     for (service, method) in &rpcs() {
-        let mut routes = services::routes(group);
+        let mut routes = grpc::routes(group);
         // Some calls would wait for ever.
         let call = call(service, method, ("grpc-timeout", "300m"));
         let response = node.node.runtime.block_on(routes.call(call)).expect("infallible");

@@ -1,52 +1,78 @@
 //! Another kind of group, by the recipe in `docs/develop/changing.md`: a log of records that are numbered as
 //! they are appended.
 //!
-//! This file is the whole kind. Real members order, store, place and move it.
+//! This file is the whole kind, with a port, a call between members, a worker and a metric. Real members
+//! order, store, place and move it. In their table it has the row of buckets, which saves it a variant of
+//! [`GroupKind`].
 
-use std::sync::{Arc, Weak};
+use std::io::{BufRead, Write};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
+use prometheus_client::metrics::MetricType;
+use quorate_budget::{Connections, Timeouts};
+use quorate_config::{Config, Url};
+use quorate_etcd_host::EtcdBuilder;
+use quorate_etcd_host::edge::metrics::{self, Format};
 use quorate_group::{Context, Kind};
-use quorate_kv::{
-    Command, KeyRange, KeyspaceChange, KeyspaceSettings, NodeSettings, Principal, Put, Range, State,
-};
+use quorate_kv::{Command, DirectoryChange, GroupKind, NodeSettings, Principal, Put, State};
+use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
+use quorate_node::descriptors::ConnectionBudget;
+use quorate_node::metrics::family::{Family, one};
+use quorate_node::ports::{Accepted, Frontend, Listener, Port, PortOpener};
+use quorate_node::replica::Replica;
+use quorate_node::replica::apply::{KindHost, SharedMachine};
+use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
+use quorate_node::replica::replay::{Replay, ReplayResult};
+use quorate_node::rpc::{Answer, CallError, Interface};
+use quorate_node::{Cluster, Service, Task};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
-use quorate_storage::Store;
+use quorate_storage::{StorageError, Store};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::{config, free_ports};
-use crate::replica::apply::{self, Host, SharedMachine};
-use crate::replica::waiters::Waiters;
-use crate::replica::{MAX_REQUESTS, Replica};
-use crate::start::groups::{Service, entropy};
+use crate::start::error::StartError;
 use crate::start::running::Node;
-
-/// The prefix of the names of such groups.
-pub const PREFIX: &str = "records-";
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The name of the only log.
+const NAME: &str = "log";
+
+/// The ports of two members: four for etcd's clients and for peers, and then one for each member's log.
+static PORTS: LazyLock<Vec<u16>> = LazyLock::new(|| free_ports(6));
+
+fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
+    Ok(match kind {
+        GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[])?)),
+        GroupKind::Bucket => Some(Box::new(RecordsBuilder)),
+        GroupKind::Volume => None,
+    })
+}
+
+// The kind, which is pure.
+
 struct Records;
 
+/// Appends a record. Without one it is a no-op.
 struct Append {
+    member: u64,
     request: u64,
-    record: Bytes,
+    record: Option<Bytes>,
 }
 
-layout!(struct Append { request, record });
-
-fn key(offset: u64) -> Bytes {
-    offset.to_be_bytes().to_vec().into()
-}
+layout!(struct Append { member, request, record });
 
 impl Kind for Records {
     type State = State<Store>;
     type Command = Append;
     type Input = ();
     /// A request, and the offset of its record.
-    type Output = (u64, u64);
+    type Output = (Origin, u64);
 
     fn decode(entry: Bytes, _: u32) -> Result<Append, Malformed> {
         Reader::whole(entry)
@@ -57,24 +83,33 @@ impl Kind for Records {
         state: &mut State<Store>,
         index: u64,
         append: Append,
-        context: &mut Context<(u64, u64)>,
+        context: &mut Context<(Origin, u64)>,
     ) {
         let offset = state.key_count();
-        let put = Put { key: key(offset), value: append.record, ..Put::default() };
-        state.execute_by(&Principal::Node, index, &Command::Put(put));
-        context.outputs.push((append.request, offset));
+        if let Some(value) = append.record {
+            let put = Put { key: offset.to_be_bytes().to_vec().into(), value, ..Put::default() };
+            state.execute_by(&Principal::Node, index, &Command::Put(put));
+        }
+        context.outputs.push((Origin { member: append.member, request: append.request }, offset));
     }
 }
+
+// The host of one replica.
 
 struct RecordLog {
     replica: Arc<Replica>,
     state: RwLock<State<Store>>,
     machine: SharedMachine<Self>,
-    appends: Waiters<u64>,
+    proposer: Proposer<u64>,
 }
 
-impl Host for RecordLog {
+fn encode(Origin { member, request }: Origin, record: Option<Bytes>) -> Bytes {
+    Writer::whole(&Append { member, request, record })
+}
+
+impl KindHost for RecordLog {
     type Kind = Records;
+    type Outcome = u64;
 
     fn replica(&self) -> &Arc<Replica> {
         &self.replica
@@ -88,84 +123,210 @@ impl Host for RecordLog {
         &self.machine
     }
 
-    fn carry_out(&self, outputs: Vec<(u64, u64)>) {
-        self.appends.complete(outputs);
+    fn proposer(&self) -> &Proposer<u64> {
+        &self.proposer
+    }
+
+    fn origin_of(entry: &Bytes) -> Option<Origin> {
+        Reader::whole(entry.clone()).ok().map(|Append { member, request, .. }| Origin { member, request })
+    }
+
+    fn encode_noop(&self, origin: Origin) -> Bytes {
+        encode(origin, None)
+    }
+
+    fn carry_out(&self, outputs: Vec<(Origin, u64)>) {
+        self.proposer.complete(outputs);
     }
 }
 
-impl RecordLog {
-    fn append(&self, record: &'static str) -> Option<u64> {
-        let waiter = self.appends.register(0)?;
-        self.replica
-            .orderer()
-            .propose(vec![Writer::whole(&Append { request: waiter.number(), record: record.into() })]);
-        self.replica.node.runtime.block_on(async { tokio::time::timeout(TIMEOUT, waiter.wait()).await.ok()? })
+// The service, with its call between members, its worker, its metric and its port.
+
+/// Asks a member to append a record to its replica. The error is true if the record is certainly not
+/// appended.
+struct AppendCall;
+
+impl Interface for AppendCall {
+    const PREFIX: &'static [u8] = b"\0records";
+
+    type Request = Bytes;
+    type Response = u64;
+    type Error = bool;
+}
+
+struct RecordsBuilder;
+
+impl ServiceBuilder for RecordsBuilder {
+    fn listeners(&self, config: &Config) -> Vec<Listener> {
+        let urls = vec![Url::http("127.0.0.1", PORTS[4 + usize::from(config.name == "n1")])];
+        vec![Listener { flag: "listen-records-urls", urls, has_http2: false, asks_for_certificates: false }]
     }
 
-    fn read_from(&self, offset: u64) -> Vec<Bytes> {
-        self.replica.node.runtime.block_on(self.replica.confirm_read()).expect("a leader");
-        let range = Range { range: KeyRange { key: key(offset), end: key(u64::MAX) }, ..Range::default() };
-        self.state.read().range(&range).expect("the present").kvs.into_iter().map(|kv| kv.value).collect()
+    fn replay(&self, replay: Replay<'_>) -> ReplayResult {
+        replay.run(Records)
+    }
+
+    fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
+        let connections = Connections::new("readers", 0, usize::MAX, Timeouts::default());
+        cluster.node.descriptors.add(ConnectionBudget {
+            name: "records_connections",
+            connections: Arc::clone(&connections),
+            is_listening: true,
+        });
+        Arc::new(RecordsService { cluster: Arc::clone(cluster), connections, counted: 0.into() })
     }
 }
 
-/// A registry that stands in for the port at which clients would find the logs.
-static LOGS: Mutex<Vec<Weak<RecordLog>>> = Mutex::new(Vec::new());
-
-pub fn service(replica: &Arc<Replica>, state: State<Store>) -> Service {
-    let (machine, appends) = (SharedMachine::new(Records, &state), Waiters::new(entropy(), MAX_REQUESTS));
-    let log =
-        Arc::new(RecordLog { replica: Arc::clone(replica), state: RwLock::new(state), machine, appends });
-    let service = Service::new(apply::start(&log));
-    Service { on_start: Box::new(move || LOGS.lock().push(Arc::downgrade(&log))), ..service }
+struct RecordsService {
+    cluster: Arc<Cluster>,
+    connections: Arc<Connections>,
+    /// The number of records in the local replica, as the worker has last counted them; -1 without a replica.
+    counted: AtomicI64,
 }
 
-/// Waits until this member has the only replica.
-fn only_at(node: &Node) -> Arc<RecordLog> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let running: Vec<_> =
-            LOGS.lock().iter().filter_map(Weak::upgrade).filter(|log| !log.replica.is_stopping()).collect();
-        if let [log] = &running[..]
-            && log.replica.member() == node.id()
-        {
-            return Arc::clone(log);
+impl RecordsService {
+    fn local(&self) -> Option<Arc<RecordLog>> {
+        self.cluster.host(self.cluster.directory().get(&GroupKind::Bucket.name(NAME))?.id)
+    }
+
+    async fn append_here(self: Arc<Self>, record: Bytes) -> Answer<AppendCall> {
+        let log = self.local().ok_or(true)?;
+        log.proposer.check().map_err(|_| true)?;
+        let ticket = log.proposer.reserve(Some(0), log.replica.deadline(None)).await.map_err(|_| true)?;
+        let entry = encode(ticket.origin(), Some(record));
+        ticket.propose(entry).await.map_err(|error| matches!(error, ProposalError::Refused(_)))
+    }
+
+    async fn append(self: Arc<Self>, record: Bytes) -> Answer<AppendCall> {
+        let entry = self.cluster.directory().get(&GroupKind::Bucket.name(NAME)).cloned().ok_or(true)?;
+        if entry.serving().any(|member| member == self.cluster.member()) {
+            return self.append_here(record).await;
         }
-        assert!(Instant::now() < deadline, "there are {} replicas", running.len());
+        self.cluster
+            .call_replica::<AppendCall>(&entry, &record)
+            .await
+            .map_err(|error| error != CallError::NoAnswer)?
+    }
+
+    async fn count(self: Arc<Self>) {
+        loop {
+            let count = self.local().map_or(-1, |log| log.state.read().key_count() as i64);
+            self.counted.store(count, Ordering::Relaxed);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+}
+
+impl Service for RecordsService {
+    fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
+        let node = &self.cluster.node;
+        let served = Arc::clone(&self);
+        self.cluster
+            .rpc
+            .serve::<AppendCall, _>(&node.runtime, move |record| Arc::clone(&served).append_here(record));
+        node.spawn_when_ready(&node.runtime, ("record-count", Box::pin(Arc::clone(&self).count())));
+        ports.into_iter().flatten().for_each(|port| _ = opener.open(port, Arc::clone(&self) as _));
+        Vec::new()
+    }
+
+    fn start_replica(
+        &self,
+        NewReplica { replica, store, .. }: NewReplica<'_>,
+    ) -> Result<Hosted, StorageError> {
+        Ok(Hosted::new(&Arc::new(RecordLog {
+            replica: Arc::clone(replica),
+            machine: SharedMachine::new(Records, &store),
+            state: RwLock::new(store),
+            proposer: Proposer::new(replica),
+        })))
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        vec![one(MetricType::Gauge, "records_here", "Records", self.counted.load(Ordering::Relaxed))]
+    }
+}
+
+impl Frontend for RecordsService {
+    fn connections(&self) -> &Arc<Connections> {
+        &self.connections
+    }
+
+    /// Appends one line, and answers with the result.
+    fn serve(self: Arc<Self>, Accepted { socket, open, .. }: Accepted) -> Task<'static, ()> {
+        Box::pin(async move {
+            let mut socket = BufReader::new(socket);
+            let mut record = String::new();
+            if socket.read_line(&mut record).await.is_ok() {
+                let result = self.append(record.into()).await;
+                _ = socket.write_all(format!("{result:?}\n").as_bytes()).await;
+            }
+            drop(open);
+        })
+    }
+}
+
+// The test.
+
+fn wait_until(what: &str, mut is_met: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !is_met() {
+        assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
+/// Appends a record at the port of a member, again while it is certainly not appended. Returns the answer.
+fn append(member: usize) -> String {
+    let mut answer = String::new();
+    wait_until("the record is refused", || {
+        let mut socket = std::net::TcpStream::connect(("127.0.0.1", PORTS[4 + member])).expect("it listens");
+        socket.write_all(b"a record\n").expect("a connection");
+        answer = std::io::BufReader::new(socket).lines().next().expect("an answer").expect("text");
+        answer != "Err(true)"
+    });
+    answer
+}
+
+fn wait_for_metric(node: &Node, line: &str) {
+    wait_until(line, || metrics::text(&node.first(), Format::Text).lines().any(|found| found == line));
+}
+
 #[test]
-fn another_kind_is_replicated_moved_and_restarted() {
-    let (directory, ports) = (tempfile::tempdir().expect("a directory"), free_ports(4));
-    let start = |own| Node::start(config(own, &ports, directory.path())).expect("it starts");
+fn another_kind_is_served_replicated_moved_and_restarted() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let start = |own| Node::start_with(config(own, &PORTS[..4], directory.path()), table).expect("it starts");
     let [old, new] = [0, 1].map(start);
-    assert!(old.wait_ready(TIMEOUT) && new.wait_ready(TIMEOUT));
+    wait_until("the level rises", || [&old, &new].iter().all(|node| node.node.level.get() >= 6));
     let change = |change| {
-        let applied =
-            old.first().node.runtime.block_on(old.first().propose_as_node(&Command::Keyspace(change)));
+        let applied = old.node.runtime.block_on(old.cluster.propose(&Command::Keyspace(change)));
         applied.expect("a leader").outcome.expect("it is allowed");
     };
     let drain = |member, is_drained| {
-        change(KeyspaceChange::Node {
+        change(DirectoryChange::Node {
             member,
             settings: NodeSettings { is_drained, ..NodeSettings::default() },
         })
     };
     drain(new.id(), true);
-    let (name, settings) =
-        (format!("{PREFIX}a"), KeyspaceSettings { replicas: 1, ..KeyspaceSettings::default() });
-    change(KeyspaceChange::Create { name, settings, write_quorum: 0, replicas: vec![old.id()] });
-    assert_eq!(["zero", "one"].map(|record| only_at(&old).append(record)), [Some(0), Some(1)]);
+    change(DirectoryChange::CreateAll {
+        kind: GroupKind::Bucket,
+        write_quorum: 0,
+        groups: vec![(NAME.into(), vec![old.id()])],
+    });
+    // The second member has no replica, and calls the first.
+    assert_eq!([append(0), append(1)], ["Ok(0)", "Ok(1)"]);
+    wait_for_metric(&old, "records_here 2");
+    wait_for_metric(&new, "records_here -1");
+    wait_for_metric(&new, r#"quorate_worker_tasks{worker="record-count"} 1"#);
 
     // The new replica begins with a snapshot.
     drain(new.id(), false);
     drain(old.id(), true);
-    assert_eq!(only_at(&new).append("two"), Some(2));
-
+    wait_for_metric(&old, "records_here -1");
+    assert_eq!(append(0), "Ok(2)");
     new.shutdown();
     let new = start(1);
-    assert_eq!(only_at(&new).read_from(1), ["one", "two"]);
+    assert_eq!(append(1), "Ok(3)");
+    wait_for_metric(&new, "records_here 4");
     [old, new].into_iter().for_each(Node::shutdown);
 }

@@ -13,10 +13,10 @@ use quorate_kv::{AuthChange, Command, KeyRange, Permission, PermissionKind, Put}
 use tonic::Status;
 
 use super::{config, free_ports};
-use crate::config::Config;
-use crate::group::Group;
-use crate::services;
 use crate::start::running::Node;
+use quorate_config::Config;
+use quorate_etcd_host::grpc;
+use quorate_etcd_host::keyspace::KeyspaceReplica;
 
 /// A cluster of one member.
 struct Single {
@@ -35,7 +35,7 @@ impl Single {
         Single { node, _directory: directory }
     }
 
-    fn group(&self) -> &Arc<Group> {
+    fn group(&self) -> Arc<KeyspaceReplica> {
         self.node.first()
     }
 
@@ -44,7 +44,7 @@ impl Single {
     }
 
     fn client(&self) -> Raw<Router> {
-        Raw::new(services::routes(self.group()))
+        Raw::new(grpc::routes(&self.group()))
     }
 
     /// Carries out a command as the member.

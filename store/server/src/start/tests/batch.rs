@@ -15,10 +15,10 @@ use tonic::Status;
 use tower::Service;
 
 use super::{config, free_ports};
-use crate::edge::batch::{Batch, CallContext, Method, PREFIX_BYTES, Reply};
-use crate::group::Group;
-use crate::services;
 use crate::start::running::Node;
+use quorate_etcd_host::edge::batch::{Batch, CallContext, Method, PREFIX_BYTES, Reply};
+use quorate_etcd_host::grpc;
+use quorate_etcd_host::keyspace::KeyspaceReplica;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -55,7 +55,7 @@ struct Client {
 }
 
 impl Client {
-    fn new(group: &Arc<Group>) -> Client {
+    fn new(group: &Arc<KeyspaceReplica>) -> Client {
         let (sender, answers) = mpsc::channel();
         let batch = Batch::new(Arc::clone(group), &Arc::new(Notify::new()));
         Client { batch, sender, answers, cancelled: Arc::default(), congested: Arc::default() }
@@ -159,14 +159,14 @@ fn text(method: Method, answer: &CallResult) -> String {
 }
 
 /// Returns the services' answer to the same request.
-async fn served(group: &Arc<Group>, method: Method, message: &Bytes) -> CallResult {
+async fn served(group: &Arc<KeyspaceReplica>, method: Method, message: &Bytes) -> CallResult {
     let mut body = vec![0];
     body.extend((message.len() as u32).to_be_bytes());
     body.extend_from_slice(message);
     let request = Request::post(format!("http://node/etcdserverpb.KV/{method:?}"));
     let request =
         request.header("content-type", "application/grpc").body(Body::from(body)).expect("a request");
-    let mut routes = services::routes(group);
+    let mut routes = grpc::routes(group);
     let response = routes.call(request).await.expect("infallible");
     match Status::from_header_map(response.headers()) {
         Some(status) => Err(status),
@@ -178,7 +178,7 @@ async fn served(group: &Arc<Group>, method: Method, message: &Bytes) -> CallResu
 fn answers_are_those_of_the_services() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), 1);
-    let group = node.first();
+    let group = &node.first();
     let mut client = Client::new(group);
     // The first put is visible to all reads.
     client.call(0, Method::Put, &HeaderMap::new(), put("a", 10).encode_to_vec().into());
@@ -205,16 +205,16 @@ fn answers_are_those_of_the_services() {
 fn all_reads_of_a_batch_share_one_confirmation() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), 1);
-    let group = node.first();
+    let group = &node.first();
     let mut client = Client::new(group);
-    let before = group.reads.next();
+    let before = group.replica.reads.next();
     for number in 0..500 {
         client.call(number, Method::Range, &HeaderMap::new(), range("a", "").encode_to_vec().into());
     }
     let mut numbers: Vec<usize> = (0..500).map(|_| client.answer()).map(|(number, _)| number).collect();
     numbers.sort_unstable();
     assert_eq!(numbers, (0..500).collect::<Vec<_>>(), "each is answered once");
-    assert!(group.reads.next() - before < 5, "{} confirmations", group.reads.next() - before);
+    assert!(group.replica.reads.next() - before < 5, "{} confirmations", group.replica.reads.next() - before);
     drop(client);
     node.shutdown();
 }
@@ -223,7 +223,7 @@ fn all_reads_of_a_batch_share_one_confirmation() {
 fn a_client_that_does_not_read_is_answered_later() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), 1);
-    let mut client = Client::new(node.first());
+    let mut client = Client::new(&node.first());
     client.congested.store(true, Ordering::SeqCst);
     client.call(0, Method::Range, &HeaderMap::new(), range("a", "").encode_to_vec().into());
     let until = Instant::now() + Duration::from_millis(200);
@@ -242,7 +242,7 @@ fn deadlines_and_cancellation_end_waiting() {
     let directory = tempfile::tempdir().expect("a directory");
     // There is no leader, so only timeouts answer the calls.
     let node = node(directory.path(), 2);
-    let group = node.first();
+    let group = &node.first();
     let mut client = Client::new(group);
     let calls = [(Method::Range, range("a", "").encode_to_vec()), (Method::Put, put("a", 1).encode_to_vec())];
     let hurried =
@@ -277,10 +277,10 @@ fn deadlines_and_cancellation_end_waiting() {
 fn writes_wait_for_a_checkpoint_that_is_behind() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), 1);
-    let group = node.first();
+    let group = &node.first();
     let mut client = Client::new(group);
     let message: Bytes = put("a", 1).encode_to_vec().into();
-    group.unsaved.set(1 << 40);
+    group.replica.unsaved.set(1 << 40);
     client.call(0, Method::Put, &HeaderMap::new(), message.clone());
     client.call(1, Method::Range, &HeaderMap::new(), range("a", "").encode_to_vec().into());
     assert_eq!(client.answer().0, 1, "reads go on");
@@ -290,7 +290,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     client.batch.run();
     assert!(client.answers.try_recv().is_err() && !served.is_finished());
     // Simulate the installation of a snapshot, whose state is already on disk.
-    group.unsaved.set(0);
+    group.replica.unsaved.set(0);
     assert_eq!(client.answer().0, 0);
     assert!(node.node.runtime.block_on(served).expect("it ends").is_ok());
     drop(client);
@@ -303,7 +303,7 @@ fn a_batch_that_ends_answers_its_calls() {
     let directory = tempfile::tempdir().expect("a directory");
     // There is no leader, so the calls stay pending.
     let node = node(directory.path(), 2);
-    let group = node.first();
+    let group = &node.first();
     let mut client = Client::new(group);
     let calls = [(Method::Range, range("a", "").encode_to_vec()), (Method::Put, put("a", 1).encode_to_vec())];
     // Two calls are in flight, and two have just arrived.

@@ -12,8 +12,8 @@ use quorate_api::proto::etcdserverpb as pb;
 use tokio::net::TcpStream;
 
 use super::{config, free_ports};
-use crate::config::Config;
 use crate::start::running::Node;
+use quorate_config::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use quorate_kv::{Alarm, AlarmKind, Command, Put, Record, Revision, Storage};
 
 use super::{config, free_ports};
-use crate::config::Config;
-use crate::node::stop_signal::StopReason;
 use crate::start::bootstrap::bootstrap;
 use crate::start::data_dir;
 use crate::start::running::Node;
+use quorate_config::Config;
+use quorate_node::stop_signal::StopReason;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -29,7 +29,7 @@ fn cluster(directory: &Path, is_damaged: bool, adapt: impl Fn(Config) -> Config)
     assert!(nodes.iter().all(|node| node.wait_ready(TIMEOUT)));
     for number in 0..10 {
         let put = Put { key: format!("k{number}").into(), value: "v".into(), ..Put::default() };
-        let group = nodes[DAMAGED].first();
+        let group = &nodes[DAMAGED].first();
         let applied = nodes[DAMAGED].node.runtime.block_on(group.propose_as_node(&Command::Put(put)));
         applied.expect("a majority").outcome.expect("a put");
     }

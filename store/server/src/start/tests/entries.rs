@@ -8,12 +8,12 @@ use quorate_kv::Command;
 use quorate_protocol::{Entry, EntryKind, Recovered, WriteOp};
 
 use super::{config, free_ports};
-use crate::config::Config;
-use crate::node::groups::FIRST_GROUP;
-use crate::node::stop_signal::StopReason;
 use crate::start::bootstrap::bootstrap;
 use crate::start::data_dir::{self, Opened};
 use crate::start::running::Node;
+use quorate_config::Config;
+use quorate_node::groups::FIRST_GROUP;
+use quorate_node::stop_signal::StopReason;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

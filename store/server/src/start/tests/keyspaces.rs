@@ -7,16 +7,16 @@ use quorate_api::proto::quorate::keyspaces_server::Keyspaces;
 use tonic::Request;
 
 use super::{config, free_ports};
-use crate::node::KeyspacesInput;
-use crate::services::admission::Service;
 use crate::start::running::Node;
+use quorate_etcd_host::grpc::admission::Service;
+use quorate_node::ManagerInput;
 
 #[test]
 fn a_member_without_a_route_describes_a_keyspace_and_does_not_report_it_created() {
     let (directory, ports) = (tempfile::tempdir().expect("a directory"), free_ports(6));
     let mut nodes = [0, 1, 2].map(|own| Node::start(config(own, &ports, directory.path())).expect("a node"));
     assert!(nodes.iter().all(|node| node.wait_ready(Duration::from_secs(20))));
-    nodes[2].node.keyspaces.send(KeyspacesInput::Stop);
+    nodes[2].node.manager.send(ManagerInput::Stop);
     nodes[2].manager.take().expect("it runs").join().expect("no panic");
 
     let service = |node: &Node| Service::new(node.first().clone());

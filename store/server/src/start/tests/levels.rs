@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use quorate_kv::Command;
 
 use super::{config, free_ports};
-use crate::config::Config;
 use crate::start::error::StartError;
 use crate::start::running::Node;
+use quorate_config::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -71,7 +71,7 @@ fn a_downgrade_in_progress_holds_the_level() {
     let directory = tempfile::tempdir().expect("a directory");
     let ports = free_ports(2);
     let propose = |node: &Node, command: Command| {
-        let proposed = node.node.runtime.block_on(node.cluster.propose_as_node(&command));
+        let proposed = node.node.runtime.block_on(node.cluster.propose(&command));
         proposed.expect("a majority").outcome.expect("carried out");
     };
     let node = start(0, &ports, directory.path(), 3);

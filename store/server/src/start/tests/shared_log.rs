@@ -9,13 +9,13 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_kv::{Command as KvCommand, KeyRange, KeyspaceChange, Put, Range};
+use quorate_kv::{Command as KvCommand, DirectoryChange, KeyRange, Put, Range};
 
 use super::{config, free_ports};
-use crate::config::Config;
-use crate::group::Group;
-use crate::replica::checkpoint::checkpoint;
 use crate::start::running::Node;
+use quorate_config::Config;
+use quorate_etcd_host::keyspace::KeyspaceReplica;
+use quorate_node::replica::checkpoint::checkpoint;
 
 /// The environment variable that is set in a member's process, with its number, the directory, and all ports.
 const NODE: &str = "QUORATE_TEST_NODE";
@@ -85,7 +85,7 @@ impl Drop for Process {
 }
 
 fn create(name: &str) -> KvCommand {
-    KvCommand::Keyspace(KeyspaceChange::Create {
+    KvCommand::Keyspace(DirectoryChange::Create {
         name: name.to_owned(),
         settings: Default::default(),
         write_quorum: 0,
@@ -94,22 +94,22 @@ fn create(name: &str) -> KvCommand {
 }
 
 /// Returns the group of a keyspace that this member serves.
-fn group(node: &Node, keyspace: &str) -> Option<Arc<Group>> {
+fn group(node: &Node, keyspace: &str) -> Option<Arc<KeyspaceReplica>> {
     match keyspace {
-        "default" => Some(Arc::clone(node.first())),
-        name => node.first().keyspaces.get(name),
+        "default" => Some(Arc::clone(&node.first())),
+        name => node.first().shared.keyspaces.get(name),
     }
 }
 
 /// Executes `create KEYSPACE`, `put KEYSPACE KEY VALUE` or `get KEYSPACE KEY`.
 fn execute(node: &Node, command: &str) -> Result<String, String> {
     let words: Vec<&str> = command.split(' ').collect();
-    let propose = |group: &Group, command: &KvCommand| {
+    let propose = |group: &KeyspaceReplica, command: &KvCommand| {
         let applied = node.node.runtime.block_on(group.propose_as_node(command));
         Ok(applied.map_err(|error| error.text())?.revision.to_string())
     };
     if words[0] == "create" {
-        return propose(node.first(), &create(words[1]));
+        return propose(&node.first(), &create(words[1]));
     }
     let group = group(node, words[1]).ok_or("no such keyspace")?;
     let key = words[2].to_owned();
@@ -188,7 +188,7 @@ fn a_deleted_keyspace_leaves_nothing() {
     let config = config(0, &free_ports(2), directory.path());
     let data_dir = config.data_dir.clone();
     let node = Node::start(config.clone()).expect("a node");
-    let propose = |group: &Group, command: &KvCommand| {
+    let propose = |group: &KeyspaceReplica, command: &KvCommand| {
         node.node.runtime.block_on(group.propose_as_node(command)).expect("applied").outcome.expect("valid")
     };
     let wait_for = |node: &Node, is_there: bool| {
@@ -198,14 +198,14 @@ fn a_deleted_keyspace_leaves_nothing() {
             std::thread::sleep(Duration::from_millis(5));
         }
     };
-    propose(node.first(), &create("b"));
+    propose(&node.first(), &create("b"));
     wait_for(&node, true);
     let put = Put { key: "k".into(), value: "v".into(), ..Put::default() };
     propose(&group(&node, "b").expect("served"), &KvCommand::Put(put));
-    propose(node.first(), &KvCommand::Keyspace(KeyspaceChange::Delete { name: "b".into() }));
+    propose(&node.first(), &KvCommand::Keyspace(DirectoryChange::Delete { name: "b".into() }));
     wait_for(&node, false);
     // A new keyspace of the same name is empty, also after a restart.
-    propose(node.first(), &create("b"));
+    propose(&node.first(), &create("b"));
     wait_for(&node, true);
     assert_eq!(group(&node, "b").expect("served").revision(), 1);
     node.shutdown();
@@ -213,7 +213,7 @@ fn a_deleted_keyspace_leaves_nothing() {
     let node = Node::start(config).expect("a node");
     wait_for(&node, true);
     let served = group(&node, "b").expect("served");
-    assert_eq!((served.id, served.revision()), (3, 1));
+    assert_eq!((served.replica.id, served.revision()), (3, 1));
     node.shutdown();
     assert!(!data_dir.join("state-2").exists(), "the log brings it back");
 }
@@ -235,13 +235,13 @@ fn an_idle_keyspace_does_not_pin_the_log() {
     };
     let wal = config.data_dir.join("wal");
     let node = Node::start(config).expect("a node");
-    let propose = |group: &Group, command: &KvCommand| {
+    let propose = |group: &KeyspaceReplica, command: &KvCommand| {
         node.node.runtime.block_on(group.propose_as_node(command)).expect("applied").outcome.expect("valid")
     };
-    let put = |group: &Group, key: String, value: Vec<u8>| {
+    let put = |group: &KeyspaceReplica, key: String, value: Vec<u8>| {
         propose(group, &KvCommand::Put(Put { key: key.into(), value: value.into(), ..Put::default() }));
     };
-    propose(node.first(), &create("b"));
+    propose(&node.first(), &create("b"));
     let idle = loop {
         match group(&node, "b") {
             Some(group) => break group,
@@ -251,7 +251,7 @@ fn an_idle_keyspace_does_not_pin_the_log() {
     put(&idle, "k".into(), b"v".to_vec());
     let mut largest = 0;
     for n in 0..80 {
-        put(node.first(), format!("k{}", n % 4), vec![b'v'; 1 << 20]);
+        put(&node.first(), format!("k{}", n % 4), vec![b'v'; 1 << 20]);
         // On a fast disk, the busy keyspace would otherwise keep the log itself, until its next checkpoint.
         checkpoint(&node.first().replica).expect("a checkpoint");
         largest = largest.max(size(&wal));

@@ -9,11 +9,11 @@ use quorate_client::Raw;
 use quorate_kv::{AuthChange, Command, Principal, Put, Storage};
 
 use super::{config, free_ports};
-use crate::config::Config;
-use crate::group::Group;
-use crate::replica::conditions::Deadline;
-use crate::services;
 use crate::start::running::Node;
+use quorate_config::Config;
+use quorate_etcd_host::grpc;
+use quorate_etcd_host::keyspace::KeyspaceReplica;
+use quorate_node::replica::conditions::Deadline;
 
 /// Starts a member with a short request timeout, so that the tests need not wait long.
 fn single(directory: &tempfile::TempDir) -> Node {
@@ -31,7 +31,7 @@ fn single(directory: &tempfile::TempDir) -> Node {
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a duration longer than the timeout of a request that does not wait for other clients.
-fn long(group: &Group) -> Duration {
+fn long(group: &KeyspaceReplica) -> Duration {
     group.node.request_timeout() + Duration::from_millis(300)
 }
 
@@ -39,9 +39,9 @@ fn long(group: &Group) -> Duration {
 fn a_physical_compaction_is_awaited() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
-    let (group, runtime) = (node.first(), &node.node.runtime);
+    let (group, runtime) = (&node.first(), &node.node.runtime);
     // Write enough for a checkpoint, which waits for the state's files; compactions advance after it.
-    let files = group.files_lock.lock();
+    let files = group.replica.files_lock.lock();
     for _ in 0..10 {
         let put = Put { key: "k".into(), value: vec![0; 1 << 20].into(), ..Put::default() };
         let deadline = Deadline { at: tokio::time::Instant::now() + CLIENT_TIMEOUT, is_clients: true };
@@ -49,7 +49,7 @@ fn a_physical_compaction_is_awaited() {
         runtime.block_on(group.propose_by(&Principal::Anonymous, &put, deadline)).expect("written");
     }
     std::thread::sleep(Duration::from_millis(500));
-    let patient = Raw::new(services::routes(group)).with_timeout(CLIENT_TIMEOUT);
+    let patient = Raw::new(grpc::routes(group)).with_timeout(CLIENT_TIMEOUT);
     let request = pb::CompactionRequest { revision: 5, physical: true };
     let compaction = runtime.spawn(patient.call(request));
     std::thread::sleep(long(group));
@@ -71,7 +71,7 @@ fn a_physical_compaction_is_awaited() {
 fn a_login_waits_for_its_turn() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
-    let (group, runtime) = (node.first(), &node.node.runtime);
+    let (group, runtime) = (&node.first(), &node.node.runtime);
     let change = |change| {
         let applied =
             runtime.block_on(group.propose_as_node(&Command::Auth(Box::new(change)))).expect("applied");
@@ -87,7 +87,7 @@ fn a_login_waits_for_its_turn() {
             .await
     };
     let turns: Vec<_> = std::iter::from_fn(|| runtime.block_on(other()).ok()).collect();
-    let patient = Raw::new(services::routes(group)).with_timeout(CLIENT_TIMEOUT);
+    let patient = Raw::new(grpc::routes(group)).with_timeout(CLIENT_TIMEOUT);
     let request = pb::AuthenticateRequest { name: "root".into(), password: "root".into() };
     let login = runtime.spawn(patient.call(request));
     std::thread::sleep(long(group));
@@ -101,10 +101,10 @@ fn a_login_waits_for_its_turn() {
 fn a_wait_ends_with_its_condition_its_deadline_or_the_node() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
-    let (group, runtime) = (Arc::clone(node.first()), &node.node.runtime);
+    let (group, runtime) = (Arc::clone(&node.first()), &node.node.runtime);
     let wait_for = |revision: i64, timeout: Duration| {
         let group = Arc::clone(&group);
-        let deadline = group.deadline(Some(timeout));
+        let deadline = group.replica.deadline(Some(timeout));
         runtime.spawn(async move { group.wait_until(deadline, || group.revision() >= revision).await })
     };
     let revision = group.revision() + 1;
@@ -115,7 +115,7 @@ fn a_wait_ends_with_its_condition_its_deadline_or_the_node() {
     runtime.block_on(group.propose_as_node(&Command::Put(Put::default()))).expect("written");
     assert_eq!(runtime.block_on(awaited).expect("a task"), Ok(()));
     let stopped = wait_for(i64::MAX, Duration::from_secs(4));
-    group.fail_requests();
+    group.replica.fail_requests();
     assert_eq!(runtime.block_on(stopped).expect("a task"), Err(ApiError::Stopped));
     node.shutdown();
 }

@@ -13,7 +13,7 @@ use tower::Service;
 
 use super::super::admission::rpcs;
 use super::Single;
-use crate::services;
+use quorate_etcd_host::grpc;
 
 const EMPTY: &str = "etcdserver: user name is empty";
 const INVALID: &str = "etcdserver: invalid auth token";
@@ -83,7 +83,7 @@ impl Single {
             request = request.header("token", token);
         }
         let request = request.body(Body::from(body)).expect("a request");
-        let mut routes = services::routes(self.group());
+        let mut routes = grpc::routes(&self.group());
         self.block_on(async {
             let response = routes.call(request).await.expect("infallible");
             if let Some(status) = status(response.headers()) {

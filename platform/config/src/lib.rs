@@ -1,0 +1,328 @@
+//! An operator's settings, and their validation before anything is changed.
+//!
+//! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it and reads
+//! nothing but the value: no file, no clock, and the name service only if a member's two lists of peer URLs
+//! differ in their hosts. Only [`Config::has_run`] reads the disk. The flags and the refusals are etcd's
+//! (`docs/etcd/reference.md`, Flags).
+//!
+//! Invariants of a valid configuration:
+//!
+//! 1. every listening URL has a [`Url::bind_address`] or, for clients, a [`Url::socket_path`]; no two
+//!    listeners share one, but URLs of one flag for clients may repeat, also with another scheme;
+//! 2. there is a certificate, or permission to generate one, for every listening URL with TLS;
+//! 3. `name` has exactly one entry in `initial_cluster`, and its URLs are `initial_advertise_peer_urls`, or
+//!    lead to the same addresses;
+//! 4. no name and no peer URL appears twice in `initial_cluster`, so member ids differ;
+//! 5. five heartbeats fit into an election timeout, and no divisor or interval is zero;
+//! 6. a record of the largest request fits into one segment of the log;
+//! 7. every URL for S3 has an address of its own, and no domain for S3 lies within another.
+//!
+//! Caveat: in `initial_cluster`, two spellings of one address (`localhost`, `127.0.0.1`) count as two,
+//! because ids are hashed from the text.
+#![forbid(unsafe_code)]
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+mod auth_token;
+mod error;
+mod files;
+mod parse;
+mod protocol;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod url;
+mod validate;
+
+pub use auth_token::{AuthToken, JwtOptions, SignMethod};
+pub use error::ConfigError;
+pub use files::{FileSettings, RequestLimits};
+pub use parse::{parse_cluster, parse_compaction};
+pub use protocol::Protocol;
+pub use quorate_tls::{Allowed, Policy as TlsPolicy, Version as TlsVersion};
+pub use tls::Tls;
+pub use url::{Scheme, Url, UrlError, lead_to_same_places, same_urls};
+
+/// The longest election timeout that etcd accepts.
+pub const MAX_ELECTION_MS: u64 = 50_000;
+
+/// The quota when `--quota-backend-bytes` is 0, as in etcd.
+pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+
+/// The default of `--max-request-bytes`, as in etcd.
+pub const DEFAULT_MAX_REQUEST_BYTES: usize = 1_572_864;
+
+/// A lease that allowed for a larger drift would be too short to be useful.
+pub const MAX_DRIFT_PERCENT: u8 = 50;
+
+/// The most that framing adds to a request in the log.
+const RECORD_OVERHEAD_BYTES: u64 = 64 << 10;
+
+/// The largest request that fits into one message between members.
+pub const MAX_REQUEST_BYTES: usize = quorate_wire::frame::MAX_PAYLOAD_BYTES - RECORD_OVERHEAD_BYTES as usize;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClusterState {
+    /// `new`: the initial members create the cluster.
+    New,
+    /// `existing`: this member joins a running cluster.
+    Existing,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AutoCompaction {
+    Off,
+    /// Compact history older than this.
+    Periodic(Duration),
+    /// Keep this many revisions.
+    Revision(i64),
+}
+
+/// The lowest severity that is logged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogLevel {
+    Debug,
+    Info,
+    Warn,
+    /// Also used for etcd's `panic` and `fatal`.
+    Error,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFormat {
+    /// One JSON object per line.
+    Json,
+    Console,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogSettings {
+    pub level: LogLevel,
+    pub format: LogFormat,
+}
+
+/// The configuration of a member. The defaults are etcd's.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Config {
+    /// The member's name, which must have an entry in `initial_cluster`.
+    pub name: String,
+    /// The data directory, created if it is missing.
+    pub data_dir: PathBuf,
+    /// A separate directory for the log, to put it on its own disk.
+    pub wal_dir: Option<PathBuf>,
+    pub files: FileSettings,
+    pub listen_client_urls: Vec<Url>,
+    pub advertise_client_urls: Vec<Url>,
+    /// URLs that serve plain HTTP instead of the client URLs. If empty, the client URLs serve it.
+    pub listen_client_http_urls: Vec<Url>,
+    /// Additional URLs that serve metrics and health.
+    pub listen_metrics_urls: Vec<Url>,
+    /// Measure how long each RPC takes.
+    pub has_extensive_metrics: bool,
+    /// Applying a batch of entries for longer than this is logged.
+    pub warning_apply_duration: Duration,
+    /// Origins whose pages may read the answers to plain HTTP. Empty allows all.
+    pub cors: Vec<String>,
+    /// The host names that HTTP requests without TLS may use. Empty allows all.
+    pub host_whitelist: Vec<String>,
+    pub listen_peer_urls: Vec<Url>,
+    /// The URLs of this member's entry in `initial_cluster`.
+    pub initial_advertise_peer_urls: Vec<Url>,
+    /// The initial members and their peer URLs.
+    pub initial_cluster: Vec<(String, Vec<Url>)>,
+    pub initial_cluster_state: ClusterState,
+    /// The consensus protocol, the same on all members. It cannot be changed later.
+    pub protocol: Protocol,
+    /// The number of voters that must accept a write, for a new cluster. `None` for a majority.
+    pub write_quorum: Option<u32>,
+    /// The number of voters that elect a leader. It follows from `write_quorum`, and is only compared with
+    /// that.
+    pub election_quorum: Option<u32>,
+    /// A token that is hashed into all ids, so that two clusters with equal URLs do not mix.
+    pub initial_cluster_token: String,
+    pub heartbeat_interval_ms: u64,
+    /// Silence of the leader after which a follower campaigns (up to twice that, at random).
+    pub election_timeout_ms: u64,
+    /// The maximum number of applied entries kept for followers that fall behind; never more than 16 MiB.
+    pub snapshot_count: u64,
+    /// The quota. 0 means [`DEFAULT_QUOTA_BYTES`] and a negative value means none; see
+    /// [`Config::quota_bytes`].
+    pub quota_backend_bytes: i64,
+    pub auto_compaction: AutoCompaction,
+    /// The maximum number of operations in one transaction.
+    pub max_txn_ops: usize,
+    /// The maximum size of one client request.
+    pub max_request_bytes: usize,
+    /// How long a request may wait for the members, besides two election timeouts.
+    pub request_timeout: Duration,
+    /// The maximum number of concurrent calls on one HTTP/2 connection; 0 for no limit.
+    pub max_concurrent_streams: u32,
+    /// The interval between two progress notifications of an idle watch.
+    pub watch_progress_notify_interval: Duration,
+    pub wal_segment_bytes: u64,
+    /// The number of members that share the process and its limit of open files.
+    pub nodes_in_process: usize,
+    pub log: LogSettings,
+    /// The interval between two comparisons of the members' data. Zero disables them.
+    pub corrupt_check_time: Duration,
+    /// Compare this member's data with those of others before it serves clients.
+    pub has_initial_corrupt_check: bool,
+    /// Refuse a change of members that could leave the cluster without a quorum.
+    pub strict_reconfig_check: bool,
+    /// Serve the API as JSON.
+    pub enable_grpc_gateway: bool,
+    /// Serve the console, which needs the API as JSON.
+    pub enable_console: bool,
+    pub max_learners: u32,
+    /// The voter with the highest priority should lead. 0 for no preference.
+    pub election_priority: u8,
+    /// Serve reads by lease, given that the clocks of two members drift by no more than this. The same on all
+    /// members.
+    pub read_lease_drift_percent: Option<u8>,
+    /// The maximum bytes of snapshots sent per second; 0 for no limit.
+    pub snapshot_rate_bytes: u64,
+    /// This member lost its disk: replace it by a new member.
+    pub replace_lost_disk: bool,
+    /// Keep the data, and become the only member of the cluster.
+    pub force_new_cluster: bool,
+    /// Peer URLs, by member, that replace those in the data: for a cluster that moves while all of it is
+    /// stopped.
+    pub moved_members: BTreeMap<u64, Vec<Url>>,
+    pub client_tls: Tls,
+    pub peer_tls: Tls,
+    /// The TLS policy for both clients and peers.
+    pub tls_policy: TlsPolicy,
+    /// The validity of self-signed certificates, in years.
+    pub self_signed_cert_validity: u32,
+    /// A client that asks for the host `NAME.DOMAIN` means the keyspace NAME. Empty disables such names.
+    pub keyspace_domain: String,
+    /// For several members on one host: the client port of the member that serves keyspaces on exactly their
+    /// configured ports. Each other member shifts those ports by the offset of its own client port. With
+    /// `None`, all members use the same ports.
+    pub first_client_port: Option<u16>,
+    /// The highest [level](quorate_protocol::level) that this member supports. Tests lower it to simulate an
+    /// earlier release.
+    pub max_level: u32,
+    /// Acknowledge writes before they are on disk. Loses data at a power failure; for tests.
+    pub unsafe_no_fsync: bool,
+    pub auth_token: AuthToken,
+    /// How long a simple token stays valid after its last use.
+    pub auth_token_ttl: Duration,
+    /// The cost of hashing a password, as a power of two: 4 to 31.
+    pub bcrypt_cost: u32,
+}
+
+fn local(port: u16) -> Vec<Url> {
+    vec![Url::http("localhost", port)]
+}
+
+impl Default for Config {
+    /// Returns the configuration of a single member named `default` on etcd's ports.
+    fn default() -> Config {
+        Config {
+            name: "default".into(),
+            data_dir: "default.etcd".into(),
+            wal_dir: None,
+            files: FileSettings::default(),
+            listen_client_urls: local(2379),
+            advertise_client_urls: local(2379),
+            listen_client_http_urls: Vec::new(),
+            listen_metrics_urls: Vec::new(),
+            has_extensive_metrics: false,
+            warning_apply_duration: Duration::from_millis(100),
+            cors: Vec::new(),
+            host_whitelist: Vec::new(),
+            listen_peer_urls: local(2380),
+            initial_advertise_peer_urls: local(2380),
+            initial_cluster: vec![("default".into(), local(2380))],
+            initial_cluster_state: ClusterState::New,
+            protocol: Protocol::default(),
+            write_quorum: None,
+            election_quorum: None,
+            initial_cluster_token: "etcd-cluster".into(),
+            heartbeat_interval_ms: 100,
+            election_timeout_ms: 1000,
+            snapshot_count: 10_000,
+            quota_backend_bytes: 0,
+            auto_compaction: AutoCompaction::Off,
+            max_txn_ops: 128,
+            max_request_bytes: DEFAULT_MAX_REQUEST_BYTES,
+            request_timeout: Duration::from_secs(5),
+            max_concurrent_streams: u32::MAX,
+            watch_progress_notify_interval: Duration::from_secs(600),
+            wal_segment_bytes: 64 << 20,
+            nodes_in_process: 1,
+            corrupt_check_time: Duration::ZERO,
+            has_initial_corrupt_check: false,
+            strict_reconfig_check: true,
+            enable_grpc_gateway: true,
+            enable_console: true,
+            max_learners: 1,
+            election_priority: 0,
+            read_lease_drift_percent: None,
+            snapshot_rate_bytes: 64 << 20,
+            replace_lost_disk: false,
+            force_new_cluster: false,
+            moved_members: BTreeMap::new(),
+            client_tls: Tls::default(),
+            peer_tls: Tls::default(),
+            tls_policy: TlsPolicy::default(),
+            self_signed_cert_validity: 1,
+            keyspace_domain: String::new(),
+            first_client_port: None,
+            max_level: quorate_protocol::Levels::OWN.max,
+            log: LogSettings { level: LogLevel::Info, format: LogFormat::Json },
+            unsafe_no_fsync: false,
+            auth_token: AuthToken::Simple,
+            auth_token_ttl: Duration::from_secs(300),
+            bcrypt_cost: 10,
+        }
+    }
+}
+
+impl Config {
+    /// Returns the URL at which the member with client URL `client` serves a keyspace that has this port.
+    pub fn keyspace_url(&self, port: u16, client: &Url) -> Url {
+        let distance = self.first_client_port.map_or(0, |first| client.port().wrapping_sub(first));
+        client.with_port(port.wrapping_add(distance))
+    }
+
+    pub fn has_console(&self) -> bool {
+        self.enable_console && self.enable_grpc_gateway
+    }
+
+    /// Returns the size at which writes to a keyspace are refused. `own` is its own quota, or 0.
+    pub fn keyspace_quota_bytes(&self, own: u64) -> Option<u64> {
+        if own == 0 { self.quota_bytes() } else { Some(own) }
+    }
+
+    /// Returns the size at which writes are refused, or `None` for no limit.
+    pub fn quota_bytes(&self) -> Option<u64> {
+        match self.quota_backend_bytes {
+            0 => Some(DEFAULT_QUOTA_BYTES),
+            bytes => u64::try_from(bytes).ok(),
+        }
+    }
+
+    /// Returns the listening URLs that use the clients' TLS settings, by flag.
+    pub fn client_listeners(&self) -> [(&'static str, &[Url]); 4] {
+        [
+            ("listen-client-urls", &self.listen_client_urls),
+            ("listen-client-http-urls", &self.listen_client_http_urls),
+            ("listen-metrics-urls", &self.listen_metrics_urls),
+            ("listen-s3-urls", &self.files.listen_s3_urls),
+        ]
+    }
+
+    /// Returns the directory of the object store's blocks.
+    pub fn files_directory(&self) -> PathBuf {
+        self.files.directory.clone().unwrap_or_else(|| self.data_dir.join("files"))
+    }
+
+    /// Returns true if a member has run with this data directory.
+    pub fn has_run(&self) -> bool {
+        self.data_dir.join("wal").exists()
+    }
+}

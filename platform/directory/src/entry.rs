@@ -1,0 +1,106 @@
+//! The entries of the directory, and the settings of members.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The number of replicas of a group whose settings do not specify it.
+const DEFAULT_REPLICAS: u32 = 3;
+
+/// The settings of a group, which an operator chooses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupSettings {
+    /// How many members should have a replica. 0 means three.
+    pub replicas: u32,
+    /// The port on which every member serves this group and no other. 0 for none.
+    pub port: u16,
+    /// Bytes of data above which writes are refused. 0 means each member's configured quota.
+    pub quota_bytes: u64,
+    /// The number of writes that each member accepts per second. 0 means no limit.
+    pub writes_per_second: u32,
+}
+
+impl GroupSettings {
+    pub fn wanted_replicas(&self) -> usize {
+        match self.replicas {
+            0 => DEFAULT_REPLICAS as usize,
+            replicas => replicas as usize,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DirectoryEntry {
+    /// The id of the group. It is never reused, even after this group is deleted: old leases
+    /// and log entries must not reappear in a new group of the same name.
+    pub id: u32,
+    /// The group's initial members. Only they may start with an empty store, and only before they have
+    /// promised anything in the group. All other members are sent their store.
+    pub founders: Vec<u64>,
+    /// The number of founders that must accept a write; 0 for a majority.
+    pub write_quorum: u32,
+    pub settings: GroupSettings,
+    /// The members that ought to have a replica, ascending.
+    pub replicas: Vec<u64>,
+    /// The members of `replicas` that may not have all data yet.
+    pub joining: Vec<u64>,
+    /// The members outside `replicas` that may still have a replica.
+    pub leaving: Vec<u64>,
+    /// A counter that rises with every move. It is 0 below level 5.
+    pub generation: u64,
+}
+
+impl DirectoryEntry {
+    /// Returns true if no move is in progress, so the group's membership equals `replicas`.
+    pub fn is_settled(&self) -> bool {
+        self.joining.is_empty() && self.leaving.is_empty()
+    }
+
+    /// Returns true if a member has to keep or create a replica.
+    pub fn is_held_by(&self, member: u64) -> bool {
+        self.replicas.contains(&member) || self.leaving.contains(&member)
+    }
+
+    /// Returns the members that should serve clients.
+    pub fn serving(&self) -> impl Iterator<Item = u64> {
+        let has_all = self.replicas.iter().any(|member| !self.joining.contains(member));
+        let (all, old) = (self.replicas.iter(), self.leaving.iter());
+        let serving = all.filter(move |member| has_all && !self.joining.contains(member));
+        serving.chain(old.filter(move |_| !has_all)).copied()
+    }
+
+    pub(crate) fn place(&mut self, mut replicas: Vec<u64>) {
+        replicas.sort_unstable();
+        replicas.dedup();
+        let is_new = |member: &u64| !self.replicas.contains(member) || self.joining.contains(member);
+        let joining = replicas.iter().copied().filter(is_new).collect();
+        let old = self.replicas.iter().chain(&self.leaving).copied();
+        let mut leaving: Vec<u64> = old.filter(|member| !replicas.contains(member)).collect();
+        leaving.sort_unstable();
+        leaving.dedup();
+        self.generation += u64::from(self.generation > 0 && replicas != self.replicas);
+        (self.replicas, self.joining, self.leaving) = (replicas, joining, leaving);
+    }
+}
+
+/// The intended or actual placement of the replicas of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Placement {
+    pub id: u32,
+    pub replicas: Vec<u64>,
+}
+
+/// A move of a group's replicas, identified by the generation that it gave the entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub id: u32,
+    pub generation: u64,
+}
+
+/// A member's settings for the placement of replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeSettings {
+    /// The member's zone; empty for none. Members of one zone may fail together.
+    pub zone: String,
+    /// True if the member should hold no replicas but that of the first group.
+    pub is_drained: bool,
+}

@@ -1,0 +1,51 @@
+//! The encodings of the directory's entries and changes.
+//!
+//! Logs and checkpoints contain these bytes, so a layout never changes: a new variant gets a new tag.
+
+use quorate_protocol::codec::{Malformed, Reader, Writer};
+use quorate_protocol::layout;
+
+use crate::{DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement};
+
+layout!(struct DirectoryEntry { id, founders, write_quorum, settings, replicas, joining, leaving, generation in apart });
+layout!(struct GroupSettings { port in wide_port, quota_bytes, replicas, writes_per_second });
+layout!(struct NodeSettings { zone, is_drained });
+layout!(struct Placement { id, replicas });
+layout!(struct Move { id, generation });
+layout!(enum DirectoryChange "keyspace: unknown change" {
+    1 => Create { name, settings, write_quorum, replicas },
+    2 => Set { name, settings },
+    3 => Delete { name },
+    4 => Place(placed),
+    5 => Settle(placed),
+    6 => Node { member, settings },
+    7 => SettleMoves(moves),
+    8 => CreateAll { kind, write_quorum, groups },
+    9 => Remove { id },
+    10 => IdentifyStore { id },
+});
+layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
+
+/// Encodes nothing, for a field of a later level that is stored apart from its struct.
+mod apart {
+    use super::*;
+
+    pub fn encode<T>(_: &T, _: &mut Writer) {}
+
+    pub fn decode<T: Default>(_: &mut Reader) -> Result<T, Malformed> {
+        Ok(T::default())
+    }
+}
+
+/// Encodes a port in four bytes.
+mod wide_port {
+    use super::*;
+
+    pub fn encode(port: &u16, out: &mut Writer) {
+        out.u32(u32::from(*port));
+    }
+
+    pub fn decode(input: &mut Reader) -> Result<u16, Malformed> {
+        u16::try_from(input.u32()?).map_err(|_| Malformed("keyspace: no such port"))
+    }
+}

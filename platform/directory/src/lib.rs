@@ -1,0 +1,384 @@
+//! The directory of a cluster: all its groups and volumes, and the members that hold their replicas.
+//!
+//! The directory is a part of the first group's state, so that every member knows the same entries. Each
+//! entry has a [kind](GroupKind). The directory itself starts nothing: members start and stop their replicas
+//! as it says.
+//!
+//! # How a replica moves
+//!
+//! [`DirectoryChange::Place`] says where the replicas ought to be. Members that gain a replica are `joining`,
+//! and members that lose one are `leaving`. The group's leader changes its membership accordingly, and then
+//! reports that with [`DirectoryChange::Settle`]. Until then a member that leaves keeps its replica, which
+//! may still be needed. It cannot tell by itself when the move is over, because a member that is removed from
+//! a consensus group may never learn of its removal. As all of this is replicated, the next leader continues
+//! a move.
+//!
+//! A report can arrive late, when the replicas have moved again and are returning to the same members. So
+//! from level 5 on, a report names the move by its generation: [`DirectoryChange::SettleMoves`].
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod entry;
+mod error;
+mod kind;
+mod layout;
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::fmt;
+use core::ops::Bound;
+
+pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
+pub use error::Error;
+pub use kind::GroupKind;
+
+/// The name of the keyspace that is always there: the first group's store.
+pub const DEFAULT_KEYSPACE: &str = "default";
+
+/// The maximum number of keyspaces besides the default one.
+pub const MAX_KEYSPACES: usize = 10_000;
+
+/// A label of a host name has at most this many bytes.
+const MAX_NAME_BYTES: usize = 63;
+
+/// The id of the first group.
+const FIRST_GROUP: u32 = 1;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectoryChange {
+    Create {
+        name: String,
+        settings: GroupSettings,
+        /// The cluster's write quorum.
+        write_quorum: u32,
+        /// The members that get a replica. Members that do not vote in the cluster are ignored; if none
+        /// remains, all voters get a replica.
+        replicas: Vec<u64>,
+    },
+    Set {
+        name: String,
+        settings: GroupSettings,
+    },
+    Delete {
+        name: String,
+    },
+    /// Moves replicas. Keyspaces that no longer exist are skipped.
+    Place(Vec<Placement>),
+    /// Reports that the groups have exactly these members. A report is ignored if that placement is no longer
+    /// wanted, and always from level 5 on.
+    Settle(Vec<Placement>),
+    /// Reports that these moves are complete. A report is ignored if another move has begun since. Requires
+    /// level 5.
+    SettleMoves(Vec<Move>),
+    Node {
+        member: u64,
+        settings: NodeSettings,
+    },
+    /// Like [`Create`](Self::Create) with default settings, but creates all of these entries, each with its
+    /// replicas, or none of them. Requires level 5.
+    CreateAll {
+        kind: GroupKind,
+        write_quorum: u32,
+        groups: Vec<(String, Vec<u64>)>,
+    },
+    /// Deletes an entry of any kind, if it still exists. The entry is named by id, because its name may have
+    /// been reused. Requires level 5.
+    Remove {
+        id: u32,
+    },
+    /// Gives the object store this random id, unless it has one. Requires level 6.
+    IdentifyStore {
+        id: u64,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct Directory {
+    last_id: u32,
+    keyspaces: BTreeMap<String, DirectoryEntry>,
+    /// The settings of the members that have any.
+    nodes: BTreeMap<u64, NodeSettings>,
+    store_id: Option<u64>,
+}
+
+/// Omits the store id if there is none, so that the output is the same as below level 6, whose recorded
+/// encodings contain this text.
+impl fmt::Debug for Directory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Directory");
+        out.field("last_id", &self.last_id).field("keyspaces", &self.keyspaces).field("nodes", &self.nodes);
+        if let Some(id) = &self.store_id {
+            out.field("store_id", id);
+        }
+        out.finish()
+    }
+}
+
+impl Default for Directory {
+    fn default() -> Self {
+        Directory { last_id: FIRST_GROUP, keyspaces: BTreeMap::new(), nodes: BTreeMap::new(), store_id: None }
+    }
+}
+
+impl Directory {
+    /// Builds a directory from its stored form. Returns `None` unless every id is unique, above that of the
+    /// first group, and at most `last_id`.
+    pub fn from_parts(
+        last_id: u32,
+        keyspaces: BTreeMap<String, DirectoryEntry>,
+        nodes: BTreeMap<u64, NodeSettings>,
+    ) -> Option<Self> {
+        let mut ids: Vec<u32> = keyspaces.values().map(|keyspace| keyspace.id).collect();
+        ids.sort_unstable();
+        let is_sound = ids.first().is_none_or(|&first| first > FIRST_GROUP)
+            && ids.last().is_none_or(|&last| last <= last_id)
+            && ids.is_sorted_by(|a, b| a < b);
+        is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None })
+    }
+
+    /// Returns the greatest id that any keyspace has had.
+    pub fn last_id(&self) -> u32 {
+        self.last_id
+    }
+
+    /// Returns the id that distinguishes this object store from that of every other cluster, even one that
+    /// was founded or restored with the same flags.
+    pub fn store_id(&self) -> Option<u64> {
+        self.store_id
+    }
+
+    /// Sets the object store's id, unless it has one already.
+    pub fn identify_store(&mut self, id: u64) {
+        self.store_id.get_or_insert(id);
+    }
+
+    /// Returns the entries of one kind, by their names without the kind's prefix.
+    pub fn of_kind(&self, kind: GroupKind) -> impl Iterator<Item = (&str, &DirectoryEntry)> {
+        let from = self.keyspaces.range::<str, _>((Bound::Included(kind.prefix()), Bound::Unbounded));
+        from.map_while(move |(name, group)| Some((name, name.strip_prefix(kind.prefix())?, group)))
+            .filter_map(move |(name, own, group)| (GroupKind::of(name) == kind).then_some((own, group)))
+    }
+
+    /// Returns the keyspace with this name, but never an entry of another kind.
+    pub fn keyspace(&self, name: &str) -> Option<&DirectoryEntry> {
+        self.get(name).filter(|_| GroupKind::of(name) == GroupKind::Keyspace)
+    }
+
+    /// Returns the entries of all kinds, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &DirectoryEntry)> {
+        self.keyspaces.iter().map(|(name, keyspace)| (name.as_str(), keyspace))
+    }
+
+    pub fn get(&self, name: &str) -> Option<&DirectoryEntry> {
+        self.keyspaces.get(name)
+    }
+
+    /// Returns the settings of members that have any.
+    pub fn nodes(&self) -> &BTreeMap<u64, NodeSettings> {
+        &self.nodes
+    }
+
+    pub fn len(&self) -> usize {
+        self.keyspaces.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.keyspaces.is_empty()
+    }
+
+    /// Returns the generations of all keyspaces, by name.
+    pub fn generations_mut(&mut self) -> impl Iterator<Item = &mut u64> {
+        self.keyspaces.values_mut().map(|keyspace| &mut keyspace.generation)
+    }
+
+    /// Applies a change to the directory. `voters` are the cluster's current voters. After an error, a part
+    /// of the change may have been made.
+    pub fn change(&mut self, change: &DirectoryChange, voters: &[u64]) -> Result<(), Error> {
+        match change {
+            DirectoryChange::Create { name, settings, write_quorum, replicas } => {
+                self.create(GroupKind::Keyspace, name, settings, *write_quorum, founders(replicas, voters))?;
+            }
+            DirectoryChange::CreateAll { kind, write_quorum, groups } => {
+                for (name, replicas) in groups {
+                    let settings = &GroupSettings::default();
+                    self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
+                }
+            }
+            DirectoryChange::Remove { id } => self.keyspaces.retain(|_, group| group.id != *id),
+            DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
+            DirectoryChange::Set { name, .. } | DirectoryChange::Delete { name }
+                if self.get(name).is_some() && self.keyspace(name).is_none() =>
+            {
+                return Err(Error::NotFound);
+            }
+            DirectoryChange::Set { name, settings } => {
+                self.check_port(name, settings.port)?;
+                self.keyspaces.get_mut(name).ok_or(Error::NotFound)?.settings = *settings;
+            }
+            DirectoryChange::Delete { name } => {
+                self.keyspaces.remove(name).ok_or(Error::NotFound)?;
+            }
+            DirectoryChange::Place(placed) => {
+                let is_voter = |placed: &Placement| placed.replicas.iter().all(|id| voters.contains(id));
+                if !placed.iter().all(|placed| !placed.replicas.is_empty() && is_voter(placed)) {
+                    return Err(Error::MemberNotFound);
+                }
+                self.for_each(placed, |keyspace, replicas| keyspace.place(replicas.clone()));
+            }
+            DirectoryChange::Settle(placed) => self.for_each(placed, |keyspace, replicas| {
+                if keyspace.generation == 0 && keyspace.replicas == *replicas {
+                    (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
+                }
+            }),
+            DirectoryChange::SettleMoves(moves) => {
+                let moves: BTreeMap<u32, u64> = moves.iter().map(|done| (done.id, done.generation)).collect();
+                for keyspace in self.keyspaces.values_mut() {
+                    if moves.get(&keyspace.id) == Some(&keyspace.generation) {
+                        (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
+                    }
+                }
+            }
+            DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
+        }
+        Ok(())
+    }
+
+    fn set_node(&mut self, member: u64, settings: &NodeSettings, voters: &[u64]) -> Result<(), Error> {
+        if !voters.contains(&member) {
+            return Err(Error::MemberNotFound);
+        }
+        let is_drained = |id: &u64| self.nodes.get(id).is_some_and(|node| node.is_drained);
+        let is_last = voters.iter().all(|id| *id == member || is_drained(id));
+        if settings.is_drained && is_last && !self.keyspaces.is_empty() {
+            return Err(Error::LastReplica);
+        }
+        match *settings == NodeSettings::default() {
+            true => self.nodes.remove(&member),
+            false => self.nodes.insert(member, settings.clone()),
+        };
+        Ok(())
+    }
+
+    fn create(
+        &mut self,
+        kind: GroupKind,
+        name: &str,
+        settings: &GroupSettings,
+        write_quorum: u32,
+        founders: Vec<u64>,
+    ) -> Result<(), Error> {
+        if kind == GroupKind::Keyspace {
+            validate_name(name)?;
+        }
+        let name = kind.name(name);
+        if name == DEFAULT_KEYSPACE || self.keyspaces.contains_key(&name) {
+            return Err(Error::Exists);
+        }
+        self.check_port(&name, settings.port)?;
+        if self.keyspaces.len() >= MAX_KEYSPACES {
+            return Err(Error::TooManyEntries);
+        }
+        self.last_id = self.last_id.checked_add(1).ok_or(Error::TooManyEntries)?;
+        let write_quorum = write_quorum.min(u32::try_from(founders.len()).unwrap_or(u32::MAX));
+        let mut replicas = founders.clone();
+        replicas.sort_unstable();
+        let keyspace = DirectoryEntry {
+            id: self.last_id,
+            founders,
+            write_quorum,
+            settings: *settings,
+            replicas,
+            ..DirectoryEntry::default()
+        };
+        self.keyspaces.insert(name, keyspace);
+        Ok(())
+    }
+
+    fn for_each(&mut self, placed: &[Placement], mut change: impl FnMut(&mut DirectoryEntry, &Vec<u64>)) {
+        let placed: BTreeMap<u32, &Vec<u64>> =
+            placed.iter().map(|placed| (placed.id, &placed.replicas)).collect();
+        for keyspace in self.keyspaces.values_mut() {
+            if let Some(replicas) = placed.get(&keyspace.id) {
+                change(keyspace, replicas);
+            }
+        }
+    }
+
+    /// Returns true if a member has the only complete replica of a keyspace.
+    pub fn depends_on(&self, member: u64) -> bool {
+        self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
+    }
+
+    /// Reduces the directory to one member, which continues alone with the keyspaces whose groups it has.
+    /// Returns the names of the other keyspaces, which are lost.
+    pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
+        self.nodes.clear();
+        let is_lost =
+            |name: &String, group: &mut DirectoryEntry| GroupKind::of(name).has_consensus() && !has(group.id);
+        let lost: Vec<String> = self.keyspaces.extract_if(.., is_lost).map(|(name, _)| name).collect();
+        for keyspace in self.keyspaces.values_mut() {
+            (keyspace.replicas, keyspace.joining, keyspace.leaving) = (vec![member], Vec::new(), Vec::new());
+        }
+        lost
+    }
+
+    /// Removes a member that has left the cluster from all placements.
+    pub fn remove_member(&mut self, member: u64) {
+        self.nodes.remove(&member);
+        for keyspace in self.keyspaces.values_mut() {
+            for list in [&mut keyspace.replicas, &mut keyspace.joining, &mut keyspace.leaving] {
+                list.retain(|id| *id != member);
+            }
+        }
+    }
+
+    /// Replaces the id of a member that has lost its data and returns under a new id.
+    pub fn replace_member(&mut self, old: u64, new: u64) {
+        if let Some(settings) = self.nodes.remove(&old) {
+            self.nodes.insert(new, settings);
+        }
+        for keyspace in self.keyspaces.values_mut() {
+            keyspace.leaving.retain(|id| *id != old);
+            if keyspace.replicas.contains(&old) {
+                let replicas =
+                    keyspace.replicas.iter().map(|id| if *id == old { new } else { *id }).collect();
+                keyspace.place(replicas);
+                keyspace.leaving.retain(|id| *id != old);
+            }
+        }
+    }
+
+    fn check_port(&self, own: &str, port: u16) -> Result<(), Error> {
+        let is_taken = |(name, other): (&String, &DirectoryEntry)| name != own && other.settings.port == port;
+        match port != 0 && self.keyspaces.iter().any(is_taken) {
+            true => Err(Error::PortTaken),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Returns the wanted members that are voters, or all voters if there are none.
+fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
+    let chosen: Vec<u64> = voters.iter().copied().filter(|id| wanted.contains(id)).collect();
+    if chosen.is_empty() { voters.to_vec() } else { chosen }
+}
+
+/// Checks that a keyspace's name is a valid label of a host name: lower-case letters, digits, and inner
+/// hyphens.
+fn validate_name(name: &str) -> Result<(), Error> {
+    let is_label = (1..=MAX_NAME_BYTES).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+        && !name.starts_with('-')
+        && !name.ends_with('-');
+    match is_label {
+        true => Ok(()),
+        false => Err(Error::BadName),
+    }
+}
+
+#[cfg(test)]
+mod tests;

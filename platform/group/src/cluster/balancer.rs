@@ -1,0 +1,126 @@
+//! Moves replicas and leaderships to the members that [`placement`] chooses, a few at a time.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use quorate_kv::{Directory, GroupKind, Members, Placement};
+use quorate_protocol::NodeId;
+
+use super::placement;
+use crate::{FIRST_GROUP, GroupId};
+
+/// The maximum number of directory entries of one kind that move at a time. The limit is per kind because
+/// volumes can take hours, and must not hold up keyspaces.
+const MAX_MOVING: usize = 16;
+
+/// The maximum number of leaderships that a member transfers at a time. Each transfer pauses its group
+/// briefly.
+const MAX_TRANSFERS: usize = 4;
+
+/// Returns the member's election priority in a group. The configured priority applies only to the first
+/// group: in the others, the core and the balancer would pass the leadership back and forth.
+pub fn election_priority(group: GroupId, configured: u8) -> u8 {
+    if group == FIRST_GROUP { configured } else { 0 }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// The interval between checks while a move is in progress.
+    pub busy_ticks: u64,
+    /// The interval between checks while no move is in progress.
+    pub idle_ticks: u64,
+    /// The interval between two rounds of leadership transfers.
+    pub transfer_ticks: u64,
+    /// After this long without a connection a member counts as dead, and its replicas are replaced.
+    pub dead_ticks: u64,
+}
+
+impl Default for Timing {
+    /// Returns the defaults for ticks of 10 ms.
+    fn default() -> Self {
+        Timing { busy_ticks: 10, idle_ticks: 500, transfer_ticks: 100, dead_ticks: 30_000 }
+    }
+}
+
+/// The cluster as one member sees it.
+pub struct Cluster<'a> {
+    pub own: NodeId,
+    pub members: &'a Members,
+    pub directory: &'a Directory,
+    pub is_connected: &'a dyn Fn(NodeId) -> bool,
+    /// Whether this member leads a group.
+    pub leads: &'a dyn Fn(GroupId) -> bool,
+}
+
+impl Cluster<'_> {
+    fn is_up(&self, member: u64) -> bool {
+        member == self.own.0 || (self.is_connected)(NodeId(member))
+    }
+
+    /// Returns the member that should lead each group.
+    pub fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
+        placement::leaders(self.members, self.directory, |member| self.is_up(member))
+    }
+}
+
+#[derive(Debug)]
+pub struct Moves {
+    /// Replica moves to propose to the first group.
+    pub replicas: Vec<Placement>,
+    /// Leadership transfers for groups that this member leads.
+    pub leaderships: Vec<(GroupId, NodeId)>,
+    /// Ticks until the next check, unless the members or the directory change earlier.
+    pub wait_ticks: u64,
+}
+
+#[derive(Debug, Default)]
+pub struct Balancer {
+    timing: Timing,
+    /// The tick since which each unreachable member has been unreachable, as the first group's leader sees
+    /// it.
+    silent: BTreeMap<u64, u64>,
+    transferred_at: u64,
+}
+
+impl Balancer {
+    pub fn new(timing: Timing) -> Self {
+        Balancer { timing, ..Balancer::default() }
+    }
+
+    /// Returns the moves to start now. `now` is in ticks since the member started.
+    pub fn balance(&mut self, cluster: &Cluster<'_>, now: u64) -> Moves {
+        let moving = cluster.directory.iter().filter(|(_, group)| !group.is_settled()).count();
+        let replicas = self.place(cluster, now);
+        let mut leaderships = Vec::new();
+        let may_transfer = now >= self.transferred_at + self.timing.transfer_ticks;
+        if may_transfer {
+            self.transferred_at = now;
+            let is_misplaced =
+                |(group, leader): &(GroupId, NodeId)| *leader != cluster.own && (cluster.leads)(*group);
+            leaderships.extend(cluster.leaders().into_iter().filter(is_misplaced).take(MAX_TRANSFERS));
+        }
+        let wait_ticks = match moving + replicas.len() {
+            0 if may_transfer && leaderships.is_empty() => self.timing.idle_ticks,
+            0 => self.timing.transfer_ticks,
+            _ => self.timing.busy_ticks,
+        };
+        Moves { replicas, leaderships, wait_ticks }
+    }
+
+    fn place(&mut self, cluster: &Cluster<'_>, now: u64) -> Vec<Placement> {
+        if !(cluster.leads)(FIRST_GROUP) {
+            self.silent.clear();
+            return Vec::new();
+        }
+        let down = cluster.members.voters().filter(|member| !cluster.is_up(*member));
+        self.silent = down.map(|member| (member, *self.silent.get(&member).unwrap_or(&now))).collect();
+        let is_dead =
+            |member| self.silent.get(&member).is_some_and(|since| now - since >= self.timing.dead_ticks);
+        let plan = |kind| {
+            let moving = cluster.directory.of_kind(kind).filter(|(_, group)| !group.is_settled()).count();
+            let planned = placement::plan(cluster.members, cluster.directory, kind, is_dead);
+            planned.into_iter().take(MAX_MOVING.saturating_sub(moving))
+        };
+        GroupKind::ALL.into_iter().flat_map(plan).collect()
+    }
+}

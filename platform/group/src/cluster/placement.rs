@@ -1,0 +1,133 @@
+//! Chooses the members that hold the replicas of each keyspace, and the one that leads, by consistent hashing
+//! with bounded loads (`quorate-ring`). Each kind is balanced separately: a member with more than its share
+//! of idle keyspaces still has room for volumes.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use quorate_kv::{
+    Directory, DirectoryEntry, GroupKind, GroupSettings, Member, Members, NodeSettings, Placement,
+};
+use quorate_protocol::NodeId;
+use quorate_ring::{self as ring, Factor, Key, Node, Ring};
+
+/// The number of points that each member has on the ring.
+const RING_POINTS: u32 = 64;
+
+/// No member has more than this percentage of its fair share of replicas or of leaderships.
+const MAX_LOAD_PERCENT: u32 = 110;
+
+/// The replicas of dead members are replaced only while at least this many members are alive.
+const MIN_ALIVE: usize = 3;
+
+fn key(id: u32) -> Key {
+    Key::of(&id.to_le_bytes())
+}
+
+fn factor() -> Factor {
+    Factor::percent(MAX_LOAD_PERCENT)
+}
+
+/// Balances the groups of one kind. Volumes get exact shares, because they are few, have the same size, and
+/// determine how full the disks are.
+fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
+    match kind {
+        GroupKind::Volume => ring::equalize(ring, groups),
+        GroupKind::Keyspace | GroupKind::Bucket => ring::rebalance(ring, factor(), groups),
+    }
+}
+
+fn group(keyspace: &DirectoryEntry) -> ring::Group {
+    ring::Group {
+        key: key(keyspace.id),
+        wanted: keyspace.settings.wanted_replicas(),
+        replicas: keyspace.replicas.iter().map(|id| NodeId(*id)).collect(),
+    }
+}
+
+/// Returns the ring of the voters that may hold replicas.
+fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Ring {
+    let settings = |id: u64| directory.nodes().get(&id).cloned().unwrap_or_default();
+    let zones: BTreeSet<&str> = directory.nodes().values().map(|node| &*node.zone).collect();
+    let zone =
+        |settings: &NodeSettings| zones.iter().position(|zone| *zone == settings.zone).unwrap_or(0) as u32;
+    // A member that has just been added gets its replicas once it has started.
+    let with_replicas: BTreeSet<u64> =
+        directory.iter().flat_map(|(_, keyspace)| keyspace.replicas.iter().copied()).collect();
+    let is_ready = |member: &Member| {
+        !settings(member.id).is_drained && (member.is_started() || with_replicas.contains(&member.id))
+    };
+    let voters = || members.iter().filter(|member| !member.is_learner);
+    let alive = voters().filter(|member| is_ready(member) && !is_dead(member.id)).count();
+    let nodes = voters().map(|member| {
+        let may_have_replicas = is_ready(member) && (alive < MIN_ALIVE || !is_dead(member.id));
+        Node::new(member.id).at(zone(&settings(member.id))).weighing(u32::from(may_have_replicas))
+    });
+    Ring::of(RING_POINTS, &nodes.collect::<Vec<_>>()).expect("the members are distinct")
+}
+
+/// Returns the members on which a new keyspace starts. The result is empty if no member is ready; all voters
+/// should then hold the keyspace.
+pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u64> {
+    begin(members, directory, GroupKind::Keyspace, wanted, 1).pop().unwrap_or_default()
+}
+
+/// Like [`choose`], for `count` new entries of a kind, each with the default number of replicas.
+pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, count: usize) -> Vec<Vec<u64>> {
+    begin(members, directory, kind, GroupSettings::default().wanted_replicas(), count)
+}
+
+fn begin(
+    members: &Members,
+    directory: &Directory,
+    kind: GroupKind,
+    wanted: usize,
+    count: usize,
+) -> Vec<Vec<u64>> {
+    let mut groups: Vec<ring::Group> = directory.of_kind(kind).map(|(_, keyspace)| group(keyspace)).collect();
+    let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
+    groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
+    balance(&ring_of(members, directory, |_| false), kind, &mut groups);
+    groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
+}
+
+/// Returns the moves that are needed for the entries of a kind that are not moving already.
+pub fn plan(
+    members: &Members,
+    directory: &Directory,
+    kind: GroupKind,
+    is_dead: impl Fn(u64) -> bool,
+) -> Vec<Placement> {
+    let mut groups: Vec<ring::Group> = directory.of_kind(kind).map(|(_, keyspace)| group(keyspace)).collect();
+    if groups.is_empty() {
+        return Vec::new();
+    }
+    balance(&ring_of(members, directory, is_dead), kind, &mut groups);
+    let planned = directory.of_kind(kind).zip(groups).filter_map(|((_, keyspace), group)| {
+        let replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
+        let is_move = keyspace.is_settled() && replicas != keyspace.replicas && !replicas.is_empty();
+        is_move.then_some(Placement { id: keyspace.id, replicas })
+    });
+    planned.collect()
+}
+
+/// Returns the member that should lead each keyspace, chosen among those that are reachable and have all its
+/// data.
+pub fn leaders(
+    members: &Members,
+    directory: &Directory,
+    is_up: impl Fn(u64) -> bool,
+) -> BTreeMap<u32, NodeId> {
+    let nodes: Vec<Node> = members.voters().filter(|id| is_up(*id)).map(Node::new).collect();
+    let ring = Ring::of(RING_POINTS, &nodes).expect("the members are distinct");
+    let replicas = |keyspace: &DirectoryEntry| keyspace.serving().map(NodeId).collect();
+    let groups: Vec<ring::Group> = directory
+        .iter()
+        .filter(|(name, _)| GroupKind::of(name).has_consensus())
+        .map(|(_, keyspace)| ring::Group { replicas: replicas(keyspace), ..group(keyspace) })
+        .collect();
+    let leaders = ring::leaders(&ring, factor(), &groups);
+    let leader =
+        |(_, keyspace): (&str, &DirectoryEntry)| Some((keyspace.id, *leaders.get(&key(keyspace.id))?));
+    directory.iter().filter_map(leader).collect()
+}

@@ -1,0 +1,213 @@
+//! Reconciles a member's replicas of all groups but the first with the directory.
+//!
+//! A member's directory can be stale: the member may lag in the first group, and after a restart it begins
+//! with its last checkpoint. A stale directory may omit the member from a group in which it now votes, or
+//! list it for a group that it has deleted. Therefore:
+//!
+//! 1. No replica is created before the first group has caught up after the start. Replicas on the disk are
+//!    resumed at once.
+//! 2. A replica that is no longer named is first *suspended*: it ignores its peers, so no leader can make it
+//!    a voter again. It is removed only if a linearizable read that began after that confirms the directory.
+//!
+//! A replica that leaves keeps its promises in the log. The member has the same id when it gets a replica
+//! again, and the group may still count its earlier promises. A separate id for each replica would also work,
+//! but every message would need its ids translated.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Move, Placement};
+use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Recovered};
+
+use crate::GroupId;
+
+/// The log of a deleted group is reset to this entry. The group's id is never reused.
+pub const DELETED: LogId = LogId { ballot: Ballot { round: 0, node: NodeId(0) }, index: Index(1 << 62) };
+
+/// The data of a group that a starting member finds on its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stored {
+    /// A deletion mark in the log, and perhaps files that must still be removed.
+    Deleted,
+    /// The promises of a replica that has left.
+    Promises,
+    /// A state without any promise, from an interrupted start.
+    Unused,
+    Replica,
+}
+
+impl Stored {
+    pub fn of(log: &Recovered, has_state: bool) -> Stored {
+        let is_empty = log.base == LogId::default() && log.entries.is_empty();
+        match has_state {
+            _ if log.base == DELETED => Stored::Deleted,
+            false if is_empty => Stored::Promises,
+            true if is_empty && log.promised == Ballot::default() && log.held == LogId::default() => {
+                Stored::Unused
+            }
+            _ => Stored::Replica,
+        }
+    }
+}
+
+/// The state with which a replica starts, in addition to its group's records in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The state on the disk.
+    Stored,
+    /// The first state of a new group with these members.
+    Founding(Membership),
+    /// No state: a leader will send one.
+    Empty,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Start(Origin),
+    /// The replica's orderer needs a new [`Target`](crate::Target).
+    Retarget,
+    /// Tell the replica's orderer to ignore its peers (`true`) or to resume (`false`).
+    Suspend(bool),
+    /// Stop the replica if it runs, clear its log except for the promises, and then remove its state.
+    Leave,
+    /// Like `Leave`, but reset the log to [`DELETED`].
+    Delete,
+}
+
+#[derive(Debug)]
+enum Replica {
+    Stopped(Stored),
+    /// A running replica, with its directory entry and the first group's index at which that entry was first
+    /// seen.
+    Running(DirectoryEntry, Index),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Confirmation {
+    Needed,
+    InFlight,
+    Done,
+}
+
+#[derive(Debug)]
+pub struct Replicas {
+    own: u64,
+    groups: BTreeMap<GroupId, Replica>,
+    suspended: BTreeMap<GroupId, Confirmation>,
+    is_reading: bool,
+    has_caught_up: bool,
+}
+
+impl Replicas {
+    pub fn new(own: NodeId, stored: impl IntoIterator<Item = (GroupId, Stored)>) -> Self {
+        let left = stored.into_iter().filter(|(_, stored)| *stored != Stored::Deleted);
+        Replicas {
+            own: own.0,
+            groups: left.map(|(id, stored)| (id, Replica::Stopped(stored))).collect(),
+            suspended: BTreeMap::new(),
+            is_reading: false,
+            has_caught_up: false,
+        }
+    }
+
+    /// Records that the first group has applied everything that was committed when this member started.
+    pub fn set_caught_up(&mut self) {
+        self.has_caught_up = true;
+    }
+
+    /// Returns the actions required by the directory as of index `at` of the first group. `is_removed` means
+    /// that this member has been removed from the cluster. It then keeps its replicas, because their groups
+    /// may need its vote to remove it.
+    pub fn follow(&mut self, directory: &Directory, at: Index, is_removed: bool) -> Vec<(GroupId, Action)> {
+        let groups = directory.iter().filter(|(name, _)| GroupKind::of(name).has_consensus());
+        let listed: BTreeMap<GroupId, &DirectoryEntry> = groups.map(|(_, group)| (group.id, group)).collect();
+        // However stale the directory is, a group whose id it has assigned and no longer lists is deleted.
+        let deleted = self.groups.extract_if(..=directory.last_id(), |id, _| !listed.contains_key(id));
+        let mut actions: Vec<_> = deleted.map(|(id, _)| (id, Action::Delete)).collect();
+        self.suspended.retain(|id, _| listed.contains_key(id));
+        for (id, group) in listed {
+            let is_held = group.is_held_by(self.own);
+            if let Some(action) = self.start(group, is_held && !is_removed) {
+                self.groups.insert(id, Replica::Running(group.clone(), at));
+                actions.push((id, action));
+            }
+            actions.extend(self.leave(id, is_held || is_removed).map(|action| (id, action)));
+        }
+        actions
+    }
+
+    fn start(&self, group: &DirectoryEntry, is_wanted: bool) -> Option<Action> {
+        let origin = match self.groups.get(&group.id) {
+            Some(Replica::Running(known, _)) => return (known != group).then_some(Action::Retarget),
+            Some(Replica::Stopped(Stored::Replica)) => Origin::Stored,
+            _ if !is_wanted || !self.has_caught_up => return None,
+            None | Some(Replica::Stopped(Stored::Unused)) if group.founders.contains(&self.own) => {
+                let founders = Membership::new(group.founders.iter().copied().map(NodeId), []);
+                Origin::Founding(founders.with_write_quorum(group.write_quorum))
+            }
+            _ => Origin::Empty,
+        };
+        Some(Action::Start(origin))
+    }
+
+    fn leave(&mut self, id: GroupId, stays: bool) -> Option<Action> {
+        if stays {
+            return self.suspended.remove(&id).map(|_| Action::Suspend(false));
+        }
+        match (self.groups.get(&id)?, self.suspended.get(&id)) {
+            (Replica::Stopped(Stored::Promises), _) => None,
+            // A suspended voter would be missed while the first group has no quorum.
+            _ if !self.has_caught_up => None,
+            (_, None) => {
+                self.suspended.insert(id, Confirmation::Needed);
+                Some(Action::Suspend(true))
+            }
+            (_, Some(Confirmation::Done)) => {
+                self.suspended.remove(&id);
+                self.groups.insert(id, Replica::Stopped(Stored::Promises));
+                Some(Action::Leave)
+            }
+            (_, Some(_)) => None,
+        }
+    }
+
+    /// Returns true if the host is to begin a linearizable read of the first group now.
+    pub fn begin_read(&mut self) -> bool {
+        let begins = !self.is_reading && self.advance(Confirmation::Needed, Confirmation::InFlight);
+        self.is_reading |= begins;
+        begins
+    }
+
+    /// Records that the linearizable read has ended. The next [`follow`](Self::follow) gets a directory that
+    /// is at least as recent as the read.
+    pub fn end_read(&mut self, is_confirmed: bool) {
+        self.is_reading = false;
+        self.advance(
+            Confirmation::InFlight,
+            if is_confirmed { Confirmation::Done } else { Confirmation::Needed },
+        );
+    }
+
+    fn advance(&mut self, from: Confirmation, to: Confirmation) -> bool {
+        self.suspended.values_mut().filter(|state| **state == from).map(|state| *state = to).count() > 0
+    }
+
+    /// Returns the change that reports completed moves to the directory, if there are any. The report may
+    /// arrive late, and more than once. `settled` returns a group's
+    /// [`Orderer::settled`](crate::Orderer::settled).
+    pub fn settled(&self, settled: impl Fn(GroupId) -> Option<u64>) -> Option<DirectoryChange> {
+        let complete = self.groups.iter().filter_map(|(&id, replica)| match replica {
+            Replica::Running(group, since) if !group.is_settled() && settled(id)? >= since.0 => Some(group),
+            _ => None,
+        });
+        let complete: Vec<&DirectoryEntry> = complete.collect();
+        let by_members =
+            |group: &&DirectoryEntry| Placement { id: group.id, replicas: group.replicas.clone() };
+        let by_generation = |group: &&DirectoryEntry| Move { id: group.id, generation: group.generation };
+        // All groups of a directory have generations, or none has.
+        Some(match complete.first()?.generation {
+            0 => DirectoryChange::Settle(complete.iter().map(by_members).collect()),
+            _ => DirectoryChange::SettleMoves(complete.iter().map(by_generation).collect()),
+        })
+    }
+}

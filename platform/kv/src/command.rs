@@ -1,0 +1,262 @@
+//! The requests of the state machine.
+//!
+//! These are the requests of etcd's v3 API without the wire format: the same fields, meaning and defaults
+//! (zero and empty). The replicated log contains [`Command`]s; a [`Range`] on its own is a read and never
+//! enters it.
+//!
+//! Source: etcd's `rpc.proto`, release 3.7; the rules are in `docs/etcd/reference.md`.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+use crate::auth::AuthChange;
+use crate::load::Load;
+use crate::maintenance::AlarmChange;
+use crate::record::LeaseId;
+use quorate_directory::DirectoryChange;
+
+/// A range of keys, in etcd's convention: with an empty `end` the single key, with `end == [0]` every key
+/// from `key` on, otherwise the half-open interval `key..end` in unsigned byte order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct KeyRange {
+    pub key: Bytes,
+    pub end: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SortTarget {
+    /// The key, as unsigned bytes.
+    #[default]
+    Key,
+    /// Puts since the key was created.
+    Version,
+    /// The revision that created the key.
+    Create,
+    /// The revision that changed the key last.
+    Mod,
+    /// The value, as unsigned bytes.
+    Value,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SortOrder {
+    /// No explicit order: the result ascends by the sort target, which is the key by default.
+    #[default]
+    None,
+    Ascend,
+    Descend,
+}
+
+/// A read of a range of keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Range {
+    pub range: KeyRange,
+    /// The maximum number of records; zero or negative means no limit.
+    pub limit: i64,
+    /// The revision to read at; zero or negative means the current one.
+    pub revision: i64,
+    pub sort_order: SortOrder,
+    pub sort_target: SortTarget,
+    pub keys_only: bool,
+    pub count_only: bool,
+    /// Drop keys changed before this revision. Zero means no bound, here and in the next three fields.
+    pub min_mod_revision: i64,
+    /// Drop keys changed after this revision.
+    pub max_mod_revision: i64,
+    /// Drop keys created before this revision.
+    pub min_create_revision: i64,
+    /// Drop keys created after this revision.
+    pub max_create_revision: i64,
+    /// The *host* may serve the read without a quorum round. The state machine ignores this flag.
+    pub serializable: bool,
+}
+
+/// A write of one key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Put {
+    /// The key, never empty.
+    pub key: Bytes,
+    pub value: Bytes,
+    /// The lease to attach the key to; zero detaches it.
+    pub lease: LeaseId,
+    /// Return the record as it was before.
+    pub prev_kv: bool,
+    /// Keep the present value; the key must exist.
+    pub ignore_value: bool,
+    /// Keep the present lease; the key must exist.
+    pub ignore_lease: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeleteRange {
+    pub range: KeyRange,
+    /// Return the records as they were before.
+    pub prev_kv: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CompareResult {
+    Equal,
+    /// The field is greater than the operand.
+    Greater,
+    /// The field is less than the operand.
+    Less,
+    /// The field differs from the operand.
+    NotEqual,
+    /// An unknown operator number. The condition holds for every record, as in etcd.
+    Unknown,
+}
+
+/// The compared field, with its operand.
+///
+/// In etcd's message the operand is separate from the target; if the two do not match, the operand is zero or
+/// empty. The decoder applies that rule, so they are one value here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CompareTarget {
+    /// Puts since creation; 0 for a missing key.
+    Version(i64),
+    /// The revision that created the key; 0 for a missing key.
+    Create(i64),
+    /// The revision that last changed the key; 0 for a missing key.
+    Mod(i64),
+    /// The value. A condition on the value of a missing key never holds.
+    Value(Bytes),
+    /// The attached lease; 0 for none or a missing key.
+    Lease(LeaseId),
+    /// An unknown target: the fields compare as equal.
+    Unknown,
+}
+
+/// One condition of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Compare {
+    /// The keys to compare. All records in the range must satisfy the condition.
+    pub range: KeyRange,
+    pub result: CompareResult,
+    pub target: CompareTarget,
+}
+
+/// One operation of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Op {
+    Range(Range),
+    Put(Put),
+    DeleteRange(DeleteRange),
+    /// A nested transaction; its conditions see the state before the outermost one.
+    Txn(Txn),
+    /// An operation without content: refused by validation.
+    Empty,
+}
+
+/// Runs `success` if all of `compare` hold, otherwise `failure`, atomically.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Txn {
+    /// The conditions; an empty list counts as true.
+    pub compare: Vec<Compare>,
+    /// The operations that run if all conditions hold.
+    pub success: Vec<Op>,
+    /// The operations that run otherwise.
+    pub failure: Vec<Op>,
+}
+
+/// The attributes that a member publishes once it has started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Publish {
+    pub member: u64,
+    pub name: String,
+    pub client_urls: Vec<String>,
+}
+
+/// A change of the [members table](crate::Members).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    Add {
+        /// The new member's id, chosen by the proposer.
+        id: u64,
+        peer_urls: Vec<String>,
+        is_learner: bool,
+        /// The maximum number of learners including this one; ignored for voters.
+        max_learners: u32,
+        /// Refuse a voter if no quorum would have started.
+        strict: bool,
+    },
+    /// Removes a member permanently.
+    Remove {
+        id: u64,
+        /// Refuse if no quorum of the remaining voters has started.
+        strict: bool,
+    },
+    Update {
+        id: u64,
+        peer_urls: Vec<String>,
+    },
+    /// Makes a learner a voter. The leader checks before the proposal that it has caught up.
+    Promote {
+        id: u64,
+        /// Refuse if no quorum of the voters, including this member, has started.
+        strict: bool,
+    },
+    /// Replaces a member that lost its disk: the old id is removed, and the new one is a learner with the
+    /// same name and peer URLs. Does not count towards the maximum number of learners.
+    Replace {
+        old: u64,
+        /// The new id, chosen by the proposer.
+        new: u64,
+    },
+}
+
+/// A command in the replicated log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    Put(Put),
+    DeleteRange(DeleteRange),
+    /// A transaction, boxed because it is large and less frequent.
+    Txn(Box<Txn>),
+    /// Removes history below a revision.
+    Compact {
+        revision: i64,
+    },
+    /// Creates a lease. The id (never 0) and the time to live have been determined before the proposal.
+    LeaseGrant {
+        id: LeaseId,
+        /// The granted time to live in seconds.
+        ttl: i64,
+    },
+    /// Revokes a lease and deletes its keys. The leader also uses it to expire a lease.
+    LeaseRevoke {
+        id: LeaseId,
+    },
+    Publish(Publish),
+    Member(MemberChange),
+    /// A change of users and roles, boxed because it is large and rare.
+    Auth(Box<AuthChange>),
+    Alarm(AlarmChange),
+    /// Begins a downgrade to this version, or ends the one in progress.
+    Downgrade(Option<String>),
+    /// A change of the directory. It occurs only in the first group.
+    Keyspace(DirectoryChange),
+    /// Raises the cluster's level: from here on, members write data that releases below this level cannot
+    /// read. It occurs only in the first group.
+    Level(u32),
+    /// A step of loading a snapshot, boxed because it is large and rare.
+    Load(Box<Load>),
+}
+
+impl Command {
+    /// Returns the lowest level whose releases can read the command.
+    pub fn level(&self) -> u32 {
+        match self {
+            Command::Level(level) => *level,
+            Command::Load(_) => 4,
+            Command::Keyspace(
+                DirectoryChange::SettleMoves(_)
+                | DirectoryChange::CreateAll { .. }
+                | DirectoryChange::Remove { .. },
+            ) => 5,
+            Command::Keyspace(DirectoryChange::IdentifyStore { .. }) => 6,
+            _ => 3,
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The state machine's errors. None of them changes the state.
+
+use core::fmt;
+
+/// An error of the state machine. The texts that clients compare are in `quorate-api`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Error {
+    EmptyKey,
+    /// `ignore_value` or `ignore_lease` on a missing key, or an operation without content.
+    KeyNotFound,
+    /// `ignore_value` together with a value.
+    ValueProvided,
+    /// `ignore_lease` together with a lease.
+    LeaseProvided,
+    /// More operations in a transaction than allowed.
+    TooManyOps,
+    /// A key changed twice in a transaction in a way etcd refuses.
+    DuplicateKey,
+    /// The revision has been compacted.
+    Compacted,
+    /// The revision has not happened yet.
+    FutureRevision,
+    LeaseNotFound,
+    LeaseExists,
+    /// The time to live exceeds [`MAX_TTL`](crate::MAX_TTL).
+    LeaseTtlTooLarge,
+    /// The sort order or target is unknown.
+    InvalidSort,
+    /// No such member, or it was removed.
+    MemberNotFound,
+    MemberExists,
+    /// The list of peer URLs is empty, or one of the URLs is empty.
+    BadMemberUrls,
+    /// Another member has the peer URL.
+    PeerUrlExists,
+    /// The maximum number of learners is reached.
+    TooManyLearners,
+    /// Only a learner can be promoted.
+    MemberNotLearner,
+    /// The change would leave no quorum of started voters.
+    NotEnoughStarted,
+    /// Authentication needs the user `root`.
+    RootUserMissing,
+    /// Authentication needs the user `root` to have the role `root`.
+    RootRoleMissing,
+    UserExists,
+    /// The name is missing, or the caller is not authenticated.
+    UserNameEmpty,
+    UserNotFound,
+    RoleExists,
+    RoleNameEmpty,
+    RoleNotFound,
+    RoleNotGranted,
+    PermissionNotGranted,
+    PermissionDenied,
+    /// The user or role `root` is needed while authentication is on, or a permission covers no key.
+    InvalidAuthManagement,
+    AuthNotEnabled,
+    /// No such user, or a wrong password.
+    AuthFailed,
+    /// Users or roles have changed since the caller was identified.
+    AuthRevisionOld,
+    /// The name is not a valid label of a host name.
+    BadKeyspaceName,
+    KeyspaceExists,
+    KeyspaceNotFound,
+    /// Another keyspace has the port.
+    KeyspacePortTaken,
+    TooManyKeyspaces,
+    /// A keyspace has its only complete replica on this member.
+    LastReplica,
+    /// A snapshot can only be loaded into a store that has never been written.
+    NotEmpty,
+    /// These are not the next records of the load: another one has begun, or the snapshot is malformed.
+    LoadInterrupted,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Error::EmptyKey => "the key is empty",
+            Error::KeyNotFound => "the key does not exist",
+            Error::ValueProvided => "a value was given together with ignore_value",
+            Error::LeaseProvided => "a lease was given together with ignore_lease",
+            Error::TooManyOps => "the transaction has too many operations",
+            Error::DuplicateKey => "the transaction changes a key twice",
+            Error::Compacted => "the revision has been compacted",
+            Error::FutureRevision => "the revision is in the future",
+            Error::LeaseNotFound => "the lease does not exist",
+            Error::LeaseExists => "the lease already exists",
+            Error::LeaseTtlTooLarge => "the lease's time to live is too large",
+            Error::InvalidSort => "the sort order or target is unknown",
+            Error::MemberNotFound => "the member does not exist (any more)",
+            Error::MemberExists => "the member's id is taken",
+            Error::BadMemberUrls => "a member needs peer URLs",
+            Error::PeerUrlExists => "another member has this peer URL",
+            Error::TooManyLearners => "there are as many learners as allowed",
+            Error::MemberNotLearner => "the member is not a learner",
+            Error::NotEnoughStarted => "the change would leave no quorum of started voters",
+            Error::RootUserMissing => "there is no user root",
+            Error::RootRoleMissing => "the user root does not have the role root",
+            Error::UserExists => "the user already exists",
+            Error::UserNameEmpty => "the user's name is empty",
+            Error::UserNotFound => "the user does not exist",
+            Error::RoleExists => "the role already exists",
+            Error::RoleNameEmpty => "the role's name is empty",
+            Error::RoleNotFound => "the role does not exist",
+            Error::RoleNotGranted => "the user does not have the role",
+            Error::PermissionNotGranted => "the role does not have the permission",
+            Error::PermissionDenied => "the permission is missing",
+            Error::InvalidAuthManagement => {
+                "authentication would stop working, or the permission covers no key"
+            }
+            Error::AuthNotEnabled => "authentication is not enabled",
+            Error::AuthFailed => "there is no such user, or the password is wrong",
+            Error::AuthRevisionOld => "users or roles have changed since the caller was identified",
+            Error::BadKeyspaceName => "a keyspace's name is a label of a host name",
+            Error::KeyspaceExists => "the keyspace already exists",
+            Error::KeyspaceNotFound => "the keyspace does not exist",
+            Error::KeyspacePortTaken => "another keyspace has the port",
+            Error::TooManyKeyspaces => "there are as many keyspaces as allowed",
+            Error::LastReplica => "the member has the only replica of a keyspace",
+            Error::NotEmpty => "the store has been written",
+            Error::LoadInterrupted => "these are not the next records of the load",
+        })
+    }
+}
+
+impl core::error::Error for Error {}
+
+impl From<quorate_directory::Error> for Error {
+    fn from(error: quorate_directory::Error) -> Self {
+        use quorate_directory::Error as Refusal;
+        match error {
+            Refusal::BadName => Error::BadKeyspaceName,
+            Refusal::Exists => Error::KeyspaceExists,
+            Refusal::NotFound => Error::KeyspaceNotFound,
+            Refusal::PortTaken => Error::KeyspacePortTaken,
+            Refusal::TooManyEntries => Error::TooManyKeyspaces,
+            Refusal::MemberNotFound => Error::MemberNotFound,
+            Refusal::LastReplica => Error::LastReplica,
+        }
+    }
+}

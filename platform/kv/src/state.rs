@@ -1,0 +1,332 @@
+//! The state machine: etcd's multi-version store as a value over a [`Storage`].
+//!
+//! [`State::apply`] executes one command of the replicated log and is the only way to change the contents.
+//! Its result depends on the state and the command alone, so members that apply the same log agree. Reads
+//! take `&self`. Source: `docs/etcd/reference.md`.
+//!
+//! Terms: a *main revision* is one write transaction of the whole store, *sub* one change within it. A key's
+//! *version* is a field of its record (the number of puts since its creation); its *versions* are its records
+//! over time.
+//!
+//! Invariants, see [`State::check`]:
+//! 1. The index contains exactly the key and revision of every record in the storage; the fields it stores of
+//!    the newest version (creation, version, lease) are those of its record.
+//! 2. A live key with a lease is in the key set of that lease only; the lease exists.
+//! 3. `meta.revision` is the main revision of the newest change ever (1 if none); no record is newer.
+//! 4. A refused command changes only the applied index and ballot: all checks come before the first change,
+//!    permissions first.
+//! 5. The progress of a compaction's physical removal is invisible to reads, digests and hashes.
+//! 6. Records of an unfinished load are in the storage only while the store is otherwise empty. No read finds
+//!    them.
+//!
+//! Caveats. Commands should have passed [`crate::validate`]; others are executed as well, without a panic. A
+//! storage that loses a record is fatal, see [`Storage`].
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::auth::{Auth, AuthChange, Principal};
+use crate::command::{Command, MemberChange};
+use crate::maintenance::Maintenance;
+use crate::members::{Member, Members};
+use crate::outcome::{Applied, Outcome};
+use crate::record::{LeaseId, Record, Revision};
+use crate::storage::{Meta, Storage};
+use crate::tree::CountedTree;
+use crate::versions::Versions;
+use crate::{Error, KeyValue};
+use quorate_directory::{Directory, DirectoryChange};
+
+mod access;
+mod check;
+mod compact;
+mod digest;
+mod lease;
+mod load;
+mod past;
+mod read;
+mod txn;
+mod write;
+
+pub use digest::{HashKv, HashingKv};
+pub use lease::{LeaseView, MAX_TTL, clamp_ttl};
+pub use past::History;
+pub(crate) use past::RevisionRange;
+pub use txn::txn_is_read_only;
+
+use compact::Compaction;
+use lease::Lease;
+use load::{EMPTY, Loading};
+use write::Change;
+
+#[derive(Clone, Debug)]
+pub struct State<S> {
+    storage: S,
+    index: CountedTree<Versions>,
+    leases: BTreeMap<LeaseId, Lease>,
+    meta: Meta,
+    compaction: Option<Compaction>,
+    loading: Option<Loading>,
+}
+
+impl<S: Storage> State<S> {
+    /// Restores the state from a storage. An empty storage yields a new state at revision 1.
+    ///
+    /// Reads every record once. [`State::compact_step`] continues an unfinished compaction.
+    pub fn restore(storage: S) -> Self {
+        let meta = storage.meta();
+        let mut index = CountedTree::<Versions>::new();
+        let mut loading: Option<Loading> = None;
+        storage.scan(Revision::default(), &mut |revision, record| {
+            if meta.revision == EMPTY {
+                loading.get_or_insert_default().add(revision, &record);
+                return true;
+            }
+            assert!(
+                revision.main <= meta.revision,
+                "the storage holds {revision:?}, beyond its own metadata"
+            );
+            index.upsert(record.key(), |versions| versions.add(revision, &record));
+            true
+        });
+        let leases = lease::rebuild(storage.leases(), &index);
+        let compaction = Compaction::pending(&meta);
+        State { storage, index, leases, meta, compaction, loading }
+    }
+
+    /// Creates the initial state of a cluster in an empty storage: [`Meta::founding`]. All initial members
+    /// that are given the same values have identical states. If the storage was not made durable, create it
+    /// again.
+    ///
+    /// # Panics
+    /// The storage contains a state already.
+    pub fn found(mut storage: S, members: impl IntoIterator<Item = Member>, membership: Bytes) -> Self {
+        assert_eq!(storage.meta(), Meta::default(), "a state is founded once, in an empty storage");
+        storage.set_meta(&Meta::founding(members, membership));
+        State::restore(storage)
+    }
+
+    /// Calls [`State::apply_by`] for an unauthenticated client.
+    ///
+    /// # Panics
+    /// As [`State::apply_by`].
+    pub fn apply(&mut self, index: u64, ballot: (u64, u64), command: &Command) -> Applied {
+        self.apply_by(&Principal::Anonymous, index, ballot, command)
+    }
+
+    /// Executes the command of log entry `index`, accepted under `ballot`, if the principal has the
+    /// permissions for it.
+    ///
+    /// # Panics
+    /// The entry is not newer than the last one applied. Applying a command twice would make this member
+    /// differ from the others.
+    pub fn apply_by(
+        &mut self,
+        principal: &Principal,
+        index: u64,
+        ballot: (u64, u64),
+        command: &Command,
+    ) -> Applied {
+        let applied = self.execute_by(principal, index, command);
+        self.finish(index, ballot);
+        applied
+    }
+
+    /// Executes a command as a part of log entry `index`, which has other commands too. [`State::apply_noop`]
+    /// ends the entry.
+    pub fn execute_by(&mut self, principal: &Principal, index: u64, command: &Command) -> Applied {
+        let mut change = Change::after(self.meta.revision);
+        let permitted = self.check_command(principal, command);
+        let outcome = permitted.and_then(|()| self.run(index, command, &mut change));
+        if !change.events.is_empty() {
+            self.meta.revision = change.main;
+        }
+        Applied { revision: self.meta.revision, outcome, events: change.events }
+    }
+
+    /// Stores [`Meta::transactions`]. Call it before each checkpoint.
+    pub fn set_transactions(&mut self, encoded: Bytes) {
+        if encoded != self.meta.transactions {
+            self.meta.transactions = encoded;
+            self.storage.set_meta(&self.meta);
+        }
+    }
+
+    /// Skips log entry `index`, which has no command.
+    ///
+    /// # Panics
+    /// As [`State::apply`].
+    pub fn apply_noop(&mut self, index: u64, ballot: (u64, u64)) {
+        self.finish(index, ballot);
+    }
+
+    /// Stores the configuration of the consensus protocol from log entry `index`.
+    ///
+    /// # Panics
+    /// As [`State::apply`].
+    pub fn apply_config(&mut self, index: u64, ballot: (u64, u64), membership: &[u8]) {
+        // Copied: a slice would keep its whole buffer alive.
+        self.meta.membership = Bytes::copy_from_slice(membership);
+        self.finish(index, ballot);
+    }
+
+    fn finish(&mut self, index: u64, ballot: (u64, u64)) {
+        let last = self.meta.applied_index;
+        assert!(index > last, "entry {index} was given to apply after entry {last}");
+        self.meta.applied_index = index;
+        self.meta.applied_ballot = ballot;
+        self.storage.set_meta(&self.meta);
+    }
+
+    fn run(&mut self, index: u64, command: &Command, change: &mut Change) -> Result<Outcome, Error> {
+        match command {
+            Command::Put(put) => {
+                self.check_put(put)?;
+                Ok(Outcome::Put(self.put(put, change)))
+            }
+            Command::DeleteRange(delete) => {
+                let (deleted, prev_kvs) = self.delete_range(delete, change);
+                Ok(Outcome::DeleteRange { deleted, prev_kvs })
+            }
+            Command::Txn(txn) => self.txn(txn, change).map(Outcome::Txn),
+            Command::Compact { revision } => self.compact(*revision).map(|()| Outcome::Compact),
+            Command::LeaseGrant { id, ttl } => self.lease_grant(*id, *ttl),
+            Command::LeaseRevoke { id } => self.lease_revoke(*id, change),
+            Command::Publish(publish) => {
+                Arc::make_mut(&mut self.meta.members).publish(publish).map(|()| Outcome::Publish)
+            }
+            Command::Member(change) => self.change_members(change),
+            Command::Auth(change) => self.change_auth(index, change),
+            Command::Alarm(change) => {
+                let was_active = self.maintain(|maintenance| maintenance.change_alarm(change));
+                Ok(Outcome::Alarm { was_active })
+            }
+            Command::Downgrade(target) => {
+                self.maintain(|maintenance| maintenance.downgrade.clone_from(target));
+                Ok(Outcome::Downgrade)
+            }
+            Command::Keyspace(change) => self.change_keyspaces(change),
+            Command::Level(level) => {
+                self.meta.level = self.meta.level.max(*level);
+                self.begin_generations();
+                Ok(Outcome::Level)
+            }
+            Command::Load(load) => self.load(load),
+        }
+    }
+
+    fn change_members(&mut self, change: &MemberChange) -> Result<Outcome, Error> {
+        let directory = self.meta.directory.as_deref();
+        if let MemberChange::Remove { id, strict: true } = change
+            && directory.is_some_and(|directory| directory.depends_on(*id))
+        {
+            return Err(Error::LastReplica);
+        }
+        Arc::make_mut(&mut self.meta.members).change(change)?;
+        if let Some(directory) = &mut self.meta.directory {
+            match change {
+                MemberChange::Remove { id, .. } => Arc::make_mut(directory).remove_member(*id),
+                MemberChange::Replace { old, new } => Arc::make_mut(directory).replace_member(*old, *new),
+                _ => {}
+            }
+        }
+        Ok(Outcome::Members(self.meta.members.iter().cloned().collect()))
+    }
+
+    fn change_auth(&mut self, index: u64, change: &AuthChange) -> Result<Outcome, Error> {
+        if let AuthChange::Authenticate { name, token, revision } = change {
+            return self.meta.auth.authenticate(name, token, *revision, index);
+        }
+        Arc::make_mut(&mut self.meta.auth).change(change)?;
+        self.discard_load();
+        Ok(Outcome::Auth)
+    }
+
+    fn change_keyspaces(&mut self, change: &DirectoryChange) -> Result<Outcome, Error> {
+        let mut directory = self.meta.directory.as_deref().map_or_else(Directory::default, Directory::clone);
+        let voters: Vec<u64> = self.meta.members.voters().collect();
+        directory.change(change, &voters)?;
+        self.meta.directory = Some(Arc::new(directory));
+        self.begin_generations();
+        Ok(Outcome::Keyspace)
+    }
+
+    /// Starts the generations of keyspaces at 1: from level 5 on, every keyspace counts its moves.
+    fn begin_generations(&mut self) {
+        if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
+            Arc::make_mut(directory)
+                .generations_mut()
+                .for_each(|generation| *generation = 1.max(*generation));
+        }
+    }
+
+    fn maintain<T>(&mut self, change: impl FnOnce(&mut Maintenance) -> T) -> T {
+        let mut maintenance =
+            self.meta.maintenance.take().map_or_else(Maintenance::default, Arc::unwrap_or_clone);
+        let result = change(&mut maintenance);
+        self.meta.maintenance = (!maintenance.is_empty()).then(|| Arc::new(maintenance));
+        result
+    }
+
+    /// Returns the record at a revision that was taken from the index.
+    fn record(&self, revision: Revision) -> KeyValue {
+        match self.storage.get(revision) {
+            Some(Record::Put(kv)) => kv,
+            other => panic!("the storage holds {other:?} at {revision:?}, where a put was stored"),
+        }
+    }
+
+    /// Returns the main revision of the latest change; 1 if there was none.
+    pub fn revision(&self) -> i64 {
+        self.meta.revision
+    }
+
+    /// Returns the revision of the last compaction; -1 before the first.
+    pub fn compact_revision(&self) -> i64 {
+        self.meta.compact_revision
+    }
+
+    /// Returns the metadata as of the last applied command.
+    pub fn meta(&self) -> &Meta {
+        &self.meta
+    }
+
+    pub fn members(&self) -> &Members {
+        &self.meta.members
+    }
+
+    /// Returns the users and roles.
+    pub fn auth(&self) -> &Arc<Auth> {
+        &self.meta.auth
+    }
+
+    /// Returns the last applied configuration, see [`State::apply_config`]; empty if there was none.
+    pub fn membership(&self) -> &Bytes {
+        &self.meta.membership
+    }
+
+    pub fn storage(&self) -> &S {
+        &self.storage
+    }
+
+    /// Returns the storage, for the host's flushes and checkpoints. The host must not change its contents.
+    pub fn storage_mut(&mut self) -> &mut S {
+        &mut self.storage
+    }
+
+    pub fn into_storage(self) -> S {
+        self.storage
+    }
+
+    pub fn key_count(&self) -> u64 {
+        u64::from(self.index.weight().live)
+    }
+
+    /// Returns the number of keys in the index, including deleted ones that a compaction has yet to remove.
+    pub fn index_len(&self) -> usize {
+        self.index.len()
+    }
+}

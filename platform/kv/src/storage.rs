@@ -1,0 +1,123 @@
+//! The state machine's storage for data that need not be in memory.
+//!
+//! Records are immutable and identified by their revision, so this interface is small: they are inserted in
+//! ascending order, read by revision, scanned in order, and removed by compaction only. The index from keys
+//! to revisions belongs to the state machine, which keeps it in memory and rebuilds it from a scan.
+//!
+//! The state machine is the only writer. An implementation makes everything durable *together*, in an atomic
+//! checkpoint at a time of its own choice: records, leases and [`Meta`] as they stood after one applied
+//! command. The log replays later commands.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::auth::Auth;
+use crate::maintenance::Maintenance;
+use crate::members::{Member, Members};
+use crate::record::{LeaseId, Record, Revision};
+use quorate_directory::Directory;
+
+/// The metadata of a checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Meta {
+    /// Index of the last applied log entry.
+    pub applied_index: u64,
+    /// That entry's ballot: round, then node.
+    pub applied_ballot: (u64, u64),
+    /// The store's main revision; 1 when empty.
+    pub revision: i64,
+    /// The revision of the last compaction; -1 before the first, as in etcd.
+    pub compact_revision: i64,
+    /// The last compaction whose records have been removed; less than `compact_revision` while one is in
+    /// progress.
+    pub finished_compaction: i64,
+    /// The members table. It is shared, because it rarely changes and the metadata is copied for every
+    /// command.
+    pub members: Arc<Members>,
+    /// The last applied configuration of the consensus protocol, encoded; empty before the first. It is
+    /// opaque here, and stored so that checkpoints and snapshots include their membership.
+    pub membership: Bytes,
+    /// Users and roles; shared like the members.
+    pub auth: Arc<Auth>,
+    /// The alarms and a downgrade in progress; `None` if there are none, which is almost always.
+    pub maintenance: Option<Arc<Maintenance>>,
+    /// The directory of keyspaces; `None` if there has never been a keyspace.
+    pub directory: Option<Arc<Directory>>,
+    /// This store's part in transactions across keyspaces, encoded, as of the last checkpoint; empty if it
+    /// never had any. It is opaque here.
+    pub transactions: Bytes,
+    /// The cluster's level, once it was raised; otherwise 0. The host interprets it; this crate only starts
+    /// the generations of keyspaces at level 5.
+    pub level: u32,
+}
+
+impl Meta {
+    /// Returns the metadata of an initial state with these members and this configuration.
+    ///
+    /// It is at index 1 with ballot 0. No leader wrote that entry and no log contains it, so a member that
+    /// joins later with an empty log, which begins at 0, receives a snapshot of the state first.
+    pub fn founding(members: impl IntoIterator<Item = Member>, membership: Bytes) -> Meta {
+        let members = Arc::new(Members::founding(members));
+        Meta { applied_index: 1, members, membership, ..Meta::default() }
+    }
+}
+
+impl Default for Meta {
+    fn default() -> Self {
+        Meta {
+            applied_index: 0,
+            applied_ballot: (0, 0),
+            revision: 1,
+            compact_revision: -1,
+            finished_compaction: -1,
+            members: Arc::default(),
+            membership: Bytes::new(),
+            auth: Arc::default(),
+            maintenance: None,
+            directory: None,
+            transactions: Bytes::new(),
+            level: 0,
+        }
+    }
+}
+
+/// Stores records, leases and [`Meta`]. An implementation that can no longer read or write its data must stop
+/// the process: the state machine cannot handle a lost record.
+pub trait Storage {
+    /// Returns the record at a revision, if it is there.
+    fn get(&self, revision: Revision) -> Option<Record>;
+
+    /// Adds a record; `revision` is greater than every one before.
+    fn insert(&mut self, revision: Revision, record: Record);
+
+    /// Removes records (compaction); missing ones are ignored.
+    fn remove(&mut self, revisions: &[Revision]);
+
+    /// Visits the records from `from` on, inclusive, in ascending order until `visit` returns false.
+    fn scan(&self, from: Revision, visit: &mut dyn FnMut(Revision, Record) -> bool);
+
+    /// Stores a lease and its granted time to live in seconds.
+    fn put_lease(&mut self, id: LeaseId, ttl: i64);
+
+    fn remove_lease(&mut self, id: LeaseId);
+
+    /// Returns all leases, in ascending order of id.
+    fn leases(&self) -> Vec<(LeaseId, i64)>;
+
+    fn meta(&self) -> Meta;
+
+    /// Stores the metadata. It is called once per applied command, after its other changes.
+    fn set_meta(&mut self, meta: &Meta);
+
+    fn size(&self) -> Size;
+}
+
+/// The size of a [`Storage`] in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    pub total: u64,
+    /// The part in use.
+    pub in_use: u64,
+}

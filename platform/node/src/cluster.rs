@@ -1,0 +1,186 @@
+//! The cluster as one member knows it: the directory, the members, the level, and the services that run here.
+//!
+//! Directory, members and level are in the state of the first group. That group has a kind like any other,
+//! whose host proposes the cluster's commands as a [`FirstGroup`].
+
+mod announcement;
+mod levels;
+mod members;
+mod room;
+mod search;
+mod service;
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+
+use parking_lot::RwLock;
+use quorate_kv::{Applied, Command, Directory, GroupKind, Members, Meta};
+use quorate_volumes::Volumes;
+use quorate_wire::{PeerRequest, PeerResponse};
+use tokio::runtime::Handle;
+
+use crate::node::groups::GroupId;
+use crate::node::rpc::Rpc;
+use crate::node::workers::Worker;
+use crate::node::{NodeContext, Task};
+use crate::replica::Replica;
+pub use room::NoRoom;
+pub use search::by_preference;
+pub use service::{Hosted, Job, NewReplica, Service, ServiceBuilder};
+
+/// A command was not applied, or may not have been. The text says why.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NotApplied(pub &'static str);
+
+/// The host of the first group.
+pub trait FirstGroup: Send + Sync {
+    /// Replicates a command with the member's own rights, and waits until it is applied here.
+    fn propose<'a>(&'a self, command: &'a Command) -> Task<'a, Result<Applied, NotApplied>>;
+}
+
+/// This member's part in the volumes.
+#[derive(Clone)]
+pub struct VolumeAccess {
+    pub volumes: Volumes,
+    /// The runtime for work on blocks, whose threads have a low priority.
+    pub runtime: Handle,
+}
+
+pub struct Cluster {
+    pub node: Arc<NodeContext>,
+    /// This member's replica of the first group.
+    pub first: Arc<Replica>,
+    pub rpc: Rpc,
+    first_group: OnceLock<Weak<dyn FirstGroup>>,
+    services: RwLock<Vec<(GroupKind, Arc<dyn Service>)>>,
+    /// The host of each replica that runs here.
+    hosts: RwLock<BTreeMap<GroupId, Arc<dyn Any + Send + Sync>>>,
+    volumes: RwLock<Option<VolumeAccess>>,
+}
+
+impl Cluster {
+    pub fn new(first: &Arc<Replica>) -> Arc<Self> {
+        let node = &first.node;
+        Arc::new(Cluster {
+            node: Arc::clone(node),
+            first: Arc::clone(first),
+            rpc: Rpc::new(&node.peers, node.request_timeout()),
+            first_group: OnceLock::new(),
+            services: RwLock::default(),
+            hosts: RwLock::default(),
+            volumes: RwLock::default(),
+        })
+    }
+
+    /// Returns this member's id.
+    pub fn member(&self) -> u64 {
+        self.first.member()
+    }
+
+    /// Returns the members as applied here. Like the directory, they can be stale.
+    pub fn members(&self) -> Arc<Members> {
+        self.first.view.table()
+    }
+
+    /// Returns the directory as applied here. It is empty until the first group runs, which it does by
+    /// [`Service::start`].
+    pub fn directory(&self) -> Arc<Directory> {
+        self.read_meta(|meta| meta.directory.clone()).flatten().unwrap_or_default()
+    }
+
+    /// Reads the first group's state under its lock. Returns `None` unless that group runs.
+    pub fn read_meta<T>(&self, read: impl FnOnce(&Meta) -> T) -> Option<T> {
+        Some(self.first.machine()?.read(|state| read(state.meta())))
+    }
+
+    /// Returns true if this member believes that it leads a group.
+    pub fn leads(&self, group: GroupId) -> bool {
+        match group == self.first.id {
+            true => self.first.leadership.is_leader(),
+            false => self.first.other(group).is_some_and(|replica| replica.leadership.is_leader()),
+        }
+    }
+
+    pub fn set_first_group(&self, host: Weak<dyn FirstGroup>) {
+        assert!(self.first_group.set(host).is_ok(), "there is one first group");
+    }
+
+    /// See [`FirstGroup::propose`].
+    ///
+    /// # Errors
+    /// The command was not applied, or may not have been. Its own errors are in [`Applied::outcome`].
+    pub async fn propose(&self, command: &Command) -> Result<Applied, NotApplied> {
+        let host = self.first_group.get().and_then(Weak::upgrade).ok_or(NotApplied("the member stops"))?;
+        host.propose(command).await
+    }
+
+    /// Answers another member's question about the cluster.
+    pub fn answer(&self, request: &PeerRequest) -> PeerResponse {
+        match request {
+            PeerRequest::Members => PeerResponse::Members(self.first.roster()),
+            PeerRequest::InSync { id } => self.in_sync_here(*id),
+            PeerRequest::ReplaceLost { old, peer_urls } => {
+                self.node.runtime.block_on(self.replace_lost(*old, peer_urls))
+            }
+            PeerRequest::Levels => PeerResponse::Levels(self.levels()),
+            PeerRequest::Room => self.room_here(),
+            _ => PeerResponse::Unsupported,
+        }
+    }
+
+    /// Returns the cluster's own background tasks.
+    pub fn workers(self: &Arc<Self>) -> Vec<Worker> {
+        vec![
+            ("promotions", Box::pin(members::run_promotions(Arc::clone(self)))),
+            ("announcement", Box::pin(announcement::run(Arc::clone(self)))),
+            ("levels", Box::pin(levels::run(Arc::clone(self)))),
+        ]
+    }
+
+    pub fn add_service(&self, kind: GroupKind, service: Arc<dyn Service>) {
+        self.services.write().push((kind, service));
+    }
+
+    pub fn services(&self) -> Vec<Arc<dyn Service>> {
+        self.services.read().iter().map(|(_, service)| Arc::clone(service)).collect()
+    }
+
+    /// Returns the service of a kind, or `None` once the member stops.
+    pub fn service(&self, kind: GroupKind) -> Option<Arc<dyn Service>> {
+        self.services.read().iter().find(|(own, _)| *own == kind).map(|(_, service)| Arc::clone(service))
+    }
+
+    /// Returns the host of a group, if a replica of it runs here and has this type.
+    pub fn host<H: Any + Send + Sync>(&self, group: GroupId) -> Option<Arc<H>> {
+        Arc::clone(self.hosts.read().get(&group)?).downcast().ok()
+    }
+
+    pub fn add_host(&self, group: GroupId, host: Arc<dyn Any + Send + Sync>) {
+        self.hosts.write().insert(group, host);
+    }
+
+    pub fn remove_host(&self, group: GroupId) {
+        let removed = self.hosts.write().remove(&group);
+        drop(removed);
+    }
+
+    /// Returns the volumes, or `None` once the member stops.
+    pub fn volumes(&self) -> Option<VolumeAccess> {
+        self.volumes.read().clone()
+    }
+
+    pub(crate) fn set_volumes(&self, volumes: Option<VolumeAccess>) {
+        *self.volumes.write() = volumes;
+    }
+
+    /// Stops the services, and forgets them and their replicas, so that they can be freed: each holds the
+    /// cluster.
+    pub fn stop(&self) {
+        let services = std::mem::take(&mut *self.services.write());
+        services.iter().for_each(|(_, service)| service.stop());
+        let hosts = std::mem::take(&mut *self.hosts.write());
+        drop(hosts);
+    }
+}

@@ -1,0 +1,65 @@
+//! Announces this member: its name and client URLs go into the members table.
+//!
+//! Once that is applied here, so is everything that was committed before. Until then a member that has
+//! started again does not know how much of its log is committed, and clients may have seen all of it; a new
+//! one has no data. So clients are served only afterwards, as in etcd, and not before there is a majority.
+//! Their connections wait to be accepted.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_kv::{Applied, Command, Publish};
+
+use super::Cluster;
+use crate::node::ManagerInput;
+use crate::node::workers::report_failure;
+
+/// The timeout of one announcement. A proposal of a member that has just started is easily lost on a
+/// connection that is not ready yet, and repeating it is harmless. So it is repeated sooner than other
+/// requests time out.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often a member logs that it is still waiting.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Announces this member, repeatedly until that has succeeded.
+pub async fn run(cluster: Arc<Cluster>) {
+    let (node, member) = (&cluster.node, cluster.member());
+    let urls: Vec<String> = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();
+    let publish = Publish { member, name: node.config.name.clone(), client_urls: urls };
+    let mut reported = Instant::now();
+    loop {
+        let command = Command::Publish(publish.clone());
+        let Ok(published) = tokio::time::timeout(TIMEOUT, cluster.propose(&command)).await else {
+            if reported.elapsed() >= REPORT_INTERVAL {
+                reported = Instant::now();
+                let last = cluster.first.view.last_index().0;
+                tracing::warn!(
+                    "waiting for a majority of the members before clients are served; its log ends at {last}"
+                );
+            }
+            continue;
+        };
+        match published {
+            Ok(Applied { outcome: Ok(_), .. }) => break,
+            // This member is not in the table: it has been removed, or the table is stale.
+            Ok(_) if cluster.first.view.is_removed() || cluster.first.is_stopping() => return,
+            Ok(_) => report_failure("cannot join the cluster yet: it does not know this member"),
+            Err(error) if cluster.first.is_stopping() => {
+                return tracing::info!("stopped before serving: {error}");
+            }
+            Err(error) => {
+                report_failure(format_args!("cannot join the cluster yet, trying on: {error}"));
+            }
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    for service in cluster.services() {
+        if let Err(why) = service.check_before_serving().await {
+            return node.stop_signal.fail(why);
+        }
+    }
+    node.manager.send(ManagerInput::CaughtUp);
+}

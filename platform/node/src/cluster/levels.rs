@@ -1,0 +1,85 @@
+//! Raises the cluster's [level](quorate_protocol::level), once all members support the next one.
+//!
+//! The leader asks all members, learners included. A member that does not answer may run any release, so it
+//! blocks the raise. So does an operator who has begun a downgrade (`quorate upgrade hold`) to keep the
+//! option of returning to the previous release.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv::Command;
+use quorate_protocol::{Levels, NodeId, level};
+use quorate_wire::{PeerRequest, PeerResponse};
+use tokio::time::Instant;
+
+use super::Cluster;
+use crate::node::groups::FIRST_GROUP;
+use crate::node::workers::report_failure;
+
+/// How often a leader asks the members for their levels.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long it may take after the start of a cluster until its members know each other.
+const FOUNDING_TIME: Duration = Duration::from_secs(3);
+
+impl Cluster {
+    /// Returns the levels that this member supports. Tests lower the maximum to simulate an earlier release.
+    pub fn levels(&self) -> Levels {
+        Levels { max: self.node.config.max_level, ..Levels::OWN }
+    }
+
+    /// Waits briefly until the cluster's level allows `command`. A newly founded cluster is about to raise
+    /// its level. Returns false if the level is still too low.
+    pub async fn wait_for_level(&self, command: &Command) -> bool {
+        let begun = Instant::now();
+        while self.node.level.get() < command.level() {
+            if begun.elapsed() >= FOUNDING_TIME || self.first.is_stopping() {
+                return false;
+            }
+            tokio::time::sleep(INTERVAL / 10).await;
+        }
+        true
+    }
+
+    /// Asks a member which levels it supports. Returns `None` if it does not answer.
+    async fn ask_levels(&self, member: u64) -> Option<Levels> {
+        if member == self.member() {
+            return Some(self.levels());
+        }
+        match self.node.peers.ask(FIRST_GROUP, NodeId(member), &PeerRequest::Levels, TIMEOUT).await? {
+            PeerResponse::Levels(levels) => Some(levels),
+            _ => Some(Levels::UNSAID),
+        }
+    }
+
+    /// Tries to raise the level by one. Returns true if it has risen.
+    async fn raise_level(&self) -> bool {
+        if self.read_meta(|meta| meta.maintenance.as_ref().is_some_and(|it| it.downgrade.is_some()))
+            != Some(false)
+        {
+            return false;
+        }
+        let mut members = Vec::new();
+        for member in self.first.view.table().iter() {
+            members.push(self.ask_levels(member.id).await);
+        }
+        let Some(next) = level::next(self.node.level.get(), members) else { return false };
+        let raised = self.propose(&Command::Level(next)).await;
+        raised
+            .map_err(|error| {
+                report_failure(format_args!("the cluster's level cannot be raised now: {error}"))
+            })
+            .is_ok()
+    }
+}
+
+/// Raises the level step by step to the highest that this release supports, whenever this member leads.
+pub async fn run(cluster: Arc<Cluster>) {
+    while cluster.node.level.get() < cluster.levels().max {
+        let has_risen = cluster.first.leadership.is_leader() && cluster.raise_level().await;
+        // The next step only waits for the log to record this one.
+        tokio::time::sleep(if has_risen { INTERVAL / 10 } else { INTERVAL }).await;
+    }
+}

@@ -1,0 +1,119 @@
+//! Changes of the members that the cluster makes by itself.
+//!
+//! A member that has lost its disk gets a new identity, as a learner. It is promoted to a voter as soon as it
+//! has caught up.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_config::{Url, same_urls};
+use quorate_kv::{Command, Member, MemberChange};
+use quorate_protocol::NodeId;
+use quorate_wire::PeerResponse;
+
+use super::Cluster;
+use crate::node::identity::{member_id, unix_seconds};
+use crate::node::workers::report_failure;
+use crate::replica::RequestError;
+
+/// How often the leader checks whether returning members have caught up.
+const PROMOTION_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Cluster {
+    /// Waits until the membership in force is the one that the table lists.
+    ///
+    /// The core may need a member that is being `added`, as with the second of two, and that member is
+    /// started only after the answer: then it is enough that the change has begun.
+    ///
+    /// # Errors
+    /// The change takes longer than the request timeout.
+    pub async fn wait_reconciled(&self, added: bool) -> Result<(), RequestError> {
+        let mut changed = self.first.view.changed.subscribe();
+        let is_done = || {
+            let view = &self.first.view;
+            view.is_reconciled() || (added && view.is_reconciling()) || view.is_removed()
+        };
+        let wait = changed.wait_for(|()| is_done());
+        match tokio::time::timeout(self.node.request_timeout(), wait).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) => Err(RequestError::Stopped),
+            Err(_) => Err(self.first.timeout_error()),
+        }
+    }
+
+    /// Returns the leader's answer to [`InSync`](quorate_wire::PeerRequest::InSync).
+    pub fn in_sync_here(&self, id: u64) -> PeerResponse {
+        if !self.first.leadership.is_leader() {
+            return PeerResponse::NotLeader;
+        }
+        match self.first.view.is_in_sync(id, self.member()) {
+            Some(ready) => PeerResponse::InSync { ready },
+            None => PeerResponse::NotFound,
+        }
+    }
+
+    /// Gives a member that lost its disk a new identity.
+    pub async fn replace_lost(&self, old: u64, peer_urls: &[String]) -> PeerResponse {
+        match self.try_replace_lost(old, peer_urls).await {
+            Ok(id) => PeerResponse::Replaced { cluster: self.node.identity.cluster, id },
+            Err(why) => PeerResponse::Refused { why },
+        }
+    }
+
+    async fn try_replace_lost(&self, old: u64, peer_urls: &[String]) -> Result<u64, String> {
+        self.first.confirm_read().await.map_err(no_quorum)?;
+        let table = self.first.view.table();
+        let has_urls = |member: &&Member| same_urls(&member.peer_urls, peer_urls);
+        let lost = table.get(old).filter(has_urls).or_else(|| table.iter().find(has_urls));
+        let lost = lost.ok_or("no member has these peer URLs: add one with `member add`")?.id;
+        if lost == self.member() || self.node.peers.is_connected(NodeId(lost)) {
+            return Err(format!("member {lost:x} is up and connected: stop it first"));
+        }
+        let urls: Vec<Url> = peer_urls.iter().filter_map(|url| url.parse::<Url>().ok()).collect();
+        let is_taken = |id: u64| table.get(id).is_some() || table.is_removed(id);
+        let new = (unix_seconds()..).map(|time| member_id(&urls, "", Some(time))).find(|&id| !is_taken(id));
+        let new = new.expect("few ids are taken");
+        let applied = self.propose(&Command::Member(MemberChange::Replace { old: lost, new })).await;
+        let outcome = applied.map_err(no_quorum)?.outcome;
+        outcome.map_err(|error| error.to_string())?;
+        tracing::warn!("member {lost:x} lost its disk and comes back as {new:x}");
+        Ok(new)
+    }
+
+    async fn promote(&self, id: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        self.propose(&Command::Member(MemberChange::Promote { id, strict: false })).await?.outcome?;
+        Ok(self.wait_reconciled(false).await?)
+    }
+
+    /// Promotes members that returned after they lost their disk and have caught up.
+    async fn promote_returning(&self) {
+        let table = self.first.view.table();
+        for member in table.iter().filter(|member| member.is_learner && member.is_returning) {
+            let id = member.id;
+            let ready = self.in_sync_here(id) == PeerResponse::InSync { ready: true };
+            if ready && self.node.peers.is_connected(NodeId(id)) {
+                match self.promote(id).await {
+                    Ok(()) => tracing::info!("member {id:x}, which came back after a lost disk, votes again"),
+                    Err(error) => report_failure(format_args!("member {id:x} is not promoted yet: {error}")),
+                }
+            }
+        }
+    }
+}
+
+/// Promotes returning members for as long as the member runs.
+pub async fn run_promotions(cluster: Arc<Cluster>) {
+    let mut interval = tokio::time::interval(PROMOTION_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        interval.tick().await;
+        if cluster.first.leadership.is_leader() {
+            cluster.promote_returning().await;
+        }
+    }
+}
+
+fn no_quorum(error: impl Display) -> String {
+    format!("{error}: a majority of the voters must be up for this; bring members back first")
+}

@@ -1,0 +1,69 @@
+//! Checks whether the members that would hold a new group can start its replica.
+//!
+//! The check runs before the group is proposed, so that the client learns the reason for a refusal. The
+//! answer reserves nothing: a replica that finds no room after all waits until there is some. A member that
+//! does not answer, or whose release does not know the question, does not block the creation.
+
+use std::fmt;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_protocol::NodeId;
+use quorate_wire::{PeerRequest, PeerResponse};
+
+use super::Cluster;
+use crate::node::Shortage;
+use crate::node::groups::FIRST_GROUP;
+
+/// The level that introduced the question.
+const LEVEL: u32 = 6;
+
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub struct NoRoom {
+    member: u64,
+    pub shortage: Shortage,
+}
+
+impl fmt::Display for NoRoom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "member {:x} cannot hold another replica: {}", self.member, self.shortage)
+    }
+}
+
+impl Cluster {
+    /// # Errors
+    /// One of these members has no room. The error names the first such member, and is logged.
+    pub async fn check_room(&self, members: &[u64]) -> Result<(), NoRoom> {
+        let answers = join_all(members.iter().map(|&member| async move {
+            self.shortage_of(member).await.map(|shortage| NoRoom { member, shortage })
+        }));
+        let refusal = answers.await.into_iter().flatten().next();
+        refusal.inspect(|refusal| tracing::warn!("{refusal}")).map_or(Ok(()), Err)
+    }
+
+    async fn shortage_of(&self, member: u64) -> Option<Shortage> {
+        let node = &self.node;
+        if member == self.member() {
+            return node.shortage_for_new_group();
+        }
+        if node.level.get() < LEVEL || !node.peers.is_connected(NodeId(member)) {
+            return None;
+        }
+        match node.peers.ask(FIRST_GROUP, NodeId(member), &PeerRequest::Room, TIMEOUT).await? {
+            PeerResponse::Room { lacks_descriptors: true, .. } => Some(Shortage::Descriptors),
+            PeerResponse::Room { lacks_threads: true, .. } => Some(Shortage::Threads),
+            _ => None,
+        }
+    }
+
+    /// Returns the answer to [`PeerRequest::Room`].
+    pub(super) fn room_here(&self) -> PeerResponse {
+        let shortage = self.node.shortage_for_new_group();
+        PeerResponse::Room {
+            lacks_descriptors: shortage == Some(Shortage::Descriptors),
+            lacks_threads: shortage == Some(Shortage::Threads),
+        }
+    }
+}

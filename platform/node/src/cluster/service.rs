@@ -1,0 +1,125 @@
+//! What a service provides, so that a member can run the groups of its kind and serve their clients.
+//!
+//! | step | before |
+//! |---|---|
+//! | [`ServiceBuilder::listeners`] | anything is asked or written |
+//! | [`ServiceBuilder::replay`] | the member runs, with `--force-new-cluster` only |
+//! | [`ServiceBuilder::build`] | any replica runs |
+//! | [`Service::start_replica`] | each replica runs |
+//! | [`Service::start`] | any replica is started but that of the first group |
+//! | [`Service::stop`] | the member's threads are awaited |
+
+use std::any::Any;
+use std::sync::Arc;
+
+use quorate_config::Config;
+use quorate_kv::{Directory, GroupSettings, State};
+use quorate_storage::{StorageError, Store};
+use quorate_volumes::Owner;
+
+use super::Cluster;
+use crate::node::Task;
+use crate::node::groups::GroupId;
+use crate::node::metrics::family::Family;
+use crate::node::workers::Worker;
+use crate::ports::{Listener, Port, PortOpener};
+use crate::replica::Replica;
+use crate::replica::apply::{self, KindHost};
+use crate::replica::handles::AnyMachine;
+use crate::replica::replay::{Replay, ReplayResult};
+
+pub type Job = Box<dyn FnOnce() + Send>;
+
+/// A service of a member that does not run yet.
+pub trait ServiceBuilder {
+    fn listeners(&self, config: &Config) -> Vec<Listener>;
+
+    /// Applies the log of a group, by [running](Replay::run) the machine of the service's kind.
+    fn replay(&self, replay: Replay<'_>) -> ReplayResult;
+
+    fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service>;
+}
+
+/// A service of a running member.
+pub trait Service: Any + Send + Sync {
+    /// Opens the ports, and starts the service's workers. `ports` has those of each
+    /// [listener](ServiceBuilder::listeners), in that order. Returns the threads to run, with their names.
+    fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)>;
+
+    /// Gives a replica its machine, and whatever serves its clients.
+    ///
+    /// # Errors
+    /// The state is not one of this kind.
+    fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError>;
+
+    /// Returns a failure for which the member must stop. Called once, when the member has caught up and
+    /// before it serves clients.
+    fn check_before_serving(&self) -> Task<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Called before replicas are started and stopped to match the directory. That happens after each change,
+    /// and every few seconds.
+    fn before_replicas_change(&self, _directory: &Directory) {}
+
+    /// Called before a replica stops, while the member runs on.
+    fn before_replica_stops(&self, _group: GroupId) {}
+
+    /// Called after the replicas have changed. `is_waiting` tells those that have no room to start yet.
+    fn after_replicas_change(&self, _directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {}
+
+    /// Returns the number of sockets that the service has open for single groups.
+    fn group_sockets(&self) -> usize {
+        0
+    }
+
+    /// Returns a handle to a group of a kind that [owns blobs](quorate_kv::GroupKind::owns_blobs). Without
+    /// one, the volumes keep all blocks of the cluster.
+    fn owner(&self, _name: &str, _group: GroupId) -> Option<Box<dyn Owner>> {
+        None
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        Vec::new()
+    }
+
+    /// Ends the service's threads, and drops whatever holds the service itself.
+    fn stop(&self) {}
+}
+
+/// A replica that is about to start.
+pub struct NewReplica<'a> {
+    /// The group's name in the directory, with the prefix of its kind.
+    pub name: &'a str,
+    pub settings: GroupSettings,
+    pub replica: &'a Arc<Replica>,
+    pub store: State<Store>,
+}
+
+/// The parts that a kind adds to a replica.
+pub struct Hosted {
+    /// See [`Cluster::host`].
+    pub host: Arc<dyn Any + Send + Sync>,
+    pub machine: Arc<dyn AnyMachine>,
+    /// The kind's threads, each with its name.
+    pub threads: Vec<(&'static str, Job)>,
+    /// They are aborted when the replica stops.
+    pub workers: Vec<Worker>,
+    /// Called once the replica runs, to make it visible to clients.
+    pub on_start: Job,
+    /// Tells the kind's threads to stop.
+    pub on_stop: Box<dyn Fn() + Send>,
+}
+
+impl Hosted {
+    pub fn new<H: KindHost>(host: &Arc<H>) -> Self {
+        Hosted {
+            host: Arc::clone(host) as _,
+            machine: apply::start(host),
+            threads: Vec::new(),
+            workers: Vec::new(),
+            on_start: Box::new(|| {}),
+            on_stop: Box::new(|| {}),
+        }
+    }
+}

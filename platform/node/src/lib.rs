@@ -1,0 +1,38 @@
+//! A member as its services see it: threads, sockets and files for the pure crates of the platform.
+//!
+//! A *member* has one log, one connection to each peer, and the client ports; the code calls this shared part
+//! the *node*. A member holds replicas of *groups*, and each group belongs to the [`Service`] of its kind.
+//! This crate knows no service. Imports point down this list only; `cargo xtask verify` enforces it:
+//!
+//! | folder | what it is |
+//! |---|---|
+//! | [`readings`] | the metrics that are read when they are asked for |
+//! | [`volumes`] | the disk, the threads and the calls for the blocks of large data |
+//! | [`cluster`] | the directory, the members, the level and the running services |
+//! | [`ports`] | listeners, TLS and draining, for the [`Frontend`](ports::Frontend) of any protocol |
+//! | [`replica`] | runs the orderer and the machine of a group of any kind; proposals, checkpoints, snapshots |
+//! | `node`, exported here | what all groups share: [`log`], [`peers`], [`rpc`], [`workers`], [`metrics`] |
+//!
+//! | thread | owns | module |
+//! |---|---|---|
+//! | log | the write-ahead log of all groups | [`log`] |
+//! | to a peer, from a peer | a socket | [`peers`] |
+//! | clients (tokio) | listeners, the tasks of requests, most workers | [`ports`] |
+//! | files (tokio) | repair, and the threads that wait for the disk of blocks | [`volumes`] |
+//! | consensus, one for each group | the core's clock, and the core when there is much to do | [`replica::consensus`] |
+//! | apply, one for each group | large batches for the state machine | [`replica::apply`] |
+//! | checkpoint, one for each group | writes to the state file | [`replica::checkpoint`] |
+//!
+//! A thread that cannot continue calls [`StopSignal::fail`](stop_signal::StopSignal::fail): the member stops
+//! and acknowledges nothing more.
+#![forbid(unsafe_code)]
+
+pub mod cluster;
+mod node;
+pub mod ports;
+pub mod readings;
+pub mod replica;
+pub mod volumes;
+
+pub use cluster::{Cluster, Service};
+pub use node::*;

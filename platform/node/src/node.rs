@@ -1,0 +1,156 @@
+//! The resources that all groups of a member share: configuration, identity, the log, the peers, metrics.
+//!
+//! Groups call into this module. Events in the other direction, such as a peer's message or a completed
+//! write, go through the [`GroupHandle`](groups::GroupHandle) that each group registers in
+//! [`Groups`](groups::Groups). Nothing here names a consensus protocol: messages pass as bytes.
+
+pub mod combiner;
+pub mod descriptors;
+pub mod groups;
+pub mod identity;
+
+pub mod level;
+pub mod log;
+pub mod log_input;
+pub mod mailbox;
+pub mod metrics;
+pub mod parked;
+pub mod peers;
+pub mod process;
+pub mod readiness;
+pub mod rpc;
+pub mod scrubbing;
+pub mod shutdown;
+pub mod stop_signal;
+pub mod threads;
+pub mod workers;
+
+use std::fmt;
+use std::hash::{BuildHasher, Hasher};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use quorate_budget::Memory;
+
+use descriptors::Descriptors;
+use groups::Groups;
+use identity::Identity;
+use quorate_config::Config;
+
+use level::Level;
+use log_input::LogInput;
+use mailbox::Sender;
+use metrics::Metrics;
+use peers::registry::Peers;
+use readiness::Readiness;
+use shutdown::Shutdown;
+use stop_signal::StopSignal;
+use threads::ThreadBudget;
+use workers::{Worker, Workers};
+
+pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Creating a group requires free descriptors for this many replicas, because other groups may be created at
+/// the same time.
+const CREATION_MARGIN: usize = 4;
+
+/// The resource that a member lacks for another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    Descriptors,
+    Threads,
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Shortage::Descriptors => "it is at its limit of open files: raise that (ulimit -n, LimitNOFILE)",
+            Shortage::Threads => {
+                "it is at its limit of threads: raise that (ulimit -u, TasksMax, pids.max, vm.max_map_count)"
+            }
+        })
+    }
+}
+
+/// An input for the thread that starts and stops the replicas of the other groups.
+pub enum ManagerInput {
+    /// The first group has applied a change of the directory.
+    Directory,
+    /// A linearizable read of the first group has completed or failed.
+    Read {
+        is_confirmed: bool,
+    },
+    /// The first group has applied a change of the members.
+    Members,
+    /// The first group has applied all entries that this member knew before it started.
+    CaughtUp,
+    Stop,
+}
+
+pub struct NodeContext {
+    pub config: Config,
+    pub identity: Identity,
+    pub level: Arc<Level>,
+
+    /// The runtime in which requests run, for threads that have to wait for one.
+    pub runtime: tokio::runtime::Handle,
+    pub peers: Arc<Peers>,
+    pub groups: Arc<Groups>,
+    pub log: Sender<LogInput>,
+    pub manager: Sender<ManagerInput>,
+    pub metrics: Metrics,
+    pub workers: Workers,
+    pub stop_signal: StopSignal,
+    pub readiness: Readiness,
+    /// The member's shutdown state, which the first group shares.
+    pub shutdown: Arc<Shutdown>,
+    pub descriptors: Descriptors,
+    pub threads: ThreadBudget,
+    /// The memory budgets for the requests of all ports.
+    pub memory: Memory,
+    /// The number of replicas that cannot start because of a [`Shortage`].
+    pub waiting_replicas: AtomicUsize,
+    /// The origin of [`NodeContext::now_ms`].
+    pub started: Instant,
+}
+
+impl NodeContext {
+    /// Returns the milliseconds since the member started.
+    pub fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    /// Starts a worker once the member is ready. It runs until its runtime is shut down.
+    pub fn spawn_when_ready(self: &Arc<Self>, runtime: &tokio::runtime::Handle, (name, task): Worker) {
+        let node = Arc::clone(self);
+        let task = async move {
+            node.readiness.wait().await;
+            drop(node);
+            task.await;
+        };
+        self.workers.spawn(runtime, (name, Box::pin(task)));
+    }
+
+    /// Returns the resource that is lacking for a new group, if any. Replicas that are already waiting have
+    /// priority.
+    pub fn shortage_for_new_group(&self) -> Option<Shortage> {
+        if !self.descriptors.has_room(CREATION_MARGIN + self.waiting_replicas.load(Ordering::Relaxed)) {
+            return Some(Shortage::Descriptors);
+        }
+        self.threads.is_near_limit().then_some(Shortage::Threads)
+    }
+
+    /// Returns how long a request may take: as in etcd, five seconds and two election timeouts.
+    pub fn request_timeout(&self) -> Duration {
+        self.config.request_timeout + Duration::from_millis(2 * self.config.election_timeout_ms)
+    }
+}
+
+/// Returns a random number, to randomize timeouts and to number requests. It differs between incarnations of
+/// a member.
+pub fn entropy() -> u64 {
+    // The standard library seeds its hashers from the operating system.
+    std::collections::hash_map::RandomState::new().build_hasher().finish()
+}

@@ -1,0 +1,198 @@
+//! A value that is run by the thread that has an input for it (*flat combining*).
+//!
+//! Waking a thread costs more than most of what the consensus core and the state machine do. So no thread
+//! owns them. Inputs go into a queue, and the thread that adds one also runs the value, unless another thread
+//! is running it already; that thread then processes the new input before it returns (Hendler, Incze, Shavit,
+//! Tzafrir, "Flat combining and the synchronization-parallelism tradeoff", SPAA 2010). Each value still has a
+//! thread of its own. It takes over when there is a lot to do, so that callers can return, and it handles
+//! timers.
+//!
+//! # Invariants
+//!
+//! 1. Every input is processed once, in the order of the calls.
+//! 2. A value that has ended is never run again; later inputs are dropped.
+//! 3. After [`Combiner::submit`] returns, the input has been processed, or a running thread will process it,
+//!    or the value's own thread has been woken for it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use parking_lot::{Condvar, Mutex};
+
+/// How many batches a caller processes before it leaves the rest to the value's own thread.
+const CALLER_BATCHES: usize = 4;
+
+pub trait Work: Send {
+    type Input: Send;
+
+    /// Processes `inputs` and leaves the vector empty. Returns false when the value has ended permanently.
+    fn work(&mut self, inputs: &mut Vec<Self::Input>) -> bool;
+}
+
+pub struct Combiner<W: Work> {
+    inputs: Mutex<Vec<W::Input>>,
+    value: Mutex<Value<W>>,
+    ended: AtomicBool,
+    /// The value's own thread was woken and has not run yet.
+    woken: Mutex<bool>,
+    wakeup: Condvar,
+}
+
+struct Value<W: Work> {
+    work: W,
+    /// The batch being processed; reused to avoid allocations.
+    taken: Vec<W::Input>,
+}
+
+impl<W: Work> Combiner<W> {
+    pub fn new(work: W) -> Self {
+        Combiner {
+            inputs: Mutex::default(),
+            value: Mutex::new(Value { work, taken: Vec::new() }),
+            ended: AtomicBool::new(false),
+            woken: Mutex::new(false),
+            wakeup: Condvar::new(),
+        }
+    }
+
+    /// Queues inputs without running the value: the caller knows that another input will follow soon.
+    pub fn enqueue(&self, inputs: impl IntoIterator<Item = W::Input>) {
+        self.inputs.lock().extend(inputs);
+    }
+
+    /// Queues an input and runs the value.
+    pub fn submit(&self, input: W::Input) {
+        self.enqueue([input]);
+        self.run_inline();
+    }
+
+    /// Queues an input for the value's own thread.
+    pub fn defer(&self, input: W::Input) {
+        self.enqueue([input]);
+        self.wake();
+    }
+
+    /// Processes queued inputs on the calling thread, up to a few batches.
+    pub fn run_inline(&self) {
+        for _ in 0..CALLER_BATCHES {
+            if self.run_batch() {
+                return;
+            }
+        }
+        self.wake();
+    }
+
+    /// Processes all inputs, then sleeps until woken or until `deadline`. Called by the value's own thread.
+    /// Returns false when the value has ended.
+    pub fn run_until(&self, deadline: Option<Instant>) -> bool {
+        while !self.run_batch() {}
+        let mut woken = self.woken.lock();
+        while !*woken && !self.ended.load(Ordering::SeqCst) {
+            match deadline {
+                Some(deadline) if self.wakeup.wait_until(&mut woken, deadline).timed_out() => break,
+                Some(_) => {}
+                None => self.wakeup.wait(&mut woken),
+            }
+        }
+        *woken = false;
+        !self.ended.load(Ordering::SeqCst)
+    }
+
+    fn wake(&self) {
+        let mut woken = self.woken.lock();
+        let wake = !std::mem::replace(&mut *woken, true);
+        drop(woken);
+        if wake {
+            self.wakeup.notify_one();
+        }
+    }
+
+    /// Process one batch. Returns true if the calling thread has nothing more to do.
+    fn run_batch(&self) -> bool {
+        let Some(mut value) = self.value.try_lock() else { return true };
+        let Value { work, taken } = &mut *value;
+        std::mem::swap(&mut *self.inputs.lock(), taken);
+        if self.ended.load(Ordering::SeqCst) {
+            taken.clear();
+        }
+        if !taken.is_empty() && !work.work(taken) {
+            self.ended.store(true, Ordering::SeqCst);
+            self.wake();
+        }
+        taken.clear();
+        drop(value);
+        // A thread that found the lock taken has queued its input and returned, so check again after
+        // releasing the lock.
+        self.inputs.lock().is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::*;
+
+    struct Sum {
+        total: u64,
+        count: u64,
+        last: Vec<u64>,
+        report: crossbeam_channel::Sender<(u64, u64)>,
+        expected: u64,
+    }
+
+    impl Work for Sum {
+        type Input = (usize, u64);
+        fn work(&mut self, inputs: &mut Vec<(usize, u64)>) -> bool {
+            for (who, n) in inputs.drain(..) {
+                assert!(n > self.last[who], "each thread's inputs in order");
+                self.last[who] = n;
+                self.total += n;
+                self.count += 1;
+            }
+            if self.count == self.expected {
+                let _ = self.report.send((self.count, self.total));
+            }
+            self.count < self.expected
+        }
+    }
+
+    #[test]
+    fn an_ended_value_is_not_run_again() {
+        let (report, reported) = crossbeam_channel::bounded(4);
+        let sum = Sum { total: 0, count: 0, last: vec![0; 1], report, expected: 1 };
+        let combiner = Combiner::new(sum);
+        (1..=3).for_each(|n| combiner.submit((0, n)));
+        assert_eq!(reported.try_iter().collect::<Vec<_>>(), [(1, 1)]);
+        assert_eq!(combiner.value.lock().work.count, 1);
+        assert!(!combiner.run_until(None));
+    }
+
+    #[test]
+    fn every_input_is_processed_once() {
+        const EACH: u64 = 20_000;
+        let (report, reported) = crossbeam_channel::bounded(4);
+        let sum = Sum { total: 0, count: 0, last: vec![0; 4], report, expected: 4 * EACH };
+        let combiner = Arc::new(Combiner::new(sum));
+        let thread = {
+            let combiner = Arc::clone(&combiner);
+            // This thread has no deadline, so a lost wake-up makes the test time out.
+            std::thread::spawn(move || while combiner.run_until(None) {})
+        };
+        for who in 0..4 {
+            let combiner = Arc::clone(&combiner);
+            std::thread::spawn(move || {
+                for n in 1..=EACH {
+                    match n % 3 {
+                        0 => combiner.defer((who, n)),
+                        _ => combiner.submit((who, n)),
+                    }
+                }
+            });
+        }
+        let all = reported.recv_timeout(Duration::from_secs(20)).expect("an input was never processed");
+        assert_eq!(all, (4 * EACH, 4 * EACH * (EACH + 1) / 2));
+        thread.join().expect("the thread ends when the value does");
+    }
+}

@@ -1,0 +1,233 @@
+//! Budgets file descriptors, so that no number of connections can take those that the log and the state need.
+//!
+//! A member that cannot open the next segment of its log must stop. So everything that takes descriptors in
+//! numbers is counted against the process's limit. Fixed shares go to the member itself, to threads that read
+//! blocks, to peers and to monitors. Of the rest the groups take what they need, up to three quarters, and
+//! connections get what they leave. The services that listen get equal parts of that, so that their clients
+//! cannot shut each other out.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use parking_lot::RwLock;
+use quorate_budget::{Connections, Timeouts, Usage};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use quorate_config::Config;
+
+/// Descriptors reserved for the log, the state, snapshots, links to peers, listeners and the runtime.
+const RESERVED: usize = 64;
+
+/// The maximum number of connections from peers.
+const MAX_PEERS: usize = 256;
+
+/// Descriptors for each peer connection: a copy of the socket is kept so that another thread can close it.
+const PER_PEER: usize = 2;
+
+/// The maximum number of connections to the metrics and health ports. They have their own share, so that a
+/// member whose clients have used up theirs still answers health checks and is not restarted.
+const MAX_MONITORS: usize = 64;
+
+/// The maximum number of concurrent block reads. Each read opens a file.
+const MAX_FOR_DISK: usize = 64;
+
+/// The minimum number of client connections, whatever the limit: a member that no client can reach is
+/// useless.
+const MIN_CONNECTIONS: usize = 8;
+
+/// The connections of a service's clients.
+#[derive(Debug)]
+pub struct ConnectionBudget {
+    /// The label of the budget's metrics.
+    pub name: &'static str,
+    pub connections: Arc<Connections>,
+    /// A service without a port gets no share.
+    pub is_listening: bool,
+}
+
+#[derive(Debug)]
+pub struct Descriptors {
+    services: RwLock<Vec<ConnectionBudget>>,
+    /// Connections for metrics and health on `--listen-metrics-urls`.
+    pub monitors: Arc<Connections>,
+    pub peers: Arc<Slots>,
+    /// The number of descriptors shared by the groups and the clients of all services.
+    pool: usize,
+    of_groups: AtomicUsize,
+}
+
+impl Descriptors {
+    /// Raises the process's limit as far as allowed, and returns the share of one of its members.
+    pub fn of_process(config: &Config) -> Self {
+        Descriptors::within(limit_of_node(config.nodes_in_process))
+    }
+
+    fn within(limit: usize) -> Self {
+        let peers = (limit / 16).clamp(MIN_CONNECTIONS, MAX_PEERS);
+        let monitors = (limit / 64).clamp(MIN_CONNECTIONS, MAX_MONITORS);
+        Descriptors {
+            services: RwLock::default(),
+            monitors: Connections::new("monitors", monitors, usize::MAX, Timeouts::default()),
+            peers: Slots::new("peers", peers),
+            pool: limit.saturating_sub(RESERVED + disk_share(limit) + PER_PEER * peers + monitors),
+            of_groups: 0.into(),
+        }
+    }
+
+    /// Gives a service's connections their share, and keeps their limit up to date.
+    pub fn add(&self, budget: ConnectionBudget) {
+        self.services.write().push(budget);
+        self.set_of_groups(self.of_groups.load(Ordering::Relaxed));
+    }
+
+    /// Returns the usage of each service's connections, by the name of their budget.
+    pub fn of_services(&self) -> Vec<(&'static str, Usage)> {
+        self.services.read().iter().map(|budget| (budget.name, budget.connections.usage())).collect()
+    }
+
+    /// Records how many files and ports the groups other than the first have open, and adjusts the connection
+    /// limits.
+    pub fn set_of_groups(&self, count: usize) {
+        self.of_groups.store(count, Ordering::Relaxed);
+        // Keep some descriptors free, so that a new group need not wait until connections have ended.
+        let spare = (self.pool / 32).max(8);
+        let mut left = self.pool.saturating_sub(count + spare);
+        let services = self.services.read();
+        let listening = services.iter().filter(|budget| budget.is_listening);
+        for (others, budget) in listening.collect::<Vec<_>>().into_iter().enumerate().rev() {
+            let share = (left / (others + 1)).max(MIN_CONNECTIONS);
+            budget.connections.set_limit(share);
+            left = left.saturating_sub(share);
+        }
+    }
+
+    pub fn of_groups(&self) -> Usage {
+        Usage { used: self.of_groups.load(Ordering::Relaxed), limit: self.pool / 4 * 3, ..Usage::default() }
+    }
+
+    /// Returns true if the groups may open `more` further descriptors.
+    pub fn has_room(&self, more: usize) -> bool {
+        let Usage { used, limit, .. } = self.of_groups();
+        let connections: usize = self.of_services().iter().map(|(_, usage)| usage.used).sum();
+        used + more <= limit && used + more + connections <= self.pool
+    }
+}
+
+/// Returns how many blocks each of the process's `nodes` may read at a time.
+pub fn for_disk(nodes: usize) -> usize {
+    disk_share(limit_of_node(nodes))
+}
+
+fn disk_share(limit: usize) -> usize {
+    (limit / 16).clamp(4, MAX_FOR_DISK)
+}
+
+fn limit_of_node(nodes: usize) -> usize {
+    raise_file_limit() / nodes.max(1)
+}
+
+/// Raises the soft limit of open files to the hard limit, as Go programs do. Returns the resulting limit.
+pub fn raise_file_limit() -> usize {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raised =
+        current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
+    let limit = if raised { maximum } else { current };
+    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+}
+
+/// A limit on the number of connections that are served by threads.
+#[derive(Debug)]
+pub struct Slots {
+    of: &'static str,
+    max: usize,
+    taken: AtomicUsize,
+    has_warned: AtomicBool,
+}
+
+/// A permit for one connection, released on drop.
+#[derive(Debug)]
+pub struct Slot(Arc<Slots>);
+
+impl Slots {
+    pub fn new(of: &'static str, max: usize) -> Arc<Self> {
+        Arc::new(Slots { of, max, taken: AtomicUsize::new(0), has_warned: AtomicBool::new(false) })
+    }
+
+    /// Takes a slot. Returns `None` if the connection must be closed. That is logged the first time, and
+    /// again after a quarter of the slots has been free.
+    pub fn take(self: &Arc<Self>) -> Option<Slot> {
+        let slot = Slot(Arc::clone(self));
+        // The connection is counted even if it is refused: dropping the slot undoes the count.
+        let taken = self.taken.fetch_add(1, Ordering::Relaxed);
+        if taken < self.max {
+            return Some(slot);
+        }
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            let (of, max) = (self.of, self.max);
+            tracing::warn!(
+                max,
+                "too many connections of {of}: further ones are closed until others end; raise the limit of open files (ulimit -n)"
+            );
+        }
+        None
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let taken = self.0.taken.fetch_sub(1, Ordering::Relaxed) - 1;
+        if taken < self.0.max / 4 * 3 {
+            self.0.has_warned.store(false, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn within(limit: usize) -> Descriptors {
+        let all = Descriptors::within(limit);
+        for name in ["first", "second"] {
+            let connections = Connections::new(name, 0, usize::MAX, Timeouts::default());
+            all.add(ConnectionBudget { name, connections, is_listening: true });
+        }
+        all
+    }
+
+    #[test]
+    fn connections_leave_descriptors_for_everything_else() {
+        for (limit, groups) in [(256, 0), (256, 100), (1_024, 250), (65_536, 10_000)] {
+            let all = within(limit);
+            assert!(all.has_room(groups), "{limit}");
+            all.set_of_groups(groups);
+            let connections: usize = all.of_services().iter().map(|(_, usage)| usage.limit).sum::<usize>()
+                + all.monitors.usage().limit;
+            assert!(
+                connections + groups + PER_PEER * all.peers.max + disk_share(limit) + RESERVED <= limit,
+                "{limit}"
+            );
+        }
+        assert_eq!(within(usize::MAX).peers.max, MAX_PEERS);
+        assert_eq!(within(20).of_services()[0].1.limit, MIN_CONNECTIONS);
+    }
+
+    #[test]
+    fn groups_take_no_descriptor_that_a_connection_has() {
+        let all = within(1_024);
+        assert!(all.has_room(500) && !all.has_room(600));
+        let _open: Vec<_> =
+            (0..1_024).map_while(|_| all.services.read()[0].connections.try_admit()).collect();
+        assert!(all.has_room(250) && !all.has_room(500));
+    }
+
+    #[test]
+    fn a_slot_can_be_taken_again_when_it_is_free() {
+        let slots = Slots::new("tests", 2);
+        let (first, _second) = (slots.take().expect("room"), slots.take().expect("room"));
+        assert!(slots.take().is_none() && slots.take().is_none());
+        assert!(slots.has_warned.load(Ordering::Relaxed));
+        drop(first);
+        assert!(slots.take().is_some());
+    }
+}

@@ -1,0 +1,31 @@
+//! The connections between the members of a cluster, one pair of them for all groups.
+//!
+//! Each member dials every other and uses that connection for what it sends; it receives on the connections
+//! that others have dialled. Each connection has a thread, but a message does not wait for it: the sending
+//! thread writes to the socket at once (see [`link`]), and the connection's thread writes only what the
+//! socket did not take. A message for which there is no room is dropped, as the protocols allow. A lost
+//! connection is reported to every group, so that what was in flight is sent again.
+//!
+//! Four kinds of traffic: messages of consensus cores; questions (about leases, members, promotions) with
+//! their answers; snapshots, each on a connection of its own so that heartbeats never wait behind one (see
+//! [`images`]); and tunnels, for clients' calls that are passed on and for the services' own calls (see
+//! [`tunnel`]).
+//!
+//! Links follow the members tables ([`Peers::follow`](registry::Peers::follow)). A peer that is not in the
+//! table may still dial: this member may not have applied its addition yet. It is accepted, and since both
+//! ends first send their roster, it can be answered too. Only members known to have been removed are refused,
+//! with the reason.
+
+#[doc(hidden)]
+pub mod any_group;
+pub mod images;
+pub mod link;
+pub mod question;
+mod rate_limit;
+pub mod receiver;
+pub mod registry;
+pub mod sender;
+pub mod socket;
+pub mod stream;
+pub mod traffic;
+pub mod tunnel;

@@ -1,0 +1,294 @@
+//! The peer port: a listener, and a thread for each connection that another process has dialled.
+//!
+//! The other end is a member (perhaps one whose addition is not applied here yet), a removed member, which is
+//! told so, or a process that is about to join and asks for the information that it needs.
+
+use std::io::{self, Write};
+use std::net::{TcpListener, TcpStream};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_protocol::codec::{Decode, Malformed, Reader};
+use quorate_protocol::{Levels, NodeId};
+use quorate_storage::{Image, ImageWriter};
+use quorate_wire::{FrameDecoder, Hello, HelloError, Packet, PeerRequest, PeerResponse, SnapshotChunk};
+
+use super::link::cork;
+use super::registry::{Peers, UNREQUESTED};
+use super::socket::{TIMEOUT, read_hello, read_some, write_all};
+use super::stream::Stream;
+use super::tunnel::{Purpose, Tunnel};
+use crate::node::groups::{FIRST_GROUP, GroupHandle, GroupId};
+
+const READ_BYTES: usize = 64 << 10;
+use crate::node::threads;
+
+/// The largest frame from a process that is not a member.
+const MAX_QUESTION_BYTES: usize = 64 << 10;
+
+/// Silence after which a peer counts as gone: it pings when it has nothing else to send.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Accepts connections until the member stops.
+pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
+    for socket in listener.incoming() {
+        if peers.is_stopping() {
+            return;
+        }
+        let Ok(socket) = socket else {
+            // Out of file descriptors, for example: existing connections continue, new ones wait a little.
+            std::thread::sleep(Duration::from_millis(100));
+            continue;
+        };
+        let Some(slot) = peers.slots.take() else {
+            peers.evict_stranger();
+            continue;
+        };
+        let peers = Arc::clone(peers);
+        let started = threads::spawn(move || {
+            let _slot = slot;
+            let from = socket.peer_addr().map_or("unknown".into(), |address| address.to_string());
+            if let Err(error) = serve(&peers, socket)
+                && !peers.is_stopping()
+            {
+                tracing::warn!(from, "a connection on the peer port ends: {error}");
+            }
+        });
+        if let Err(error) = started {
+            tracing::warn!("a connection on the peer port is closed: {error}");
+        }
+    }
+}
+
+/// Serves a connection until it ends.
+pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
+    let handshake = peers.track(peers.local.node, &socket);
+    socket.set_nodelay(true)?;
+    let mut socket = peers.tls.accept(socket, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.socket().set_write_timeout(Some(TIMEOUT))?;
+    let Some(from) = shake_hands(peers, &mut socket)? else {
+        return serve_unknown_peer(peers, &mut socket);
+    };
+    let _tracked = peers.track(from, socket.socket());
+    drop(handshake);
+    // The peer may have been removed since the handshake, and its connections closed before this one was
+    // tracked under its id.
+    if !peers.accepts(from) {
+        return Err(removed(from));
+    }
+    if let Some(link) = peers.link(from) {
+        link.redial();
+    }
+    socket.set_read_timeout(Some(SILENCE_TIMEOUT))?;
+    let mut connection = InboundConnection { peers, from, incoming: None, staged: None };
+    let count = |bytes| peers.count_received(from, bytes);
+    let end = for_each_packet(&mut socket, FrameDecoder::default(), count, |packet, socket| match packet {
+        Packet::Tunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Relay)),
+        Packet::FileTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Rpc)),
+        packet => connection.take(packet, socket).map(ControlFlow::Continue),
+    })?;
+    match end {
+        ControlFlow::Break(purpose) => peers.take_tunnel(purpose, Tunnel::over(socket)?),
+        ControlFlow::Continue(()) => Ok(()),
+    }
+}
+
+/// Passes packets to `take` until the connection ends or `take` breaks off.
+fn for_each_packet(
+    socket: &mut Stream,
+    mut decoder: FrameDecoder,
+    count: impl Fn(usize),
+    mut take: impl FnMut(Packet, &mut Stream) -> io::Result<ControlFlow<Purpose>>,
+) -> io::Result<ControlFlow<Purpose>> {
+    let mut chunk = vec![0; READ_BYTES];
+    loop {
+        let mut corked = None;
+        while let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
+            let packet = Packet::decode(frame).map_err(io::Error::other)?;
+            match packet {
+                Packet::Message { .. } => _ = corked.get_or_insert_with(cork),
+                // Uncork first: the answer to a question may need other members.
+                _ => corked = None,
+            }
+            if let ControlFlow::Break(purpose) = take(packet, socket)? {
+                return Ok(ControlFlow::Break(purpose));
+            }
+        }
+        drop(corked);
+        match read_some(socket, &mut chunk)? {
+            0 => return Ok(ControlFlow::Continue(())),
+            n => {
+                count(n);
+                decoder.feed(&chunk[..n]);
+            }
+        }
+    }
+}
+
+/// Exchanges hellos. Returns `None` for a process that is not a member, which may only ask questions.
+fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>> {
+    let local = &peers.local;
+    let theirs = read_hello(socket)?;
+    let accepted = theirs.is_stranger() || theirs.cluster != local.cluster || peers.accepts(theirs.from);
+    let hello = Hello {
+        levels: local.level.greeting().or(theirs.levels.map(|_| Levels::OWN)),
+        protocol: local.protocol.to_owned(),
+        cluster: local.cluster,
+        from: local.node,
+        to: theirs.from,
+        incarnation: local.incarnation,
+        removed: !accepted,
+    };
+    // Send the hello in any case, so that the other side can report what is wrong as well.
+    write_all(socket, &hello.to_frame())?;
+    let expected = quorate_wire::Local {
+        protocol: local.protocol,
+        cluster: local.cluster,
+        node: local.node,
+        dialled: None,
+    };
+    match theirs.check(&expected) {
+        Ok(()) if accepted => Ok(Some(theirs.from)),
+        Ok(()) => Err(removed(theirs.from)),
+        Err(HelloError::Stranger) => Ok(None),
+        Err(error) => Err(io::Error::other(error)),
+    }
+}
+
+fn removed(member: NodeId) -> io::Error {
+    io::Error::other(format!("member {member} has been removed from the cluster"))
+}
+
+/// Answers the questions of a process that is not a member, over the connection they come on.
+fn serve_unknown_peer(peers: &Peers, socket: &mut Stream) -> io::Result<()> {
+    for_each_packet(
+        socket,
+        FrameDecoder::new(MAX_QUESTION_BYTES),
+        |_| (),
+        |packet, socket| {
+            let Packet::Request { token, body } = packet else {
+                return Err(io::Error::other("a node that is not a member may only ask questions"));
+            };
+            let answer = match PeerRequest::decode(&mut Reader::new(body)) {
+                Ok(ask) if ask.is_for_strangers() => answer(peers, ask),
+                _ => PeerResponse::Unsupported,
+            };
+            write_all(socket, &Packet::response(token, &answer).encode().map_err(io::Error::other)?)
+                .map(ControlFlow::Continue)
+        },
+    )
+    .map(|_| ())
+}
+
+/// A snapshot being received.
+struct Incoming {
+    group: GroupId,
+    writer: ImageWriter,
+    offset: u64,
+}
+
+/// One peer's connection to this member.
+struct InboundConnection<'a> {
+    peers: &'a Arc<Peers>,
+    from: NodeId,
+    incoming: Option<Incoming>,
+    /// A complete snapshot, kept until the message that it belongs to arrives.
+    staged: Option<Image>,
+}
+
+impl InboundConnection<'_> {
+    fn take(&mut self, packet: Packet, socket: &mut Stream) -> io::Result<()> {
+        match packet {
+            Packet::Message { group, body } => {
+                // A keyspace that this member does not serve yet, or not any more.
+                let Some(group) = self.peers.groups.get(group) else { return Ok(()) };
+                match self.staged.take() {
+                    None => group.receive(self.from, body),
+                    Some(image) => {
+                        group.receive_snapshot(self.from, body, image, &mut || socket.write_all(&[1]))
+                    }
+                }
+            }
+            Packet::SnapshotChunk(chunk) => self.take_chunk(&chunk),
+            Packet::Request { token, body } => {
+                let ask = PeerRequest::decode(&mut Reader::new(body));
+                if let Ok(ask) = &ask
+                    && ask.is_long()
+                {
+                    let (peers, from, ask) = (Arc::clone(self.peers), self.from, ask.clone());
+                    return threads::spawn(move || peers.send_answer(from, token, &answer(&peers, ask)));
+                }
+                let answer = ask.map_or(PeerResponse::Unsupported, |ask| answer(self.peers, ask));
+                // A notification gets no answer.
+                if token != UNREQUESTED {
+                    self.peers.send_answer(self.from, token, &answer);
+                }
+                Ok(())
+            }
+            Packet::Response { token, body } => {
+                let answer = Reader::whole::<PeerResponse>(body).map_err(io::Error::other)?;
+                match answer {
+                    PeerResponse::Members(roster) if token == UNREQUESTED => {
+                        if let Some(group) = self.peers.groups.first() {
+                            group.merge_roster(&roster);
+                        }
+                    }
+                    answer => self.peers.take_answer(token, answer),
+                }
+                Ok(())
+            }
+            Packet::Ping { token } => {
+                self.peers.answer_ping(self.from, token);
+                Ok(())
+            }
+            Packet::Pong { token } => {
+                self.peers.take_pong(self.from, token);
+                Ok(())
+            }
+            Packet::Tunnel | Packet::FileTunnel => {
+                Err(io::Error::other(Malformed("packet: a tunnel within a connection")))
+            }
+        }
+    }
+
+    fn group(&self, id: GroupId) -> io::Result<Arc<dyn GroupHandle>> {
+        self.peers.groups.get(id).ok_or_else(|| io::Error::other(format!("there is no group {id} here")))
+    }
+
+    fn take_chunk(&mut self, chunk: &SnapshotChunk) -> io::Result<()> {
+        let unknown = || io::Error::other(Malformed("snapshot: no such group"));
+        let group = GroupId::try_from(chunk.stream).map_err(|_| unknown())?;
+        let mut incoming = match self.incoming.take() {
+            Some(incoming) => incoming,
+            None => {
+                tracing::info!(from = self.from.0, group, "receiving a snapshot");
+                let writer = self.group(group)?.image_writer().map_err(io::Error::other)?;
+                Incoming { group, writer, offset: 0 }
+            }
+        };
+        if (chunk.offset, group) != (incoming.offset, incoming.group) {
+            return Err(io::Error::other(Malformed("snapshot: a chunk is missing")));
+        }
+        incoming.writer.write(&chunk.bytes).map_err(io::Error::other)?;
+        incoming.offset += chunk.bytes.len() as u64;
+        match chunk.last {
+            true => self.staged = Some(incoming.writer.finish().map_err(io::Error::other)?),
+            false => self.incoming = Some(incoming),
+        }
+        Ok(())
+    }
+}
+
+fn answer(peers: &Peers, ask: PeerRequest) -> PeerResponse {
+    let (group, ask) = match ask {
+        PeerRequest::InGroup { group, ask } => (group, *ask),
+        ask => (FIRST_GROUP, ask),
+    };
+    peers.groups.get(group).map_or(PeerResponse::Unsupported, |group| group.answer(ask))
+}
+
+#[cfg(test)]
+#[path = "receiver_tests.rs"]
+mod tests;

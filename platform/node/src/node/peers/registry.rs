@@ -1,0 +1,376 @@
+//! The links to all peers, and the questions and snapshots in flight on them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::Encode;
+use quorate_storage::ImageReader;
+use quorate_wire::{FrameError, Packet, PeerRequest, PeerResponse, Roster, encode_message};
+use tokio::sync::oneshot;
+
+use super::link::Link;
+use super::rate_limit::RateLimit;
+use super::stream::PeerTls;
+use super::tunnel::{Purpose, TakeTunnel, Tunnel};
+use crate::node::descriptors::Slots;
+use crate::node::groups::{FIRST_GROUP, GroupId, Groups};
+use crate::node::level::Level;
+
+/// The token of a roster that was sent without a question.
+pub const UNREQUESTED: u64 = 0;
+
+/// The identity that this member announces in a handshake.
+#[derive(Clone, Debug)]
+pub struct Local {
+    /// The consensus protocol's name.
+    pub protocol: &'static str,
+    pub cluster: u64,
+    pub node: NodeId,
+    /// A number that increases with every start.
+    pub incarnation: u64,
+    pub level: Arc<Level>,
+}
+
+/// The addresses at which peers are dialled, as `host:port`.
+pub type PeerAddresses = BTreeMap<NodeId, Vec<String>>;
+
+/// One frame, as segments for a vectored write.
+pub type Frame = Vec<Bytes>;
+
+/// A consensus core's message, ready to be sent.
+#[derive(Debug)]
+pub struct GroupMessage {
+    frame: Frame,
+    /// The staged snapshot must be sent before this message.
+    carries_snapshot: bool,
+}
+
+impl GroupMessage {
+    /// # Errors
+    /// The message is larger than a frame may be.
+    pub fn encode(group: GroupId, message: &impl Encode, carries_snapshot: bool) -> Result<Self, FrameError> {
+        Ok(GroupMessage { frame: encode_message(group, message)?, carries_snapshot })
+    }
+}
+
+/// Snapshots that are staged or being sent, by group.
+#[derive(Default)]
+pub(super) struct Images {
+    /// Snapshots that stay pinned until the core's message triggers their transfer.
+    pub staged: BTreeMap<(GroupId, NodeId), ImageReader>,
+    pub sending: BTreeMap<GroupId, usize>,
+}
+
+impl std::fmt::Debug for Images {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Images").field("sending", &self.sending).finish_non_exhaustive()
+    }
+}
+
+pub struct Peers {
+    pub(super) local: Local,
+    pub(super) tls: PeerTls,
+    pub(super) groups: Arc<Groups>,
+    pub(super) links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
+    /// The addresses that each group wants links to.
+    pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
+    /// Former members; their connections are refused.
+    removed: Mutex<BTreeSet<NodeId>>,
+    pub(super) threads: Mutex<Vec<JoinHandle<()>>>,
+    /// Questions of this member that are not answered yet, by token.
+    questions: Mutex<HashMap<u64, oneshot::Sender<PeerResponse>>>,
+    next_token: AtomicU64,
+    pub(super) images: Mutex<Images>,
+    /// The rate limit for all snapshots together.
+    pub(super) rate_limit: RateLimit,
+    stopping: AtomicBool,
+    /// Every open socket with the peer at its other end, to be shut down when the member stops or the peer is
+    /// removed.
+    pub(super) sockets: Mutex<HashMap<u64, (NodeId, TcpStream)>>,
+    /// The limit on incoming connections.
+    pub(super) slots: Arc<Slots>,
+    /// The handlers of incoming tunnels, indexed by `Purpose`.
+    tunnels: RwLock<[Option<TakeTunnel>; 2]>,
+    /// The origin of the timestamps that pings carry.
+    started: Instant,
+}
+
+impl Peers {
+    /// Creates the registry. `snapshot_rate_bytes` limits the bytes of snapshots sent per second; 0 means no
+    /// limit.
+    pub fn new(
+        local: Local,
+        groups: Arc<Groups>,
+        tls: PeerTls,
+        snapshot_rate_bytes: u64,
+        slots: Arc<Slots>,
+    ) -> Self {
+        Peers {
+            next_token: AtomicU64::new(local.incarnation << 20),
+            local,
+            tls,
+            groups,
+            links: RwLock::default(),
+            wanted: Mutex::default(),
+            removed: Mutex::default(),
+            threads: Mutex::default(),
+            questions: Mutex::default(),
+            images: Mutex::default(),
+            rate_limit: RateLimit::new(snapshot_rate_bytes),
+            stopping: AtomicBool::new(false),
+            sockets: Mutex::default(),
+            slots,
+            tunnels: RwLock::default(),
+            started: Instant::now(),
+        }
+    }
+
+    /// Returns the consensus protocol's name.
+    pub fn protocol(&self) -> &'static str {
+        self.local.protocol
+    }
+
+    /// Refuses connections from these members from now on.
+    pub fn ban(&self, removed: impl IntoIterator<Item = NodeId>) {
+        self.removed.lock().extend(removed);
+    }
+
+    /// Returns the peers that there are links to, with their addresses.
+    pub fn linked(&self) -> PeerAddresses {
+        self.links.read().iter().map(|(node, link)| (*node, link.addresses())).collect()
+    }
+
+    /// Returns true if a peer that dials may be a member.
+    pub(super) fn accepts(&self, from: NodeId) -> bool {
+        self.links.read().contains_key(&from) || !self.removed.lock().contains(&from)
+    }
+
+    pub fn broadcast_roster(&self, roster: Roster) {
+        if let Some(frame) = roster_frame(roster) {
+            self.links.read().values().for_each(|link| link.send(frame.clone()));
+        }
+    }
+
+    /// Returns the links to all peers.
+    pub fn links(&self) -> Vec<(NodeId, Arc<Link>)> {
+        self.links.read().iter().map(|(node, link)| (*node, Arc::clone(link))).collect()
+    }
+
+    pub(super) fn link(&self, to: NodeId) -> Option<Arc<Link>> {
+        self.links.read().get(&to).cloned()
+    }
+
+    /// Sends a core's message. It is dropped if the peer's queue is full.
+    pub fn send_message(self: &Arc<Self>, group: GroupId, to: NodeId, message: GroupMessage) {
+        match message.carries_snapshot {
+            true => self.send_image(group, to, message.frame),
+            false => self.send(to, message.frame),
+        }
+    }
+
+    fn send(&self, to: NodeId, frame: Frame) {
+        if let Some(link) = self.links.read().get(&to) {
+            link.send(frame);
+        }
+    }
+
+    /// Keeps a snapshot until the core's message triggers its transfer.
+    pub fn stage_image(&self, group: GroupId, to: NodeId, image: ImageReader) {
+        self.images.lock().staged.insert((group, to), image);
+    }
+
+    /// Drops a snapshot that will not be sent. While it is pinned, the space of all newer data cannot be
+    /// reused.
+    pub fn drop_staged_image(&self, group: GroupId, to: NodeId) {
+        let dropped = self.images.lock().staged.remove(&(group, to));
+        drop(dropped);
+    }
+
+    /// Drops all staged snapshots of a group.
+    pub fn drop_staged_images(&self, group: GroupId) {
+        let dropped: Vec<_> = self.images.lock().staged.extract_if(.., |(of, _), _| *of == group).collect();
+        drop(dropped);
+    }
+
+    /// Returns true while a snapshot of this group is being sent. The log is not compacted meanwhile, or the
+    /// receiver would need another one right after.
+    pub fn is_sending_image(&self, group: GroupId) -> bool {
+        self.images.lock().sending.get(&group).is_some_and(|&count| count > 0)
+    }
+
+    /// Returns the number of peers that are connected.
+    pub fn connected(&self) -> usize {
+        self.links.read().values().filter(|link| link.connected().is_some()).count()
+    }
+
+    /// Returns when this peer connected, or `None` if it is not connected.
+    pub fn connected_since(&self, to: NodeId) -> Option<Instant> {
+        self.links.read().get(&to)?.connected()
+    }
+
+    pub fn is_connected(&self, to: NodeId) -> bool {
+        self.connected_since(to).is_some()
+    }
+
+    pub fn link_count(&self) -> usize {
+        self.links.read().len()
+    }
+
+    /// Sends a question to the same group on another member. Returns `None` if the connection is lost or the
+    /// answer takes longer than `timeout`.
+    pub async fn ask(
+        &self,
+        group: GroupId,
+        to: NodeId,
+        ask: &PeerRequest,
+        timeout: Duration,
+    ) -> Option<PeerResponse> {
+        let token = self.next_token.fetch_add(1, Ordering::Relaxed);
+        let (sender, receiver) = oneshot::channel();
+        self.questions.lock().insert(token, sender);
+        self.send_question(group, to, token, ask);
+        let answer = tokio::time::timeout(timeout, receiver).await;
+        self.questions.lock().remove(&token);
+        answer.ok()?.ok()
+    }
+
+    /// Sends a question whose answer does not matter.
+    pub fn notify(&self, group: GroupId, to: NodeId, ask: &PeerRequest) {
+        self.send_question(group, to, UNREQUESTED, ask);
+    }
+
+    fn send_question(&self, group: GroupId, to: NodeId, token: u64, ask: &PeerRequest) {
+        let packet = match group {
+            FIRST_GROUP => Packet::request(token, ask),
+            group => Packet::request(token, &PeerRequest::InGroup { group, ask: Box::new(ask.clone()) }),
+        };
+        if let Ok(frame) = packet.encode() {
+            self.send(to, frame);
+        }
+    }
+
+    pub(super) fn take_answer(&self, token: u64, answer: PeerResponse) {
+        if let Some(sender) = self.questions.lock().remove(&token) {
+            let _ = sender.send(answer);
+        }
+    }
+
+    pub(super) fn send_answer(&self, to: NodeId, token: u64, answer: &PeerResponse) {
+        if let Ok(frame) = Packet::response(token, answer).encode() {
+            self.send(to, frame);
+        }
+    }
+
+    pub(super) fn ping(&self) -> Result<Frame, FrameError> {
+        Packet::Ping { token: self.started.elapsed().as_nanos() as u64 }.encode()
+    }
+
+    pub(super) fn answer_ping(&self, from: NodeId, token: u64) {
+        if let Ok(frame) = (Packet::Pong { token }).encode() {
+            self.send(from, frame);
+        }
+    }
+
+    /// Records the answer to a ping. `token` is that of the [`ping`](Self::ping).
+    pub(super) fn take_pong(&self, from: NodeId, token: u64) {
+        let taken = self.started.elapsed().saturating_sub(Duration::from_nanos(token));
+        if let Some(link) = self.links.read().get(&from) {
+            *link.answered.lock() = Some(Instant::now());
+            link.traffic.round_trip.observe(taken.as_secs_f64());
+        }
+    }
+
+    /// Counts sent bytes that do not go through the peer's link.
+    pub(super) fn count_sent(&self, to: NodeId, bytes: u64) {
+        if let Some(link) = self.links.read().get(&to) {
+            link.traffic.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn count_received(&self, from: NodeId, bytes: usize) {
+        if let Some(link) = self.links.read().get(&from) {
+            link.traffic.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// Sets the handler for the tunnels that peers open. `None` removes it, when the member stops.
+    pub fn set_tunnels(&self, purpose: Purpose, take: Option<TakeTunnel>) {
+        self.tunnels.write()[purpose as usize] = take;
+    }
+
+    /// # Errors
+    /// This member has no handler for tunnels of this purpose.
+    pub(super) fn take_tunnel(&self, purpose: Purpose, tunnel: Tunnel) -> io::Result<()> {
+        match &self.tunnels.read()[purpose as usize] {
+            Some(take) => {
+                take(tunnel);
+                Ok(())
+            }
+            None => Err(io::ErrorKind::NotConnected.into()),
+        }
+    }
+
+    /// Closes every connection, and waits for the links' threads.
+    pub fn stop(&self) {
+        self.stopping.store(true, Ordering::SeqCst);
+        let tunnels = std::mem::take(&mut *self.tunnels.write());
+        drop(tunnels);
+        for (_, socket) in self.sockets.lock().values() {
+            let _ = socket.shutdown(std::net::Shutdown::Both);
+        }
+        let threads = std::mem::take(&mut *self.threads.lock());
+        for thread in threads {
+            let _ = thread.join();
+        }
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::SeqCst)
+    }
+
+    /// Closes the connection that has waited longest without identifying itself as a member's, so that idle
+    /// strangers cannot lock members out. Returns false if there is none.
+    pub(super) fn evict_stranger(&self) -> bool {
+        let sockets = self.sockets.lock();
+        let strangers = sockets.iter().filter(|(_, (with, _))| *with == self.local.node);
+        let oldest = strangers.min_by_key(|(token, _)| **token);
+        oldest.is_some_and(|(_, (_, socket))| socket.shutdown(std::net::Shutdown::Both).is_ok())
+    }
+
+    /// Registers a socket for as long as the returned guard lives.
+    pub(super) fn track(&self, with: NodeId, socket: &TcpStream) -> Tracked<'_> {
+        let token = self.next_token.fetch_add(1, Ordering::Relaxed);
+        if let Ok(copy) = socket.try_clone() {
+            self.sockets.lock().insert(token, (with, copy));
+        }
+        if self.is_stopping() {
+            let _ = socket.shutdown(std::net::Shutdown::Both);
+        }
+        Tracked { peers: self, token }
+    }
+}
+
+/// Returns the frame that sends a roster without a question.
+pub(super) fn roster_frame(roster: Roster) -> Option<Frame> {
+    Packet::response(UNREQUESTED, &PeerResponse::Members(roster)).encode().ok()
+}
+
+/// A socket that [`Peers::stop`] will shut down.
+pub(super) struct Tracked<'a> {
+    peers: &'a Peers,
+    token: u64,
+}
+
+impl Drop for Tracked<'_> {
+    fn drop(&mut self) {
+        self.peers.sockets.lock().remove(&self.token);
+    }
+}

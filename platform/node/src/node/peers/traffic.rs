@@ -1,0 +1,30 @@
+//! Counters of the traffic with one peer, exported under etcd's names in
+//! [`readings`](crate::readings).
+
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+
+#[derive(Debug)]
+pub struct Traffic {
+    pub sent_bytes: AtomicU64,
+    pub received_bytes: AtomicU64,
+    /// Messages dropped, because there was no connection or no room.
+    pub dropped: AtomicU64,
+    /// Connections to the peer that ended.
+    pub disconnects: AtomicU64,
+    /// Seconds until a ping was answered.
+    pub round_trip: Histogram,
+}
+
+impl Default for Traffic {
+    fn default() -> Self {
+        Traffic {
+            sent_bytes: 0.into(),
+            received_bytes: 0.into(),
+            dropped: 0.into(),
+            disconnects: 0.into(),
+            round_trip: Histogram::new(exponential_buckets(0.0001, 2.0, 16)),
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Connections between members for a [`Purpose`] other than consensus.
+//!
+//! Tunnels begin like every connection to a peer, so only members can open one. Then both ends serve them in
+//! tasks. Peer TLS uses blocking sockets, so with TLS, two threads at each end encrypt and decrypt the bytes.
+//!
+//! Clients' calls cannot be forwarded to the other member's client port, because that port lets no caller
+//! claim the name in another client's certificate. Nor can a client's connection be copied as a whole: its
+//! calls may be for several keyspaces, chosen by host name or metadata.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_protocol::NodeId;
+use quorate_tls::rustls::Connection;
+use quorate_wire::Packet;
+
+use super::registry::Peers;
+use super::sender::dial;
+use super::socket::{read_some, write_all};
+use super::stream::Stream;
+use crate::node::threads;
+
+/// The number of bytes encrypted or decrypted at a time, which is the maximum size of a TLS record.
+const PIECE_BYTES: usize = 16 << 10;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Purpose {
+    /// Clients' calls as HTTP/2, from a member without a replica of their group to one that has it.
+    Relay,
+    /// The calls of the volumes and the services: see [`rpc`](crate::rpc).
+    Rpc,
+}
+
+/// The plaintext end of a tunnel. The socket is non-blocking.
+#[derive(Debug)]
+pub enum Tunnel {
+    Tcp(TcpStream),
+    /// A socket to the threads that handle TLS.
+    Unix(UnixStream),
+}
+
+/// A handler for the tunnels that peers open.
+pub type TakeTunnel = Box<dyn Fn(Tunnel) + Send + Sync>;
+
+impl Peers {
+    /// Opens a tunnel to a peer. Blocks until the peer answers.
+    ///
+    /// # Errors
+    /// The peer cannot be reached, or does not accept the tunnel.
+    pub fn open_tunnel(&self, to: NodeId, purpose: Purpose) -> io::Result<Tunnel> {
+        let link = self.link(to).ok_or(io::ErrorKind::NotConnected)?;
+        let mut stream = dial(self, to, &link.addresses())?;
+        let packet = match purpose {
+            Purpose::Relay => Packet::Tunnel,
+            Purpose::Rpc => Packet::FileTunnel,
+        };
+        write_all(&mut stream, &packet.encode().map_err(io::Error::other)?)?;
+        match read_some(&mut stream, &mut [0])? {
+            0 => Err(io::Error::other("the peer takes no calls")),
+            _ => Tunnel::over(stream),
+        }
+    }
+}
+
+impl Tunnel {
+    /// # Errors
+    /// There are no file descriptors left, for example.
+    pub fn over(mut stream: Stream) -> io::Result<Tunnel> {
+        stream.set_read_timeout(None)?;
+        stream.socket().set_write_timeout(None)?;
+        let (socket, tls) = stream.into_tls();
+        let Some(tls) = tls else {
+            socket.set_nonblocking(true)?;
+            return Ok(Tunnel::Tcp(socket));
+        };
+        let (inner, outer) = UnixStream::pair()?;
+        outer.set_nonblocking(true)?;
+        let tls = Arc::new(Mutex::new(*tls));
+        let sealing = (Arc::clone(&tls), inner.try_clone()?, socket.try_clone()?);
+        threads::spawn(move || {
+            let (tls, mut inner, mut socket) = sealing;
+            let _ = seal(&tls, &mut inner, &mut socket);
+            let _ = socket.shutdown(Shutdown::Write);
+        })?;
+        threads::spawn(move || {
+            let (mut socket, mut inner) = (socket, inner);
+            let _ = open(&tls, &mut socket, &mut inner);
+            let _ = inner.shutdown(Shutdown::Both);
+            let _ = socket.shutdown(Shutdown::Both);
+        })?;
+        Ok(Tunnel::Unix(outer))
+    }
+}
+
+/// Encrypts the bytes from `inner` and writes them to `socket`. No other thread writes to the socket, so
+/// TLS's own messages wait for the next piece. The lock is not held while a socket blocks, or two ends that
+/// only write would deadlock.
+fn seal(tls: &Mutex<Connection>, inner: &mut impl Read, socket: &mut impl Write) -> io::Result<()> {
+    let (mut piece, mut sealed) = (vec![0; PIECE_BYTES], Vec::new());
+    loop {
+        let length = read_some(inner, &mut piece)?;
+        let mut connection = tls.lock();
+        match length {
+            0 => connection.send_close_notify(),
+            _ => connection.writer().write_all(&piece[..length])?,
+        }
+        while connection.wants_write() {
+            connection.write_tls(&mut sealed)?;
+        }
+        drop(connection);
+        socket.write_all(&sealed)?;
+        sealed.clear();
+        if length == 0 {
+            return Ok(());
+        }
+    }
+}
+
+fn open(tls: &Mutex<Connection>, socket: &mut impl Read, inner: &mut impl Write) -> io::Result<()> {
+    let (mut piece, mut opened) = (vec![0; PIECE_BYTES], Vec::new());
+    let mut received = 0;
+    loop {
+        let mut connection = tls.lock();
+        let mut rest = &piece[..received];
+        while !rest.is_empty() {
+            connection.read_tls(&mut rest)?;
+            connection.process_new_packets().map_err(io::Error::other)?;
+            read_opened(&mut connection, &mut opened)?;
+        }
+        // In the first iteration, the handshake may have left plaintext in the buffer.
+        read_opened(&mut connection, &mut opened)?;
+        drop(connection);
+        inner.write_all(&opened)?;
+        opened.clear();
+        received = read_some(socket, &mut piece)?;
+        if received == 0 {
+            return Ok(());
+        }
+    }
+}
+
+fn read_opened(connection: &mut Connection, opened: &mut Vec<u8>) -> io::Result<()> {
+    match connection.reader().read_to_end(opened) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+        read => read.map(|_| ()),
+    }
+}

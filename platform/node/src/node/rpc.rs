@@ -1,0 +1,203 @@
+//! Calls between members, for any [`Interface`], over [tunnels](crate::node::peers::tunnel) of their own.
+//!
+//! For each [prefix](Interface::PREFIX) a member has two tunnels to each other member, opened on first use:
+//! one for bulk data, and one for requests that should not wait behind those. Neither shares a connection
+//! with consensus, whose heartbeats must not wait at all.
+//!
+//! A member closes a tunnel on which it gets a request that it does not know. So a new request may be sent
+//! only once the cluster has its [level](quorate_protocol::level).
+
+mod frames;
+mod server;
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_wire::Kind;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+use crate::node::peers::registry::Peers;
+use crate::node::peers::tunnel::Purpose;
+use frames::{Frame, Incoming};
+use server::Handlers;
+
+/// The maximum number of requests in flight on a tunnel for bulk data. `MAX_SMALL` is the same for the other
+/// tunnel.
+const MAX_BULK: usize = 32;
+const MAX_SMALL: usize = 1024;
+
+/// How long a request may wait for its turn.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A tunnel with requests in flight is closed if it is silent for the request timeout plus this margin.
+const ANSWER_MARGIN: Duration = Duration::from_secs(5);
+
+/// The calls of one service.
+pub trait Interface: 'static {
+    /// The bytes that precede each request, and tell it from those of other interfaces: a zero, and then a
+    /// name. The interfaces of level 5 have none. They share their tunnels, and differ in their tags, none of
+    /// which is zero.
+    const PREFIX: &'static [u8];
+
+    type Request: Encode + Decode + Send + Sync + 'static;
+    type Response: Encode + Decode + Send + 'static;
+    type Error: Encode + Decode + Send + 'static;
+
+    /// Returns true if the request or its answer is large, so that other requests should not wait behind it.
+    fn is_bulk(_request: &Self::Request) -> bool {
+        false
+    }
+}
+
+/// What the member that was called has answered.
+pub type Answer<I> = Result<<I as Interface>::Response, <I as Interface>::Error>;
+
+/// Why a call has no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallError {
+    NotSent,
+    /// The request does not fit into a frame, and was not sent.
+    TooLarge,
+    /// The request may have been carried out.
+    NoAnswer,
+}
+
+struct Reply<I: Interface>(Answer<I>);
+
+impl<I: Interface> Encode for Reply<I> {
+    fn encode(&self, out: &mut Writer) {
+        out.bool(self.0.is_ok());
+        match &self.0 {
+            Ok(response) => response.encode(out),
+            Err(error) => error.encode(out),
+        }
+    }
+}
+
+impl<I: Interface> Decode for Reply<I> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        Ok(Reply(if input.bool()? { Ok(Decode::decode(input)?) } else { Err(Decode::decode(input)?) }))
+    }
+}
+
+/// The requests that wait for replies, by number; `None` once the tunnel has ended.
+type Waiting = Mutex<Option<HashMap<u64, oneshot::Sender<Bytes>>>>;
+
+struct Connection {
+    queue: mpsc::Sender<(Frame, ())>,
+    waiting: Arc<Waiting>,
+    task: AbortHandle,
+}
+
+/// The link to a member for one class of requests.
+struct Link {
+    turns: Semaphore,
+    connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct LinkKey {
+    member: u64,
+    prefix: &'static [u8],
+    is_bulk: bool,
+}
+
+pub struct Rpc {
+    peers: Arc<Peers>,
+    links: Mutex<HashMap<LinkKey, Arc<Link>>>,
+    next_token: AtomicU64,
+    answer_timeout: Duration,
+    handlers: Arc<Handlers>,
+}
+
+impl Rpc {
+    pub fn new(peers: &Arc<Peers>, request_timeout: Duration) -> Self {
+        Rpc {
+            peers: Arc::clone(peers),
+            links: Mutex::default(),
+            next_token: 0.into(),
+            answer_timeout: request_timeout + ANSWER_MARGIN,
+            handlers: Arc::default(),
+        }
+    }
+
+    /// Sends a request to another member, once. A new tunnel is served by the caller's runtime. The future
+    /// should be polled to its end: that is what closes the tunnel to a member that hangs.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub async fn call<I: Interface>(
+        &self,
+        member: u64,
+        request: &I::Request,
+    ) -> Result<Answer<I>, CallError> {
+        let token = self.next_token.fetch_add(1, Ordering::Relaxed);
+        let frame =
+            frames::encode(Kind::Request, token, I::PREFIX, request).map_err(|_| CallError::TooLarge)?;
+        let key = LinkKey { member, prefix: I::PREFIX, is_bulk: I::is_bulk(request) };
+        let reply = self.exchange(key, token, frame).await?;
+        Reader::whole(reply).map(|Reply::<I>(answer)| answer).map_err(|_| CallError::NoAnswer)
+    }
+
+    async fn exchange(&self, key: LinkKey, token: u64, frame: Frame) -> Result<Bytes, CallError> {
+        let member = key.member;
+        let turns = if key.is_bulk { MAX_BULK } else { MAX_SMALL };
+        let new = || Arc::new(Link { turns: Semaphore::new(turns), connection: Default::default() });
+        let link = Arc::clone(self.links.lock().entry(key).or_insert_with(new));
+        let ready = async { (link.turns.acquire().await, self.connect(&link, member).await) };
+        let (_turn, connection) = timeout(QUEUE_TIMEOUT, ready).await.map_err(|_| CallError::NotSent)?;
+        let connection = connection.map_err(|_| CallError::NotSent)?;
+        let (sender, reply) = oneshot::channel();
+        connection.waiting.lock().as_mut().ok_or(CallError::NotSent)?.insert(token, sender);
+        connection.queue.try_send((frame, ())).map_err(|_| CallError::NotSent)?;
+        match timeout(self.answer_timeout, reply).await {
+            Ok(Ok(reply)) => Ok(reply),
+            _ => {
+                connection.task.abort();
+                *connection.waiting.lock() = None;
+                Err(CallError::NoAnswer)
+            }
+        }
+    }
+
+    async fn connect(&self, link: &Link, member: u64) -> io::Result<Arc<Connection>> {
+        let mut known = link.connection.lock().await;
+        if let Some(connection) = known.as_ref().filter(|connection| connection.waiting.lock().is_some()) {
+            return Ok(Arc::clone(connection));
+        }
+        if !self.peers.is_connected(NodeId(member)) {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        let peers = Arc::clone(&self.peers);
+        let tunnel = tokio::task::spawn_blocking(move || peers.open_tunnel(NodeId(member), Purpose::Rpc));
+        let (incoming, outgoing) = frames::split(tunnel.await??)?;
+        let ((queue, queued), waiting) =
+            (mpsc::channel(MAX_SMALL), Arc::new(Mutex::new(Some(HashMap::new()))));
+        let answered = Arc::clone(&waiting);
+        let task = tokio::spawn(async move {
+            let ended = tokio::try_join!(outgoing.send_all(queued), take_replies(incoming, &answered));
+            tracing::debug!(to = member, "a tunnel for calls ends: {ended:?}");
+            *answered.lock() = None;
+        });
+        Ok(Arc::clone(known.insert(Arc::new(Connection { queue, waiting, task: task.abort_handle() }))))
+    }
+}
+
+async fn take_replies(mut incoming: Incoming, waiting: &Waiting) -> io::Result<()> {
+    loop {
+        let (token, reply) = incoming.next().await?;
+        if let Some(sender) = waiting.lock().as_mut().and_then(|waiting| waiting.remove(&token)) {
+            // An error means that the request has timed out.
+            _ = sender.send(reply);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Numbered messages on a tunnel between two members, as frames of the peer protocol.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+
+use bytes::{Buf, Bytes};
+use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
+use quorate_wire::{FrameDecoder, Kind, encode_frame};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::mpsc;
+
+use crate::node::peers::tunnel::Tunnel;
+
+/// The minimum buffer space reserved for a read.
+const READ_BYTES: usize = 4 << 10;
+
+/// The maximum number of segments in one write.
+const MAX_SEGMENTS: usize = 64;
+
+/// A frame in segments, so that a block is not copied.
+pub type Frame = Vec<Bytes>;
+
+pub fn encode(kind: Kind, token: u64, prefix: &[u8], message: &impl Encode) -> io::Result<Frame> {
+    let mut out = Writer::new();
+    token.encode(&mut out);
+    prefix.iter().for_each(|byte| out.u8(*byte));
+    message.encode(&mut out);
+    encode_frame(kind, out).map_err(io::Error::other)
+}
+
+pub struct Incoming {
+    socket: Box<dyn AsyncRead + Send + Unpin>,
+    decoder: FrameDecoder,
+}
+
+pub struct Outgoing(Box<dyn AsyncWrite + Send + Unpin>);
+
+/// Splits a tunnel into its two directions. Call it within the runtime that will serve the tunnel.
+pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
+    let (read, write): (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>) = match tunnel
+    {
+        Tunnel::Tcp(socket) => {
+            let (read, write) = TcpStream::from_std(socket)?.into_split();
+            (Box::new(read), Box::new(write))
+        }
+        Tunnel::Unix(socket) => {
+            let (read, write) = UnixStream::from_std(socket)?.into_split();
+            (Box::new(read), Box::new(write))
+        }
+    };
+    Ok((Incoming { socket: read, decoder: FrameDecoder::default() }, Outgoing(write)))
+}
+
+impl Incoming {
+    /// Reads the next message, still encoded, with its number. The end of the tunnel is an error, too.
+    pub async fn next(&mut self) -> io::Result<(u64, Bytes)> {
+        loop {
+            if let Some(frame) = self.decoder.next_frame().map_err(io::Error::other)? {
+                let mut input = Reader::new(frame.payload.clone());
+                let token = u64::decode(&mut input).map_err(io::Error::other)?;
+                return Ok((token, frame.payload.slice(frame.payload.len() - input.remaining()..)));
+            }
+            let buffer = self.decoder.buffer();
+            // The decoder reserves room for a frame whose length it knows. Reserving more would move the
+            // bytes already received.
+            if buffer.len() == buffer.capacity() {
+                buffer.reserve(READ_BYTES);
+            }
+            if self.socket.read_buf(buffer).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+}
+
+impl Outgoing {
+    /// Writes queued frames, all that have accumulated at once. The value that comes with a frame is dropped
+    /// once the frame is written.
+    pub async fn send_all<G>(mut self, mut queue: mpsc::Receiver<(Frame, G)>) -> io::Result<()> {
+        let mut taken = Vec::new();
+        while queue.recv_many(&mut taken, MAX_SEGMENTS).await > 0 {
+            let mut left: VecDeque<Bytes> = taken.iter_mut().flat_map(|(frame, _)| frame.drain(..)).collect();
+            while !left.is_empty() {
+                let slices: Vec<_> =
+                    left.iter().take(MAX_SEGMENTS).map(|bytes| IoSlice::new(bytes)).collect();
+                let mut written = self.0.write_vectored(&slices).await?;
+                while let Some(sent) = left.pop_front_if(|bytes| bytes.len() <= written) {
+                    written -= sent.len();
+                }
+                left.front_mut().into_iter().for_each(|bytes| bytes.advance(written));
+            }
+            taken.clear();
+        }
+        Ok(())
+    }
+}

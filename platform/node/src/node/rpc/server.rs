@@ -1,0 +1,98 @@
+//! Answers the calls of other members.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use quorate_protocol::codec::Reader;
+use quorate_wire::Kind;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use super::frames::{self, Frame, Incoming};
+use super::{Answer, Interface, MAX_BULK, MAX_SMALL, Reply, Rpc};
+use crate::node::Task;
+use crate::node::peers::tunnel::{Purpose, Tunnel};
+
+/// A request that has been decoded, and has not begun.
+pub(super) struct Accepted {
+    is_bulk: bool,
+    runtime: Handle,
+    reply: Task<'static, io::Result<Frame>>,
+}
+
+/// Takes a request with its token, unless it belongs to another interface.
+type Handler = Box<dyn Fn(u64, &Bytes) -> Option<Accepted> + Send + Sync>;
+
+pub(super) type Handlers = RwLock<Vec<Handler>>;
+
+impl Rpc {
+    /// Answers the requests of an interface, each in a task of `runtime`. The first interface that can decode
+    /// a request gets it.
+    pub fn serve<I: Interface, F>(
+        &self,
+        runtime: &Handle,
+        answer: impl Fn(I::Request) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = Answer<I>> + Send + 'static,
+    {
+        let runtime = runtime.clone();
+        self.handlers.write().push(Box::new(move |token, bytes| {
+            let bytes = bytes.starts_with(I::PREFIX).then(|| bytes.slice(I::PREFIX.len()..))?;
+            let request: I::Request = Reader::whole(bytes).ok()?;
+            let is_bulk = I::is_bulk(&request);
+            let answer = answer(request);
+            let reply = async move { frames::encode(Kind::Response, token, &[], &Reply::<I>(answer.await)) };
+            Some(Accepted { is_bulk, runtime: runtime.clone(), reply: Box::pin(reply) })
+        }));
+    }
+
+    /// Accepts the tunnels that other members open, and reads them in `runtime`.
+    pub fn open(&self, runtime: &Handle) {
+        let handlers = Arc::clone(&self.handlers);
+        let runtime = runtime.clone();
+        let take = move |tunnel| drop(runtime.spawn(serve(Arc::clone(&handlers), tunnel)));
+        self.peers.set_tunnels(Purpose::Rpc, Some(Box::new(take)));
+    }
+
+    /// Accepts no more tunnels, and drops the handlers, which hold their services.
+    pub fn close(&self) {
+        self.peers.set_tunnels(Purpose::Rpc, None);
+        let handlers = std::mem::take(&mut *self.handlers.write());
+        drop(handlers);
+    }
+}
+
+/// Answers the requests on a tunnel that another member has opened, until it ends.
+async fn serve(handlers: Arc<Handlers>, tunnel: Tunnel) {
+    let served = async {
+        let (incoming, outgoing) = frames::split(tunnel)?;
+        let (queue, queued) = mpsc::channel(MAX_SMALL);
+        tokio::try_join!(outgoing.send_all(queued), take_requests(&handlers, incoming, queue))
+    };
+    let ended = served.await;
+    tracing::debug!("a tunnel for calls ends: {ended:?}");
+}
+
+async fn take_requests(
+    handlers: &Handlers,
+    mut incoming: Incoming,
+    queue: mpsc::Sender<(Frame, OwnedSemaphorePermit)>,
+) -> io::Result<()> {
+    let turns = Arc::new(Semaphore::new(MAX_SMALL));
+    loop {
+        let (token, request) = incoming.next().await?;
+        let accepted = handlers.read().iter().find_map(|handler| handler(token, &request));
+        let Accepted { is_bulk, runtime, reply } =
+            accepted.ok_or_else(|| io::Error::other("the request is unknown"))?;
+        let weight = if is_bulk { MAX_SMALL / MAX_BULK } else { 1 };
+        let turn = Arc::clone(&turns).acquire_many_owned(weight as u32).await.map_err(io::Error::other)?;
+        let queue = queue.clone();
+        runtime.spawn(async move {
+            if let Ok(frame) = reply.await {
+                _ = queue.send((frame, turn)).await;
+            }
+        });
+    }
+}

@@ -1,0 +1,246 @@
+//! Accepts connections, and closes the ports gracefully.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_budget::{Connections, Slot};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::task::AbortHandle;
+
+use super::bind::{BindError, Binder};
+use super::drain::{Drain, DrainGuard, WeakDrainGuard, open};
+use super::frontend::{Accepted, Frontend, Listener};
+use super::port::Port;
+use super::socket::Socket;
+use super::tls::Acceptor;
+use crate::node::NodeContext;
+use crate::node::peers::tunnel::Purpose;
+
+/// How long the system may take to complete connections that have begun when a port is closed: a round trip.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// How long a new client may take for its handshake and the beginning of its first request while the ports
+/// are closing.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often idle or stalled connections for transfers are ended while the ports are closing.
+const INACTIVE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The open client ports of a member. When this is dropped, their holders are told to close.
+pub struct ClientPorts {
+    requests: Phase,
+    /// The ports for [long transfers](Frontend::has_long_transfers), which are closed before the others.
+    transfers: Phase,
+    transfer_budgets: Arc<Mutex<Vec<Arc<Connections>>>>,
+}
+
+/// Ports that are closed together, and their connections.
+struct Phase {
+    ports: Drain,
+    connections: Drain,
+    /// More ports can be opened for as long as these guards are held.
+    guards: Option<[DrainGuard; 2]>,
+}
+
+#[derive(Clone)]
+struct WeakPhase {
+    ports: WeakDrainGuard,
+    connections: WeakDrainGuard,
+}
+
+impl Phase {
+    fn new() -> (Phase, WeakPhase) {
+        let (ports, of_port) = open();
+        let (connections, of_connection) = open();
+        let weak = WeakPhase { ports: of_port.downgrade(), connections: of_connection.downgrade() };
+        (Phase { ports, connections, guards: Some([of_port, of_connection]) }, weak)
+    }
+
+    async fn close_ports(&mut self, timeout: Duration) -> bool {
+        self.guards = None;
+        self.ports.close(timeout).await
+    }
+}
+
+/// Opens ports while the member runs. They are closed with the others, or when their task is aborted.
+#[derive(Clone)]
+pub struct PortOpener {
+    node: Arc<NodeContext>,
+    binder: Binder,
+    requests: WeakPhase,
+    transfers: WeakPhase,
+    transfer_budgets: Arc<Mutex<Vec<Arc<Connections>>>>,
+}
+
+impl PortOpener {
+    /// # Errors
+    /// A port is in use, for example.
+    pub fn bind(&self, listener: &Listener) -> Result<Vec<Port>, BindError> {
+        let _entered = self.node.runtime.enter();
+        self.binder.bind(listener)
+    }
+
+    /// Serves the clients of a port. Returns `None` if the member is closing its ports.
+    pub fn open(&self, port: Port, frontend: Arc<dyn Frontend>) -> Option<AbortHandle> {
+        let phase = if frontend.has_long_transfers() { &self.transfers } else { &self.requests };
+        let of_port = phase.ports.open()?;
+        let open = phase.connections.open()?;
+        if frontend.has_long_transfers() {
+            self.transfer_budgets.lock().push(Arc::clone(frontend.connections()));
+        }
+        let accepting = Accepting { node: Arc::clone(&self.node), frontend, open };
+        Some(self.node.runtime.spawn(accepting.run(port, of_port)).abort_handle())
+    }
+
+    /// Serves the tunnels on which other members pass their clients' calls on.
+    pub fn open_relays(&self, frontend: Arc<dyn Frontend>) {
+        let open = self.requests.connections.clone();
+        let runtime = self.node.runtime.clone();
+        let take = move |tunnel| {
+            let Some(open) = open.open() else { return };
+            let frontend = Arc::clone(&frontend);
+            runtime.spawn(async move {
+                match Socket::from_tunnel(tunnel) {
+                    Ok(socket) => connect(frontend, Acceptor::plain(), socket, open).await,
+                    Err(error) => tracing::warn!("calls from another member cannot be taken: {error}"),
+                }
+            });
+        };
+        self.node.peers.set_tunnels(Purpose::Relay, Some(Box::new(take)));
+    }
+}
+
+impl ClientPorts {
+    pub fn new(node: &Arc<NodeContext>, binder: Binder) -> (ClientPorts, PortOpener) {
+        let (requests, of_requests) = Phase::new();
+        let (transfers, of_transfers) = Phase::new();
+        let ports = ClientPorts { requests, transfers, transfer_budgets: Arc::default() };
+        let opener = PortOpener {
+            node: Arc::clone(node),
+            binder,
+            requests: of_requests,
+            transfers: of_transfers,
+            transfer_budgets: Arc::clone(&ports.transfer_budgets),
+        };
+        (ports, opener)
+    }
+
+    /// Closes the ports for long transfers, and waits for the requests in progress there. Returns false if
+    /// some have not finished after `timeout`.
+    pub async fn close_transfers(&mut self, timeout: Duration) -> bool {
+        self.transfers.close_ports(BEGIN_TIMEOUT).await;
+        let end_inactive = async {
+            loop {
+                tokio::time::sleep(INACTIVE_INTERVAL).await;
+                self.transfer_budgets.lock().iter().for_each(|budget| budget.end_inactive());
+            }
+        };
+        tokio::select! {
+            has_finished = self.transfers.connections.close(timeout) => has_finished,
+            never = end_inactive => never,
+        }
+    }
+
+    /// Closes the other ports gracefully: accepts no more connections, tells clients to make new calls
+    /// elsewhere, and waits for the running calls. Returns false if some have not finished after `timeout`.
+    pub async fn close(&mut self, timeout: Duration) -> bool {
+        // The ports come first, or a client that is told to go elsewhere might come back.
+        self.requests.close_ports(timeout).await && self.requests.connections.close(timeout).await
+    }
+}
+
+/// The accept loop of a port.
+struct Accepting {
+    node: Arc<NodeContext>,
+    frontend: Arc<dyn Frontend>,
+    open: DrainGuard,
+}
+
+impl Accepting {
+    /// Accepts connections until the port must close. If it closed too early, the system would reset the
+    /// connections that are not accepted yet, and their clients could not know that their calls were never
+    /// read.
+    async fn run(self, mut port: Port, mut open: DrainGuard) {
+        if self.frontend.waits_for_readiness() {
+            tokio::select! {
+                () = self.node.readiness.wait() => {}
+                // No bytes of the waiting clients have been read.
+                () = open.closing() => return,
+            }
+        }
+        tokio::select! {
+            never = self.accept(&port) => match never {},
+            () = open.closing() => port.refuse(),
+        }
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, self.accept(&port)).await;
+        while let Ok(socket) = port.accept_waiting() {
+            self.serve(&port, socket, self.frontend.connections().try_admit());
+        }
+        // Drop the port before `open`: code that waits for the guard relies on the port being closed.
+        drop(port);
+    }
+
+    async fn accept(&self, port: &Port) -> Infallible {
+        loop {
+            match port.accept().await {
+                Ok(socket) => self.serve(port, socket, self.frontend.connections().admit().await),
+                Err(error) => {
+                    // Out of file descriptors, for example: existing connections continue, new ones wait a
+                    // little.
+                    tracing::warn!("a client's connection cannot be accepted: {error}");
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            }
+        }
+    }
+
+    fn serve(&self, port: &Port, socket: Socket, slot: Option<Slot>) {
+        // Without a slot the connection is closed.
+        if let Some(slot) = slot {
+            tokio::spawn(connect(
+                Arc::clone(&self.frontend),
+                port.acceptor.clone(),
+                socket,
+                self.open.with_slot(slot),
+            ));
+        }
+    }
+}
+
+async fn connect(frontend: Arc<dyn Frontend>, acceptor: Acceptor, socket: Socket, mut open: DrainGuard) {
+    let begin = async {
+        let (mut socket, info) = acceptor.accept(socket).await?;
+        let begun = read_preface(&mut socket, frontend.preface()).await?;
+        Ok::<_, io::Error>((socket, info, begun))
+    };
+    let client = open.client();
+    let timeout = tokio::time::sleep(BEGIN_TIMEOUT);
+    let too_late = async {
+        open.closing().await;
+        timeout.await;
+    };
+    let begun = tokio::select! {
+        begun = begin => begun,
+        () = too_late => return,
+        () = client.ended() => return,
+    };
+    match begun {
+        Ok((socket, info, begun)) => frontend.serve(Accepted { socket, info, begun, open }).await,
+        Err(error) => tracing::debug!("a client's connection ends: {error}"),
+    }
+}
+
+/// Reads a protocol's preface, or the beginning of something else.
+pub async fn read_preface(socket: &mut (impl AsyncRead + Unpin), preface: &[u8]) -> io::Result<Vec<u8>> {
+    let mut begun = Vec::with_capacity(preface.len());
+    while begun.len() < preface.len() && preface.starts_with(&begun) {
+        let missing = preface.len() - begun.len();
+        if (&mut *socket).take(missing as u64).read_buf(&mut begun).await? == 0 {
+            break;
+        }
+    }
+    Ok(begun)
+}

@@ -1,0 +1,105 @@
+//! A port that clients connect to.
+//!
+//! A port removes the file of a local socket only if it has bound that socket itself.
+
+use std::io;
+use std::path::PathBuf;
+
+use socket2::{SockFilter, SockRef};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+
+use super::socket::Socket;
+use super::tls::Acceptor;
+
+#[derive(Debug)]
+pub struct Port {
+    listener: Listener,
+
+    /// Completes an accepted connection.
+    pub(super) acceptor: Acceptor,
+}
+
+#[derive(Debug)]
+enum Listener {
+    Tcp(TcpListener),
+    Unix(UnixListener, PathBuf),
+}
+
+/// A program for the system's packet filter (BPF): it drops packets that open a connection, and passes the
+/// rest.
+const REFUSE_SYN: [(u16, u8, u8, u32); 4] = [
+    // Load byte 13 of the TCP header, the flags (RFC 9293, section 3.1).
+    (0x30, 0, 0, 13),
+    // Skip an instruction unless SYN is set.
+    (0x45, 0, 1, 0x02),
+    // Keep no byte of the packet, or all.
+    (0x06, 0, 0, 0),
+    (0x06, 0, 0, u32::MAX),
+];
+
+impl Port {
+    pub(super) fn tcp(listener: TcpListener, acceptor: Acceptor) -> Port {
+        Port { listener: Listener::Tcp(listener), acceptor }
+    }
+
+    /// Creates a port on a local socket. The socket's file is removed with the port.
+    pub(super) fn unix(listener: UnixListener, path: PathBuf, acceptor: Acceptor) -> Port {
+        Port { listener: Listener::Unix(listener, path), acceptor }
+    }
+
+    /// # Errors
+    /// There are no file descriptors left, for example.
+    pub async fn accept(&self) -> io::Result<Socket> {
+        match &self.listener {
+            Listener::Tcp(listener) => listener.accept().await.map(|(stream, _)| Socket::tcp(stream)),
+            Listener::Unix(listener, _) => listener.accept().await.map(|(stream, _)| Socket::Unix(stream)),
+        }
+    }
+
+    /// Stops new clients from connecting. A client that tries before the port is closed retries a second
+    /// later, and is refused. Clients that are already connecting are still accepted.
+    pub fn refuse(&mut self) {
+        match &mut self.listener {
+            Listener::Tcp(listener) => {
+                let filter = REFUSE_SYN.map(|(code, jt, jf, k)| SockFilter::new(code, jt, jf, k));
+                // Without the filter, a connection that is made just before the port is closed may be reset.
+                let _ = SockRef::from(&*listener).attach_filter(&filter);
+            }
+            Listener::Unix(_, path) => remove(path),
+        }
+    }
+
+    /// Accepts a pending connection without waiting. [`accept`](Self::accept) may not know of it yet.
+    ///
+    /// # Errors
+    /// No connection is pending.
+    pub fn accept_waiting(&self) -> io::Result<Socket> {
+        let accept = |listener: SockRef<'_>| {
+            let (socket, _) = listener.accept()?;
+            socket.set_nonblocking(true)?;
+            Ok::<_, io::Error>(socket)
+        };
+        Ok(match &self.listener {
+            Listener::Tcp(listener) => Socket::tcp(TcpStream::from_std(accept(listener.into())?.into())?),
+            Listener::Unix(listener, _) => {
+                Socket::Unix(UnixStream::from_std(accept(listener.into())?.into())?)
+            }
+        })
+    }
+}
+
+/// Removes a socket's file, once: another process may use the path afterwards.
+fn remove(path: &mut PathBuf) {
+    let path = std::mem::take(path);
+    if !path.as_os_str().is_empty() {
+        let _ = std::fs::remove_file(path);
+    }
+}
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        if let Listener::Unix(_, path) = &mut self.listener {
+            remove(path);
+        }
+    }
+}

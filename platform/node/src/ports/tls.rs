@@ -1,0 +1,269 @@
+//! Turns an accepted socket into a connection that can be served, with a TLS handshake if there is one.
+//!
+//! Handshakes are computed on threads of their own. A thousand clients that dial at once (or a deliberate
+//! flood) take their share of the processor, but no request waits behind a handshake. Each has a deadline,
+//! and there is a bound on how many are open; beyond it the oldest is aborted, since honest clients finish
+//! theirs within a few round trips.
+//!
+//! A port of a URL with `https` tells clients that speak in the clear what is wrong, in their own protocol.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::future::Future;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use quorate_tls::certificate::common_name;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
+use tokio::task::AbortHandle;
+use tokio_rustls::TlsAcceptor;
+
+use super::connection::ConnectionInfo;
+use super::socket::Socket;
+
+/// How long a client may take for its handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a client that is refused may take to close its connection, and how much it may still send.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+const CLOSE_BYTES: u64 = 64 << 10;
+
+/// The maximum number of handshakes in progress.
+const MAX_HANDSHAKES: usize = 4096;
+
+/// The maximum number of threads that compute handshakes. A signature takes up to a millisecond of a core.
+const MAX_THREADS: usize = 4;
+
+/// The minimum interval between two log lines about refused clients.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The first byte of a TLS connection: the type of a handshake record (RFC 8446, section 5.1).
+const HANDSHAKE_RECORD: u8 = 22;
+
+/// The beginning of HTTP/2 in the clear.
+const PREFACE: &[u8] = b"PRI ";
+
+const HTTP1_REFUSAL: &[u8] =
+    b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n\
+    Client sent an HTTP request to an HTTPS server.\n";
+
+/// The message for an HTTP/2 client in the clear (RFC 9113, section 6.8).
+const REFUSAL: &str = "this port speaks TLS: use https://";
+const INADEQUATE_SECURITY: u8 = 0xc;
+
+/// Turns accepted sockets into connections. Each port has one.
+#[derive(Clone, Debug)]
+pub struct Acceptor {
+    tls: Option<Arc<Handshakes>>,
+    /// Clients that speak in the clear are served, too.
+    takes_plain: bool,
+    /// HTTP/2 is negotiated with clients that support it.
+    has_http2: bool,
+}
+
+/// The handshakes of all client ports.
+pub struct Handshakes {
+    server: quorate_tls::Server,
+    /// The common name of a client's certificate is its user.
+    names_users: bool,
+    /// `Some` until this is dropped.
+    runtime: Option<Runtime>,
+    open: Mutex<OpenHandshakes>,
+    logged: Mutex<Option<Instant>>,
+}
+
+/// The open handshakes, the oldest first.
+#[derive(Default)]
+struct OpenHandshakes {
+    next: u64,
+    tasks: BTreeMap<u64, AbortHandle>,
+}
+
+impl Acceptor {
+    pub fn plain() -> Self {
+        Acceptor { tls: None, takes_plain: true, has_http2: true }
+    }
+
+    /// Creates an acceptor for TLS. With `takes_plain`, the port also serves clients that speak in the clear.
+    pub fn tls(handshakes: &Arc<Handshakes>, takes_plain: bool) -> Self {
+        Acceptor { tls: Some(Arc::clone(handshakes)), takes_plain, has_http2: true }
+    }
+
+    pub fn without_http2(self) -> Self {
+        Acceptor { has_http2: false, ..self }
+    }
+
+    /// # Errors
+    /// The client is refused, or it has gone. That is logged already.
+    pub async fn accept(&self, socket: Socket) -> io::Result<(Socket, Arc<ConnectionInfo>)> {
+        let Some(tls) = &self.tls else { return Ok((socket, Arc::default())) };
+        let from = match &socket {
+            Socket::Tcp(stream) => {
+                stream.peer_addr().map_or("unknown".to_owned(), |address| address.to_string())
+            }
+            _ => "a local socket".to_owned(),
+        };
+        let (handshakes, takes_plain) = (Arc::downgrade(tls), self.takes_plain);
+        let (has_http2, names_users) = (self.has_http2, tls.names_users);
+        let accepted = tls.run(async move {
+            let mut socket = socket;
+            if let Socket::Tcp(stream) = &mut socket
+                && !is_tls(stream).await?
+            {
+                return if takes_plain {
+                    Ok((socket, Arc::default()))
+                } else {
+                    Err(refuse_plain(stream).await)
+                };
+            }
+            let mut config = handshakes.upgrade().ok_or(io::ErrorKind::NotConnected)?.server.config();
+            if !has_http2 {
+                Arc::make_mut(&mut config).alpn_protocols.retain(|protocol| protocol != b"h2");
+            }
+            let stream = match TlsAcceptor::from(config).accept(socket).into_fallible().await {
+                Ok(stream) => stream,
+                Err((error, mut socket)) => {
+                    close(&mut socket).await;
+                    return Err(error);
+                }
+            };
+            let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let certificate_name = certificate.filter(|_| names_users).and_then(common_name);
+            let info = ConnectionInfo { certificate_name, has_tls: true };
+            Ok((Socket::Tls(Box::new(stream)), Arc::new(info)))
+        });
+        let accepted = accepted.await;
+        if let Err(error) = &accepted {
+            tls.log(&from, error);
+        }
+        accepted
+    }
+}
+
+/// Peeks at the first byte, and returns true if it begins a TLS handshake.
+async fn is_tls(stream: &TcpStream) -> io::Result<bool> {
+    let mut first = [0];
+    match stream.peek(&mut first).await? {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        _ => Ok(first[0] == HANDSHAKE_RECORD),
+    }
+}
+
+/// Tells the client in its own protocol what is wrong. Returns the same reason as an error, for the log.
+async fn refuse_plain(stream: &mut TcpStream) -> io::Error {
+    let mut begun = [0; PREFACE.len()];
+    let is_http2 = stream.peek(&mut begun).await.is_ok_and(|read| PREFACE.starts_with(&begun[..read]));
+    let refusal = if is_http2 { goaway() } else { HTTP1_REFUSAL.to_vec() };
+    if stream.write_all(&refusal).await.is_ok() {
+        close(stream).await;
+    }
+    io::Error::new(io::ErrorKind::InvalidData, "it does not speak TLS")
+}
+
+/// Closes the connection of a client that has been told why it is refused. Closed with unread data, it would
+/// be reset, and the reason lost.
+async fn close(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+    if socket.shutdown().await.is_ok() {
+        let mut rest = socket.take(CLOSE_BYTES);
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
+    }
+}
+
+/// Returns an empty SETTINGS frame, then a GOAWAY frame with the reason.
+fn goaway() -> Vec<u8> {
+    let mut frames = vec![0, 0, 0, 4, 0, 0, 0, 0, 0];
+    frames.extend([0, 0, 8 + REFUSAL.len() as u8, 7, 0, 0, 0, 0, 0]);
+    frames.extend([0, 0, 0, 0, 0, 0, 0, INADEQUATE_SECURITY]);
+    frames.extend(REFUSAL.as_bytes());
+    frames
+}
+
+impl Handshakes {
+    /// Starts the handshake threads. With `names_users`, the common name of a client's certificate is its
+    /// user.
+    ///
+    /// # Errors
+    /// The threads cannot be started.
+    pub fn new(server: quorate_tls::Server, names_users: bool) -> io::Result<Handshakes> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads((cores / 2).clamp(1, MAX_THREADS))
+            .thread_name("handshakes")
+            .enable_time()
+            .build()?;
+        let (open, logged) = (Mutex::default(), Mutex::default());
+        Ok(Handshakes { server, names_users, runtime: Some(runtime), open, logged })
+    }
+
+    /// Runs a handshake on the handshake threads.
+    async fn run<T: Send + 'static>(
+        &self,
+        handshake: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
+        let runtime = self.runtime.as_ref().ok_or(io::ErrorKind::NotConnected)?;
+        let task = runtime.spawn(async { tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await });
+        let _guard = self.enter(task.abort_handle());
+        match task.await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err(io::Error::new(io::ErrorKind::TimedOut, "its handshake takes too long")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "too many handshakes are open")),
+        }
+    }
+
+    fn enter(&self, task: AbortHandle) -> HandshakeGuard<'_> {
+        let mut open = self.open.lock();
+        if open.tasks.len() >= MAX_HANDSHAKES
+            && let Some((_, oldest)) = open.tasks.pop_first()
+        {
+            oldest.abort();
+        }
+        let id = open.next;
+        open.next += 1;
+        open.tasks.insert(id, task);
+        HandshakeGuard { handshakes: self, id }
+    }
+
+    /// Logs why a client is refused, at a limited rate. Port probes are logged only at debug level.
+    fn log(&self, from: &str, error: &io::Error) {
+        let is_gone = matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
+        let mut logged = self.logged.lock();
+        if is_gone || logged.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
+            return tracing::debug!(from, "a client's connection is refused: {error}");
+        }
+        *logged = Some(Instant::now());
+        tracing::warn!(from, "a client's connection is refused: {error}");
+    }
+}
+
+impl fmt::Debug for Handshakes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handshakes").field("server", &self.server).finish_non_exhaustive()
+    }
+}
+
+impl Drop for Handshakes {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            // Dropping the runtime would block, which an asynchronous task must not do.
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Aborts an open handshake when its caller stops waiting.
+struct HandshakeGuard<'a> {
+    handshakes: &'a Handshakes,
+    id: u64,
+}
+
+impl Drop for HandshakeGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(task) = self.handshakes.open.lock().tasks.remove(&self.id) {
+            task.abort();
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The member's metrics that are read when they are asked for. Those that etcd has, too, have etcd's names.
+
+mod budgets;
+mod peers;
+mod volumes;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
+
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
+
+use crate::cluster::Cluster;
+use crate::node::metrics::family::{Family, Labels, Value, one};
+use crate::node::workers::WorkerStatus;
+use crate::node::{NodeContext, process};
+
+/// Returns the metrics of the log, the peers, the budgets and the process.
+pub fn of_member(node: &NodeContext) -> Vec<Family> {
+    [log(node), peers::families(node), budgets::families(node), usage()].into_iter().flatten().collect()
+}
+
+/// Returns the metrics of the workers, the volumes and all services.
+pub fn of_services(cluster: &Cluster) -> Vec<Family> {
+    let mut families = workers(&cluster.node);
+    families.extend(volumes::families(cluster));
+    families.extend(cluster.services().iter().flat_map(|service| service.metrics()));
+    families
+}
+
+fn log(node: &NodeContext) -> Vec<Family> {
+    let read = |count: &AtomicU64| count.load(Ordering::Relaxed) as i64;
+    let metrics = &node.metrics;
+    vec![
+        one(Gauge, "etcd_disk_wal_write_bytes_total", "Bytes written to the log", read(&metrics.wal_bytes)),
+        one(
+            Gauge,
+            "quorate_wal_damaged_places",
+            "Places of the log that are known to be damaged",
+            read(&metrics.wal_damaged_places),
+        ),
+        one(
+            Counter,
+            "quorate_wal_scrubbed_bytes",
+            "Bytes of the log read again to look for damage",
+            read(&metrics.wal_scrubbed_bytes),
+        ),
+        one(
+            Counter,
+            "quorate_wal_scrub_rounds",
+            "Times that all of the log was read again",
+            read(&metrics.wal_scrub_rounds),
+        ),
+    ]
+}
+
+fn workers(node: &NodeContext) -> Vec<Family> {
+    let statuses = node.workers.statuses();
+    let family = |kind, name, help, read: fn(&WorkerStatus) -> u64| {
+        let sample = |(worker, status): (&&str, _)| {
+            (vec![("worker", (*worker).to_owned())], Value::Number(read(status) as i64))
+        };
+        Family { name, help, kind, samples: statuses.iter().map(sample).collect() }
+    };
+    vec![
+        family(Gauge, "quorate_worker_tasks", "Background tasks that run", |status| status.tasks as u64),
+        family(Counter, "quorate_worker_failures", "Failures of background tasks", |status| status.failures),
+        family(
+            Gauge,
+            "quorate_worker_last_failure_timestamp_seconds",
+            "Last failure, in unix time",
+            |status| {
+                let since =
+                    status.last_failure.as_ref().and_then(|(at, _)| at.duration_since(UNIX_EPOCH).ok());
+                since.unwrap_or_default().as_secs()
+            },
+        ),
+    ]
+}
+
+fn usage() -> Vec<Family> {
+    let process = process::usage();
+    let seconds = |kind, name, help, value| Family {
+        name,
+        help,
+        kind,
+        samples: vec![(Labels::new(), Value::Seconds(value))],
+    };
+    vec![
+        one(Gauge, "process_resident_memory_bytes", "Resident memory", process.resident_bytes),
+        one(Gauge, "process_virtual_memory_bytes", "Virtual memory", process.virtual_bytes),
+        one(
+            Gauge,
+            "process_virtual_memory_max_bytes",
+            "Virtual memory there may be",
+            process.max_virtual_bytes,
+        ),
+        seconds(Counter, "process_cpu_seconds", "Processor time", process.cpu_seconds),
+        seconds(Gauge, "process_start_time_seconds", "Start, in unix time", process.start_seconds),
+        one(Gauge, "process_open_fds", "Open files", process.open_files),
+        one(Gauge, "process_max_fds", "Files that may be open", process.max_files),
+        one(Gauge, "os_fd_used", "Open files", process.open_files),
+        one(Gauge, "os_fd_limit", "Files that may be open", process.max_files),
+    ]
+}

@@ -1,0 +1,43 @@
+//! Metrics for each resource limit of the member: its usage, and the requests that it has turned away.
+
+use std::sync::atomic::Ordering;
+
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
+use quorate_budget::Usage;
+
+use crate::node::NodeContext;
+use crate::node::metrics::family::{Family, Value, one};
+
+pub fn families(node: &NodeContext) -> Vec<Family> {
+    let (descriptors, threads) = (&node.descriptors, &node.threads);
+    let mut budgets = vec![
+        ("body_bytes", node.memory.bodies.usage()),
+        ("block_bytes", node.memory.blocks.usage()),
+        ("monitor_connections", descriptors.monitors.usage()),
+        ("replica_descriptors", descriptors.of_groups()),
+        ("replica_threads", Usage { used: threads.used(), limit: threads.limit(), ..Usage::default() }),
+    ];
+    budgets.extend(descriptors.of_services());
+    let family = |kind, name, help, read: fn(&Usage) -> u64| {
+        let sample = |(budget, usage): &(&str, Usage)| {
+            let value = i64::try_from(read(usage)).unwrap_or(i64::MAX);
+            (vec![("budget", (*budget).to_owned())], Value::Number(value))
+        };
+        Family { name, help, kind, samples: budgets.iter().map(sample).collect() }
+    };
+    let waiting = node.waiting_replicas.load(Ordering::Relaxed) as i64;
+    vec![
+        family(Gauge, "quorate_budget_used", "What is taken of a budget", |usage| usage.used as u64),
+        family(Gauge, "quorate_budget_limit", "The size of a budget", |usage| usage.limit as u64),
+        family(Counter, "quorate_budget_refusals", "Requests or connections refused", |usage| usage.refusals),
+        family(Counter, "quorate_budget_evictions", "Connections ended to make room", |usage| {
+            usage.evictions
+        }),
+        one(
+            Gauge,
+            "quorate_replicas_waiting",
+            "Replicas that lack a descriptor or threads to start",
+            waiting,
+        ),
+    ]
+}

@@ -1,0 +1,201 @@
+//! The threads and files of a replica, whatever the kind of its group. The logic that they run is in
+//! `quorate-group`.
+//!
+//! ```text
+//!  clients (tokio) ──┐                 ┌─▶ log thread ── durable ──┐
+//!  from a peer ──────┼─▶ orderer ──────┤       └─▶ to a peer       │
+//!  clock, durable ───┘      ▲          ├─▶ to a peer               │
+//!                           └──────────┼───────────────────────────┘
+//!                                      └─▶ machine ──▶ the kind's host ──▶ clients
+//!                                             └─▶ checkpoint thread ──▶ state file
+//! ```
+//!
+//! Orderer and machine belong to no thread: the thread that has an input runs them (see
+//! [`combiner`](crate::node::combiner)). They publish in a [`Replica`] the values that other threads must be
+//! able to read without waiting for them.
+
+pub mod apply;
+pub mod checkpoint;
+pub mod cluster_view;
+pub mod conditions;
+pub mod consensus;
+pub mod consensus_handle;
+mod error;
+pub mod handles;
+pub mod leadership;
+mod links;
+pub mod proposals;
+mod questions;
+mod reads;
+pub mod replay;
+mod snapshots;
+pub mod ticks;
+mod unsaved;
+pub mod waiters;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use parking_lot::{Mutex, RwLock};
+use quorate_group::Replicated;
+use quorate_kv::{Meta, State};
+use quorate_storage::{StorageError, Store};
+use tokio::sync::Notify;
+
+use crate::node::NodeContext;
+use crate::node::groups::GroupId;
+use crate::node::parked::Parked;
+use crate::node::peers::registry::PeerAddresses;
+use crate::node::shutdown::Shutdown;
+use cluster_view::ClusterView;
+pub use error::RequestError;
+use handles::{AnyMachine, AnyOrderer};
+use leadership::Leadership;
+use unsaved::Unsaved;
+use waiters::Waiters;
+
+/// The maximum number of writes in progress, and separately of reads.
+pub const MAX_REQUESTS: usize = 20_000;
+
+/// The maximum number of entries by which a healthy member is assumed to lag.
+const MAX_LAG: u64 = 10_000;
+
+/// The files of a group's state.
+pub struct StateFiles {
+    pub directory: PathBuf,
+    pub options: quorate_storage::Options,
+}
+
+impl StateFiles {
+    /// Restores the state of a kind, from the store in these files.
+    ///
+    /// # Errors
+    /// [`StorageError::Damaged`].
+    pub fn restore<R: Replicated<Storage = Store>>(&self, store: State<Store>) -> Result<R, StorageError> {
+        R::restore(store).map_err(|malformed| StorageError::Damaged {
+            path: self.directory.clone(),
+            what: malformed.to_string(),
+        })
+    }
+}
+
+pub struct Replica {
+    pub id: GroupId,
+    pub node: Arc<NodeContext>,
+    /// This member's replica of the first group; `None` in that replica itself.
+    first: Option<Arc<Replica>>,
+    /// The replicas of all other groups. Only the first group's replica fills this map.
+    pub others: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
+    /// The member's shutdown state in the first group; every other group has its own.
+    pub shutdown: Arc<Shutdown>,
+    /// The orderer and the machine. Both hold this replica, so they are set after it is created.
+    handles: OnceLock<(Box<dyn AnyOrderer>, Weak<dyn AnyMachine>)>,
+    pub view: ClusterView,
+    pub leadership: Leadership,
+    /// Index of the last entry applied.
+    pub applied: AtomicU64,
+    /// Index of the last entry known to be committed.
+    pub committed: AtomicU64,
+    orderer_needs_ticks: AtomicBool,
+    machine_needs_ticks: AtomicBool,
+    /// Signals that the state has changed, or that the replica stops.
+    changed: Notify,
+    /// When this member's state was last known to be current, in milliseconds of [`ticks::now`], plus one; 0
+    /// for never.
+    current_at: AtomicU64,
+    /// Clients that wait for a read to be confirmed. They get `false` if it could not be confirmed.
+    pub reads: Waiters<bool>,
+    pub files: StateFiles,
+    /// Held while the state's files are replaced or a checkpoint is written.
+    pub files_lock: Mutex<()>,
+    pub unsaved: Unsaved,
+    pub checkpointer: Parked,
+}
+
+impl Replica {
+    /// Creates a replica. `peers` are the peers that the state does not list yet.
+    pub fn new(
+        id: GroupId,
+        node: &Arc<NodeContext>,
+        first: Option<&Arc<Replica>>,
+        meta: &Meta,
+        files: StateFiles,
+        peers: PeerAddresses,
+    ) -> Self {
+        Replica {
+            id,
+            node: Arc::clone(node),
+            first: first.cloned(),
+            others: RwLock::default(),
+            shutdown: first.map_or_else(|| Arc::clone(&node.shutdown), |_| Arc::default()),
+            handles: OnceLock::new(),
+            view: ClusterView::new(meta, first.map(|first| &first.view), peers),
+            leadership: Leadership::default(),
+            applied: meta.applied_index.into(),
+            committed: meta.applied_index.into(),
+            orderer_needs_ticks: true.into(),
+            machine_needs_ticks: false.into(),
+            changed: Notify::new(),
+            current_at: 0.into(),
+            reads: Waiters::new(1, MAX_REQUESTS),
+            files,
+            files_lock: Mutex::new(()),
+            unsaved: Unsaved::default(),
+            checkpointer: Parked::default(),
+        }
+    }
+
+    pub fn orderer(&self) -> &dyn AnyOrderer {
+        &*self.handles.get().expect("the orderer is set before anything is served").0
+    }
+
+    /// Returns the machine, or `None` once the replica has stopped.
+    pub(crate) fn machine(&self) -> Option<Arc<dyn AnyMachine>> {
+        self.handles.get()?.1.upgrade()
+    }
+
+    /// Returns this member's id.
+    pub fn member(&self) -> u64 {
+        self.node.identity.member
+    }
+
+    pub fn is_first(&self) -> bool {
+        self.first.is_none()
+    }
+
+    /// Returns the replica of another group on this member. Called on the first group's replica.
+    pub fn other(&self, id: GroupId) -> Option<Arc<Replica>> {
+        self.others.read().get(&id).cloned()
+    }
+
+    fn all_others(&self) -> Vec<Arc<Replica>> {
+        self.others.read().values().cloned().collect()
+    }
+
+    /// Returns true if the member or this replica is stopping.
+    pub fn is_stopping(&self) -> bool {
+        self.shutdown.is_stopping()
+    }
+
+    /// Fails all current and future requests.
+    pub fn fail_requests(&self) {
+        self.shutdown.stop();
+        self.reads.close();
+        self.changed.notify_waiters();
+        self.machine().inspect(|machine| machine.fail_requests());
+    }
+
+    /// Returns true if an entry is not applied here yet, but is close enough to be applied soon.
+    pub fn is_ahead(&self, entry: u64) -> bool {
+        let applied = self.applied.load(Ordering::SeqCst);
+        entry > applied && entry - applied <= MAX_LAG
+    }
+
+    fn set_applied(&self, index: u64) {
+        self.applied.store(index, Ordering::SeqCst);
+        self.changed.notify_waiters();
+        self.checkpointer.wake();
+    }
+}

@@ -1,0 +1,302 @@
+//! Runs a replica's [`Machine`], and carries out its outputs.
+//!
+//! Small batches are applied by the thread that brings them, large ones by the apply thread (see
+//! [`combiner`](crate::node::combiner)). Either way entries are decoded without a lock, and applied under the
+//! state's write lock in slices short enough for readers. All other inputs take the read lock. Outputs are
+//! carried out without a lock.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Instant;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use quorate_group::machine::{Input, Output, UnknownEntry, decode};
+use quorate_group::{Kind, Machine, Now, Replicated};
+use quorate_kv::State;
+use quorate_protocol::{Entry, NodeId};
+use quorate_storage::{Image, StorageError, Store};
+use quorate_wire::{PeerRequest, PeerResponse};
+
+use super::handles::{AnyMachine, ApplyInput};
+use super::proposals::{Origin, Proposer};
+use super::{Replica, ticks};
+use crate::node::ManagerInput;
+use crate::node::combiner::{Combiner, Work};
+use crate::node::log_input::LogInput;
+
+/// The maximum number of commands applied under one hold of the state's lock.
+const SLICE: usize = 128;
+
+/// The maximum number of committed entries that the thread running the orderer applies itself. More are left
+/// to the apply thread.
+const MAX_APPLIED_INLINE: usize = 64;
+
+type StateOf<H> = <<H as KindHost>::Kind as Kind>::State;
+type InputOf<H> = <<H as KindHost>::Kind as Kind>::Input;
+type OutputOf<H> = <<H as KindHost>::Kind as Kind>::Output;
+
+/// The server's side of a kind of group, which serves its clients.
+pub trait KindHost: Sized + Send + Sync + 'static {
+    type Kind: Kind<State: Replicated<Storage = Store>, Input: Send, Output: Send>;
+
+    /// What a client gets when its command has been applied.
+    type Outcome: Send;
+
+    /// Whether a state file that a compaction leaves nearly empty is shrunk. Clients wait for a few fsyncs
+    /// meanwhile.
+    const SHRINKS_FILE: bool = false;
+
+    fn replica(&self) -> &Arc<Replica>;
+
+    fn state(&self) -> &RwLock<StateOf<Self>>;
+
+    fn machine(&self) -> &SharedMachine<Self>;
+
+    fn proposer(&self) -> &Proposer<Self::Outcome>;
+
+    /// Returns the origin that an entry names, or `None` if no client waits for such an entry.
+    fn origin_of(entry: &Bytes) -> Option<Origin>;
+
+    /// Encodes a command that changes nothing.
+    fn encode_noop(&self, origin: Origin) -> Bytes;
+
+    /// Called after entries were applied, while the state is still locked and no other thread can see them.
+    fn on_applied(&self, _state: &StateOf<Self>, _outputs: &[OutputOf<Self>]) {}
+
+    /// Like `on_applied`, after a snapshot has replaced the state.
+    fn on_installed(&self, _state: &StateOf<Self>) {}
+
+    /// Carries out the outputs, which includes [completing](Proposer::complete) the proposals.
+    fn carry_out(&self, outputs: Vec<OutputOf<Self>>);
+
+    /// Answers another member's request. This may take as long as a write, and the connection's thread waits
+    /// meanwhile.
+    fn answer(&self, _request: PeerRequest) -> PeerResponse {
+        PeerResponse::Unsupported
+    }
+}
+
+/// A machine that its host can inspect and send inputs to.
+pub struct SharedMachine<H: KindHost> {
+    machine: Mutex<Machine<H::Kind>>,
+    applier: OnceLock<Weak<Running<H>>>,
+}
+
+impl<H: KindHost> SharedMachine<H> {
+    pub fn new(kind: H::Kind, state: &StateOf<H>) -> Self {
+        SharedMachine { machine: Mutex::new(Machine::new(kind, state)), applier: OnceLock::new() }
+    }
+
+    /// Locks the machine. A caller that also needs the state must lock the state first.
+    pub fn lock(&self) -> MutexGuard<'_, Machine<H::Kind>> {
+        self.machine.lock()
+    }
+
+    /// Submits an input to the machine. The input is dropped before the replica has started and after it has
+    /// stopped.
+    pub fn submit(&self, input: InputOf<H>) {
+        if let Some(running) = self.applier.get().and_then(Weak::upgrade) {
+            running.applier.submit(Queued::Kind(input));
+        }
+    }
+}
+
+/// Sets up a host's machine.
+pub fn start<H: KindHost>(host: &Arc<H>) -> Arc<dyn AnyMachine> {
+    let mut applier = Applier { host: Arc::clone(host), outputs: Vec::new() };
+    applier.step(Input::Restored);
+    let running = Arc::new(Running { host: Arc::clone(host), applier: Combiner::new(applier) });
+    assert!(host.machine().applier.set(Arc::downgrade(&running)).is_ok(), "a machine is started once");
+    running
+}
+
+fn fail_lost_proposals<H: KindHost>(host: &Arc<H>, leader: NodeId) {
+    let before = host.proposer().next_request();
+    let owner = Arc::clone(host);
+    host.replica().node.runtime.spawn(async move {
+        owner.proposer().fail_lost(before, leader, |origin| owner.encode_noop(origin)).await;
+    });
+}
+
+struct Running<H: KindHost> {
+    host: Arc<H>,
+    applier: Combiner<Applier<H>>,
+}
+
+impl<H: KindHost> AnyMachine for Running<H> {
+    fn submit(&self, input: ApplyInput) {
+        match matches!(&input, ApplyInput::Entries(entries) if entries.len() > MAX_APPLIED_INLINE) {
+            true => self.applier.defer(Queued::Any(input)),
+            false => self.applier.submit(Queued::Any(input)),
+        }
+    }
+
+    fn run(&self) {
+        while self.applier.run_until(None) {}
+    }
+
+    fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>)) {
+        read(self.host.state().read().store());
+    }
+
+    fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>)) {
+        let mut state = self.host.state().write();
+        if is_saving {
+            state.save();
+        }
+        write(state.store_mut());
+    }
+
+    fn answer(&self, request: PeerRequest) -> PeerResponse {
+        self.host.answer(request)
+    }
+
+    fn shrinks_file(&self) -> bool {
+        H::SHRINKS_FILE
+    }
+
+    fn fail_requests(&self) {
+        self.host.proposer().close();
+    }
+}
+
+enum Queued<I> {
+    Any(ApplyInput),
+    Kind(I),
+}
+
+struct Applier<H: KindHost> {
+    host: Arc<H>,
+    /// A buffer for the machine's outputs, reused to avoid allocations.
+    outputs: Vec<Output<OutputOf<H>>>,
+}
+
+impl<H: KindHost> Work for Applier<H> {
+    type Input = Queued<InputOf<H>>;
+
+    fn work(&mut self, inputs: &mut Vec<Self::Input>) -> bool {
+        for input in inputs.drain(..) {
+            match input {
+                Queued::Kind(input) => self.step(Input::Kind(input)),
+                Queued::Any(ApplyInput::Stop) => return false,
+                Queued::Any(input) => {
+                    if let Err(reason) = self.take(input) {
+                        self.host.replica().node.stop_signal.fail(reason);
+                        return false;
+                    }
+                }
+            }
+        }
+        true
+    }
+}
+
+impl<H: KindHost> Applier<H> {
+    /// Processes one input. An error is the reason why the member must stop.
+    fn take(&mut self, input: ApplyInput) -> Result<(), String> {
+        match input {
+            ApplyInput::Entries(entries) => {
+                self.apply(entries).map_err(|error| format!("group {} {error}", self.host.replica().id))?
+            }
+            ApplyInput::ReadsConfirmed(ids, index) => self.step(Input::ReadsConfirmed { ids, index }),
+            ApplyInput::Role { role, round } => self.step(Input::Role { role, round }),
+            ApplyInput::Dropped(proposals, reason) => {
+                self.host.proposer().fail_dropped(proposals.iter().filter_map(H::origin_of), reason);
+                self.step(Input::Dropped(proposals));
+            }
+            ApplyInput::Ticks(count) => (0..count).for_each(|_| self.step(Input::Tick)),
+            // The orderer continues once `done` is dropped: by then it must be able to see that the member
+            // has failed.
+            ApplyInput::Install(image, done) => match self.install(&image) {
+                Ok(()) => _ = done.send(()),
+                Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),
+            },
+            ApplyInput::Stop => {}
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic_ms: self.host.replica().node.now_ms(), wall_us: ticks::wall_us() }
+    }
+
+    fn step(&mut self, input: Input<InputOf<H>>) {
+        let state = self.host.state().read();
+        let mut machine = self.host.machine().lock();
+        machine.step(&state, input, self.now(), &mut self.outputs);
+        self.host.replica().machine_needs_ticks.store(machine.is_active(&state), Ordering::Relaxed);
+        drop((machine, state));
+        self.carry_out();
+    }
+
+    fn apply(&mut self, entries: Vec<Entry>) -> Result<(), UnknownEntry> {
+        let (mut entries, mut slice) = (entries.into_iter(), Vec::new());
+        while let count @ 1.. = entries.len().min(SLICE) {
+            let (replica, begun) = (self.host.replica(), Instant::now());
+            slice.reserve_exact(count);
+            for entry in entries.by_ref().take(count) {
+                slice.push(decode::<H::Kind>(entry, replica.node.config.max_level)?);
+            }
+            let mut state = self.host.state().write();
+            let mut machine = self.host.machine().lock();
+            machine.apply(&mut state, slice.drain(..), self.now(), &mut self.outputs);
+            replica.machine_needs_ticks.store(machine.is_active(&state), Ordering::Relaxed);
+            drop(machine);
+            let of_kind = self.outputs.iter().find_map(|output| {
+                if let Output::Kind(outputs) = output { Some(&outputs[..]) } else { None }
+            });
+            self.host.on_applied(&state, of_kind.unwrap_or_default());
+            replica.unsaved.set(state.store().storage().unsaved_bytes());
+            let applied = state.store().meta().applied_index;
+            drop(state);
+            replica.set_applied(applied);
+            self.carry_out();
+            self.measure(begun, count);
+        }
+        Ok(())
+    }
+
+    fn measure(&self, begun: Instant, entries: usize) {
+        let (node, taken) = (&self.host.replica().node, begun.elapsed());
+        node.metrics.apply.observe(taken.as_secs_f64());
+        if taken > node.config.warning_apply_duration {
+            node.metrics.slow_applies.inc();
+            tracing::warn!(?taken, entries, "applying entries takes long (--warning-apply-duration)");
+        }
+    }
+
+    fn carry_out(&mut self) {
+        let replica = self.host.replica();
+        for output in self.outputs.drain(..) {
+            match output {
+                Output::Kind(outputs) => self.host.carry_out(outputs),
+                Output::LeaderCommands { round, commands } => {
+                    replica.orderer().propose_as_leader(round, commands)
+                }
+                Output::ReadsReady(ids) => replica.reads.complete(ids.into_iter().map(|id| (id.0, true))),
+                Output::Members { table, membership } => replica.members_applied(&table, &membership),
+                Output::NeedsTarget => replica.update_target(),
+                Output::NewLeader(leader) => fail_lost_proposals(&self.host, leader),
+                Output::Directory => replica.node.manager.send(ManagerInput::Directory),
+                Output::Level(level) => replica.node.log.send(LogInput::Level(level)),
+            }
+        }
+    }
+
+    fn install(&mut self, image: &Image) -> Result<(), StorageError> {
+        let (replica, index) = (self.host.replica(), image.meta.applied_index);
+        let (files, no_checkpoint) = (&replica.files, replica.files_lock.lock());
+        let new = files.restore(State::restore(Store::install(&files.directory, image, &files.options)?))?;
+        let mut state = self.host.state().write();
+        let old = std::mem::replace(&mut *state, new);
+        self.host.on_installed(&state);
+        replica.unsaved.set(state.store().storage().unsaved_bytes());
+        // The old state, with its file, is freed after the lock is released.
+        drop((state, old, no_checkpoint));
+        replica.set_applied(index);
+        tracing::info!(index, "a snapshot from the leader is installed");
+        self.step(Input::Restored);
+        Ok(())
+    }
+}

@@ -1,0 +1,218 @@
+//! The members of a group as this member sees them.
+//!
+//! [`ClusterView`] holds the cluster's members table, the group's [`Target`] and its membership as last
+//! applied, and the status that its orderer last reported.
+//!
+//! A member that has just joined has no table yet, and one that was away may have an old one. The addresses
+//! it learned from other members' rosters (*unconfirmed peers*) provide its links until its own table lists
+//! them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::RwLock;
+use quorate_group::{Target, membership};
+use quorate_kv::{Member, Members, Meta};
+use quorate_protocol::{Index, LogId, Membership, NodeId, PeerStatus, Role, Status};
+use quorate_wire::Roster;
+use tokio::sync::watch;
+
+use crate::node::peers::registry::PeerAddresses;
+use quorate_config::Url;
+
+#[derive(Debug)]
+pub struct ClusterView {
+    known: RwLock<View>,
+    /// Signals every change.
+    pub changed: watch::Sender<()>,
+    /// This member has been removed and is about to stop.
+    removed: AtomicBool,
+    repairing: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct View {
+    table: Arc<Members>,
+    target: Target,
+    settled: Option<u64>,
+    /// The last membership applied.
+    applied: Membership,
+    /// The membership in force in the core, committed or not.
+    in_force: Membership,
+    /// The followers' progress, if this member leads.
+    progress: Vec<PeerStatus>,
+    /// The last entry of this member's log.
+    last: LogId,
+    unconfirmed_peers: PeerAddresses,
+}
+
+impl ClusterView {
+    /// Creates the view. `meta` is from the group's state at startup. `first` is the first group's view, and
+    /// is given for all other groups.
+    pub fn new(meta: &Meta, first: Option<&ClusterView>, unconfirmed_peers: PeerAddresses) -> Self {
+        let table = first.map_or_else(|| Arc::clone(&meta.members), ClusterView::table);
+        let target = first.map_or_else(|| Target::of_members(&table), |_| Target::default());
+        let (in_force, applied) = (membership(meta), membership(meta));
+        let known = View { table, target, in_force, applied, unconfirmed_peers, ..View::default() };
+        ClusterView {
+            known: RwLock::new(known),
+            changed: watch::Sender::new(()),
+            removed: AtomicBool::new(false),
+            repairing: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the write quorum as last applied; 0 for a majority.
+    pub fn write_quorum(&self) -> u32 {
+        self.known.read().applied.write_quorum()
+    }
+
+    /// Returns the members that have the group's data, learners included.
+    pub fn replicas(&self) -> BTreeSet<NodeId> {
+        self.known.read().applied.nodes()
+    }
+
+    /// Returns the members table, as applied.
+    pub fn table(&self) -> Arc<Members> {
+        Arc::clone(&self.known.read().table)
+    }
+
+    /// Returns true if the member is a learner. Every request calls this, so it does not clone the table's
+    /// `Arc` as [`table`](Self::table) does.
+    pub fn is_learner(&self, id: u64) -> bool {
+        self.known.read().table.get(id).is_some_and(|member| member.is_learner)
+    }
+
+    /// Records the membership that was applied.
+    pub fn set_membership(&self, membership: &Membership) {
+        self.known.write().applied = membership.clone();
+    }
+
+    /// Sets the members table and the target, unless a later target is known.
+    pub fn set_target(&self, table: &Arc<Members>, target: Target) {
+        let mut known = self.known.write();
+        if known.target.version <= target.version {
+            (known.table, known.target) = (Arc::clone(table), target);
+            known.unconfirmed_peers.retain(|node, _| table.get(node.0).is_none());
+        }
+    }
+
+    /// See [`Orderer::settled`](quorate_group::Orderer::settled).
+    pub fn settled(&self) -> Option<u64> {
+        self.known.read().settled
+    }
+
+    /// Returns true if a member belongs to the membership in force.
+    pub fn is_configured(&self, node: NodeId) -> bool {
+        self.known.read().in_force.contains(node)
+    }
+
+    /// Returns true if these voters of the membership in force can elect a leader.
+    pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
+        self.known.read().in_force.has_election_quorum(holds)
+    }
+
+    /// Records the core's status. Returns true if the membership in force has changed.
+    pub fn set_status(&self, status: &Status, settled: Option<u64>) -> bool {
+        self.repairing.store(status.repairing, Ordering::Relaxed);
+        let mut known = self.known.write();
+        let is_new = known.in_force != status.membership;
+        if is_new {
+            known.in_force = status.membership.clone();
+        }
+        (known.last, known.settled) = (status.last, settled);
+        known.progress.clear();
+        if status.role == Role::Leader {
+            known.progress.extend_from_slice(&status.peers);
+        }
+        is_new
+    }
+
+    /// Adds the peers of a roster that this member does not know. Returns true if there were any.
+    pub fn add_unconfirmed(&self, roster: &Roster) -> bool {
+        let mut known = self.known.write();
+        let is_new = |node: &NodeId, at: &Vec<String>| {
+            known.table.get(node.0).is_none() && known.unconfirmed_peers.get(node) != Some(at)
+        };
+        let new: PeerAddresses =
+            roster_addresses(roster).into_iter().filter(|(node, at)| is_new(node, at)).collect();
+        let any = !new.is_empty();
+        known.unconfirmed_peers.extend(new);
+        any
+    }
+
+    /// Returns true if the membership that the table lists is in force, settled and committed.
+    pub fn is_reconciled(&self) -> bool {
+        let known = self.known.read();
+        known.target.is_reached(&known.applied)
+    }
+
+    /// Returns true if the change to the membership that the table lists has at least begun.
+    pub fn is_reconciling(&self) -> bool {
+        let known = self.known.read();
+        known.in_force.leave_joint() == known.target.membership(&known.in_force)
+    }
+
+    /// Returns the peers that this member needs links to, and the former members that it does not talk to any
+    /// more. A removed member keeps its link until the membership without it is committed; its address is
+    /// then only in `linked`.
+    pub fn peers(&self, linked: PeerAddresses) -> (PeerAddresses, Vec<NodeId>) {
+        let known = self.known.read();
+        let mut wanted = known.unconfirmed_peers.clone();
+        wanted.retain(|node, _| !known.table.is_removed(node.0));
+        wanted.extend(known.table.iter().map(|member| (NodeId(member.id), member_addresses(member))));
+        let configured: BTreeSet<NodeId> =
+            known.in_force.nodes().union(&known.applied.nodes()).copied().collect();
+        for (node, addresses) in linked.into_iter().filter(|(node, _)| configured.contains(node)) {
+            wanted.entry(node).or_insert(addresses);
+        }
+        let removed = known.table.removed().iter().map(|&id| NodeId(id));
+        (wanted, removed.filter(|node| !configured.contains(node)).collect())
+    }
+
+    /// See [`Target::successor`].
+    pub fn successor(&self) -> Option<NodeId> {
+        let known = self.known.read();
+        known.target.successor(&known.in_force, &known.progress)
+    }
+
+    /// Returns true if a member has nine tenths of the log, etcd's measure; `None` if there is no such
+    /// member. Meaningful only while this member, `own`, leads.
+    pub fn is_in_sync(&self, id: u64, own: u64) -> Option<bool> {
+        let known = self.known.read();
+        known.table.get(id)?;
+        let peer = known.progress.iter().find(|peer| peer.node.0 == id);
+        let enough = |matched: u64| u128::from(matched) * 10 >= u128::from(known.last.index.0) * 9;
+        Some(id == own || peer.is_some_and(|peer| enough(peer.matched.0)))
+    }
+
+    /// Returns the last entry of this member's log.
+    pub fn last_index(&self) -> Index {
+        self.known.read().last.index
+    }
+
+    /// Returns true while the log lacks entries that its disk has lost and the peers have not sent yet.
+    pub fn is_repairing(&self) -> bool {
+        self.repairing.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if this member has been removed and is about to stop.
+    pub fn is_removed(&self) -> bool {
+        self.removed.load(Ordering::SeqCst)
+    }
+
+    /// Marks this member as removed. Returns true on the first call.
+    pub fn set_removed(&self) -> bool {
+        !self.removed.swap(true, Ordering::SeqCst)
+    }
+}
+
+fn member_addresses(member: &Member) -> Vec<String> {
+    let urls = member.peer_urls.iter().filter_map(|url| url.parse::<Url>().ok());
+    urls.map(|url| url.peer_address()).collect()
+}
+
+pub fn roster_addresses(roster: &Roster) -> PeerAddresses {
+    roster.members.iter().map(|member| (NodeId(member.id), member_addresses(member))).collect()
+}

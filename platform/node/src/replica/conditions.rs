@@ -1,0 +1,113 @@
+//! Waits for a condition on a group: a revision has arrived, a transaction is decided, a compaction is
+//! complete.
+//!
+//! Every such wait has a deadline that its caller knows, and ends when the group stops. A client that goes
+//! away drops its wait.
+
+use std::time::Duration;
+
+use super::RequestError;
+use tokio::time::{Instant, timeout_at};
+
+use super::Replica;
+
+/// The time at which a request times out.
+#[derive(Clone, Copy, Debug)]
+pub struct Deadline {
+    pub at: Instant,
+    /// True if the client has set the deadline; false if it is the server's own limit.
+    pub is_clients: bool,
+}
+
+/// How waiting for an outcome ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Waited<T> {
+    Done(T),
+    /// The member stops.
+    Stopped,
+    /// The deadline passed.
+    Expired,
+}
+
+pub async fn wait_for<T>(deadline: Deadline, outcome: impl Future<Output = Option<T>>) -> Waited<T> {
+    match tokio::time::timeout_at(deadline.at, outcome).await {
+        Ok(Some(value)) => Waited::Done(value),
+        Ok(None) => Waited::Stopped,
+        Err(_) => Waited::Expired,
+    }
+}
+
+impl Replica {
+    /// Returns the deadline of a request that starts now, whose client waits no longer than `timeout`.
+    pub fn deadline(&self, timeout: Option<Duration>) -> Deadline {
+        let limit = self.node.request_timeout();
+        let (timeout, is_clients) = match timeout {
+            Some(timeout) if timeout < limit => (timeout, true),
+            _ => (limit, false),
+        };
+        Deadline { at: Instant::now() + timeout, is_clients }
+    }
+
+    /// Returns the error for a request whose deadline has passed.
+    pub fn expiry_error(&self, deadline: Deadline) -> RequestError {
+        match deadline.is_clients {
+            true => RequestError::DeadlineExceeded,
+            false => self.timeout_error(),
+        }
+    }
+
+    /// Returns the error for a request that took too long, by the likely reason.
+    pub fn timeout_error(&self) -> RequestError {
+        let window_ms = self.node.request_timeout().as_millis() as u64;
+        let peers = &self.node.peers;
+        if peers.link_count() > 0 && peers.connected() == 0 {
+            RequestError::TimeoutConnectionLost
+        } else if self.leadership.lost_within(window_ms, self.node.now_ms()) {
+            RequestError::TimeoutLeaderFailure
+        } else {
+            RequestError::Timeout
+        }
+    }
+
+    /// Waits until a condition is met. It is checked whenever entries have been applied, a compaction has
+    /// advanced or a checkpoint is written.
+    ///
+    /// # Errors
+    /// The deadline has passed, or the group stops.
+    pub async fn wait_until(
+        &self,
+        deadline: Deadline,
+        mut is_met: impl FnMut() -> bool,
+    ) -> Result<(), RequestError> {
+        loop {
+            // Subscribe before checking the condition, so that no change is missed.
+            let changed = self.changed.notified();
+            if is_met() {
+                return Ok(());
+            }
+            self.check_waiting(deadline)?;
+            let _ = timeout_at(deadline.at, changed).await;
+        }
+    }
+
+    /// Waits before a retry: until the leader changes, but no longer than `interval`.
+    ///
+    /// # Errors
+    /// The deadline has passed, or the group stops.
+    pub async fn pause(&self, interval: Duration, deadline: Deadline) -> Result<(), RequestError> {
+        self.check_waiting(deadline)?;
+        let _ =
+            timeout_at(deadline.at.min(Instant::now() + interval), self.leadership.changed.notified()).await;
+        Ok(())
+    }
+
+    fn check_waiting(&self, deadline: Deadline) -> Result<(), RequestError> {
+        if self.is_stopping() {
+            return Err(RequestError::Stopped);
+        }
+        if Instant::now() >= deadline.at {
+            return Err(self.expiry_error(deadline));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! Type-erased interfaces to a replica's orderer (for any protocol) and its machine (for any kind).
+
+use bytes::Bytes;
+use quorate_group::Target;
+use quorate_kv::State;
+use quorate_protocol::{DropReason, Entry, Index, LogId, Membership, NodeId, ReadId, Role};
+use quorate_storage::{Image, Store};
+use quorate_wire::{PeerRequest, PeerResponse};
+
+/// An orderer of any protocol. Each method gives the orderer an [`Input`](quorate_group::orderer::Input).
+/// None waits for the outcome.
+pub trait AnyOrderer: Send + Sync {
+    fn propose(&self, commands: Vec<Bytes>);
+
+    fn propose_as_leader(&self, round: u64, commands: Vec<Bytes>);
+
+    fn read(&self, id: ReadId);
+
+    fn checkpointed(&self, index: Index);
+
+    fn set_target(&self, target: Target, at: Index);
+
+    fn suspend(&self, is_suspended: bool);
+
+    /// Tells the orderer that ticks may be due.
+    fn tick(&self);
+
+    fn transfer_leadership(&self, to: NodeId);
+
+    /// Reports that a snapshot with this last entry and membership is staged for a peer; `None` if none can
+    /// be sent now.
+    fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>);
+}
+
+/// An input that the orderer sends to the machine.
+pub enum ApplyInput {
+    Entries(Vec<Entry>),
+    ReadsConfirmed(Vec<ReadId>, Index),
+    Role {
+        role: Role,
+        round: u64,
+    },
+    Dropped(Vec<Bytes>, DropReason),
+    Ticks(u32),
+    /// Replace the state by this snapshot, then answer.
+    Install(Image, crossbeam_channel::Sender<()>),
+    Stop,
+}
+
+pub trait AnyMachine: Send + Sync {
+    fn submit(&self, input: ApplyInput);
+
+    /// Runs as the machine's own thread, until it ends.
+    fn run(&self);
+
+    /// Calls `read` under the state's read lock.
+    fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>));
+
+    /// Calls `write` under the write lock. With `is_saving`, the store then has everything that a checkpoint
+    /// must have.
+    fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>));
+
+    /// See [`KindHost::answer`](super::apply::KindHost::answer).
+    fn answer(&self, request: PeerRequest) -> PeerResponse;
+
+    fn fail_requests(&self);
+
+    /// See [`KindHost::SHRINKS_FILE`](super::apply::KindHost::SHRINKS_FILE).
+    fn shrinks_file(&self) -> bool;
+}
+
+impl dyn AnyMachine {
+    pub fn read<T>(&self, read: impl FnOnce(&State<Store>) -> T) -> T {
+        let (mut read, mut result) = (Some(read), None);
+        self.lock_shared(&mut |store| result = read.take().map(|read| read(store)));
+        result.expect("it is called once")
+    }
+
+    pub fn write<T>(&self, is_saving: bool, write: impl FnOnce(&mut State<Store>) -> T) -> T {
+        let (mut write, mut result) = (Some(write), None);
+        self.lock_exclusive(is_saving, &mut |store| result = write.take().map(|write| write(store)));
+        result.expect("it is called once")
+    }
+}

@@ -1,0 +1,236 @@
+//! Proposes commands and waits for their outcomes, for every kind of group.
+//!
+//! A kind gives its encoding and its no-op, as a [`KindHost`](super::apply::KindHost). Each entry names its
+//! [`Origin`], so that the member that has proposed it finds the waiting client when it applies the entry. A
+//! proposal is never repeated here: one without an answer in time may still be committed later.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prometheus_client::metrics::gauge::Gauge;
+use quorate_protocol::{DropReason, NodeId};
+
+use super::conditions::{Deadline, Waited, wait_for};
+use super::waiters::{Inbox, Sent, Waiter, Waiters};
+use super::{MAX_REQUESTS, Replica, RequestError};
+use crate::node::entropy;
+
+/// How long an earlier leader may still hand back proposals after a new leader's first entry.
+const FORWARDING_GRACE: Duration = Duration::from_millis(500);
+
+/// New writes are refused while more than this many entries are committed but not applied.
+const MAX_UNAPPLIED: u64 = 5_000;
+
+/// The member that has proposed a command, and its number for the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    pub member: u64,
+    pub request: u64,
+}
+
+/// Why a proposal has no outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProposalError {
+    /// The command is not in the log, and never will be.
+    Refused(RequestError),
+    /// The command may have been committed, or may still be.
+    Unknown(RequestError),
+}
+
+impl ProposalError {
+    pub fn cause(self) -> RequestError {
+        let (ProposalError::Refused(cause) | ProposalError::Unknown(cause)) = self;
+        cause
+    }
+}
+
+pub type Proposed<T> = Result<T, ProposalError>;
+
+/// The proposals of one replica whose outcomes, of type `T`, are awaited.
+pub struct Proposer<T> {
+    replica: Arc<Replica>,
+    waiters: Waiters<Proposed<T>>,
+}
+
+/// The right to propose one command.
+pub struct Ticket<'a, T> {
+    proposer: &'a Proposer<T>,
+    waiter: Waiter<'a, Proposed<T>>,
+    deadline: Deadline,
+}
+
+/// Counts a proposal as pending while it exists.
+struct Pending<'a>(&'a Gauge);
+
+impl<'a> Pending<'a> {
+    fn count(gauge: &'a Gauge) -> Self {
+        gauge.inc();
+        Pending(gauge)
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+impl<T> Proposer<T> {
+    pub fn new(replica: &Arc<Replica>) -> Self {
+        // The first number is random, so that the numbers differ between incarnations of a member.
+        Proposer { replica: Arc::clone(replica), waiters: Waiters::new(entropy() | 1, MAX_REQUESTS) }
+    }
+
+    /// Admits a client's write.
+    ///
+    /// # Errors
+    /// The replica stops, or the write would only queue up.
+    pub fn check(&self) -> Result<(), RequestError> {
+        let replica = &self.replica;
+        if replica.is_stopping() {
+            return Err(RequestError::Stopped);
+        }
+        match replica.committed.load(Ordering::Relaxed)
+            > replica.applied.load(Ordering::Relaxed) + MAX_UNAPPLIED
+        {
+            true => Err(RequestError::Overloaded),
+            false => Ok(()),
+        }
+    }
+
+    /// Prepares a proposal. A command that makes the state grow waits while checkpoints are behind: `growth`
+    /// is then the number of bytes that it takes of a quota.
+    ///
+    /// # Errors
+    /// Too many proposals are in progress, or the checkpoints have not caught up in time.
+    pub async fn reserve(
+        &self,
+        growth: Option<u64>,
+        deadline: Deadline,
+    ) -> Result<Ticket<'_, T>, RequestError> {
+        let replica = &self.replica;
+        if growth.is_some() {
+            let has_caught_up = replica.wait_until(deadline, || !replica.unsaved.is_behind()).await;
+            has_caught_up.inspect_err(|_| _ = replica.node.metrics.proposals_failed.inc())?;
+        }
+        let waiter = self.waiters.register(self.sent(growth.unwrap_or(0))).ok_or(RequestError::Overloaded)?;
+        Ok(Ticket { proposer: self, waiter, deadline })
+    }
+
+    /// Prepares a proposal that the caller gives to the orderer itself, among others. Its outcome goes to
+    /// `inbox`, and is then for [`result`](Self::result).
+    ///
+    /// # Errors
+    /// Too many proposals are in progress.
+    pub fn reserve_batched(
+        &self,
+        bytes: u64,
+        inbox: &Arc<Inbox<Proposed<T>>>,
+    ) -> Result<Origin, RequestError> {
+        let request =
+            self.waiters.register_batched(self.sent(bytes), inbox).ok_or(RequestError::Overloaded)?;
+        Ok(Origin { member: self.replica.member(), request })
+    }
+
+    fn sent(&self, bytes: u64) -> Sent {
+        Sent { leader: self.replica.leadership.leader().unwrap_or(0), bytes }
+    }
+
+    /// Converts the end of a wait for a proposal into its result, and counts a failure.
+    pub fn result(&self, waited: Waited<Proposed<T>>, deadline: Deadline) -> Proposed<T> {
+        let error = match waited {
+            Waited::Done(Ok(outcome)) => return Ok(outcome),
+            Waited::Stopped => return Err(ProposalError::Unknown(RequestError::Stopped)),
+            Waited::Done(Err(error)) => error,
+            Waited::Expired => ProposalError::Unknown(self.replica.expiry_error(deadline)),
+        };
+        self.replica.node.metrics.proposals_failed.inc();
+        Err(error)
+    }
+
+    /// Removes a batched proposal that no client waits for any more.
+    pub fn forget(&self, request: u64) {
+        self.waiters.forget(request);
+    }
+
+    /// Returns the bytes of the quota that the proposals in progress will take.
+    pub fn bytes(&self) -> u64 {
+        self.waiters.bytes()
+    }
+
+    /// Answers those of these commands that this member has proposed.
+    pub fn complete(&self, outcomes: impl IntoIterator<Item = (Origin, T)>) {
+        self.complete_after(outcomes, || {});
+    }
+
+    /// See [`Waiters::complete_after`].
+    pub fn complete_after(&self, outcomes: impl IntoIterator<Item = (Origin, T)>, act: impl FnOnce()) {
+        let own = outcomes.into_iter().filter(|(origin, _)| origin.member == self.replica.member());
+        self.waiters.complete_after(own.map(|(origin, outcome)| (origin.request, Ok(outcome))), act);
+    }
+
+    /// Fails the proposals that the orderer has refused.
+    pub(super) fn fail_dropped(&self, dropped: impl Iterator<Item = Origin>, reason: DropReason) {
+        let error = ProposalError::Refused(match reason {
+            DropReason::NoLeader => self.replica.timeout_error(),
+            DropReason::Overloaded => RequestError::Overloaded,
+        });
+        let own: Vec<_> = dropped.filter(|origin| origin.member == self.replica.member()).collect();
+        self.waiters.complete(own.into_iter().map(|origin| (origin.request, Err(error))));
+    }
+
+    /// Returns the number of the next request.
+    pub(super) fn next_request(&self) -> u64 {
+        self.waiters.next()
+    }
+
+    /// Fails the proposals, numbered below `before`, that were probably lost in a leader change. Called when
+    /// a new leader's first entry is applied, and with it everything that its predecessors have committed. A
+    /// proposal that was sent to a predecessor and is not applied by then is probably lost: its client gets
+    /// an error without waiting for the request timeout.
+    ///
+    /// But a leader that has transferred its leadership hands back the proposals that it has not accepted,
+    /// and they are proposed again. So there is a short grace period, and then a no-op is replicated. It is
+    /// ordered after all proposals repeated by then, however long they take to commit.
+    pub(super) async fn fail_lost(&self, before: u64, leader: NodeId, noop: impl FnOnce(Origin) -> Bytes) {
+        tokio::time::sleep(FORWARDING_GRACE).await;
+        let unanswered = || self.waiters.sent_to_others(before, leader.0);
+        if unanswered().is_empty() {
+            return;
+        }
+        if let Ok(ticket) = self.reserve(None, self.replica.deadline(None)).await {
+            let entry = noop(ticket.origin());
+            _ = ticket.propose(entry).await;
+        }
+        let lost = unanswered();
+        if !lost.is_empty() {
+            tracing::warn!(count = lost.len(), "writes that were sent to a former leader have failed");
+            let error = ProposalError::Unknown(RequestError::TimeoutLeaderFailure);
+            self.waiters.complete(lost.into_iter().map(|request| (request, Err(error))));
+        }
+    }
+
+    /// Fails all current and future proposals.
+    pub(super) fn close(&self) {
+        self.waiters.close();
+    }
+}
+
+impl<T> Ticket<'_, T> {
+    /// Returns the origin that the entry must name.
+    pub fn origin(&self) -> Origin {
+        Origin { member: self.proposer.replica.member(), request: self.waiter.number() }
+    }
+
+    /// Replicates an entry, and waits until it is applied here.
+    pub async fn propose(self, entry: Bytes) -> Proposed<T> {
+        let Ticket { proposer, waiter, deadline } = self;
+        let pending = Pending::count(&proposer.replica.node.metrics.pending);
+        proposer.replica.orderer().propose(vec![entry]);
+        let waited = wait_for(deadline, waiter.wait()).await;
+        drop(pending);
+        proposer.result(waited, deadline)
+    }
+}

@@ -1,0 +1,68 @@
+//! Applies a log without consensus, for a member that continues alone.
+
+use quorate_group::machine::{UnknownEntry, decode};
+use quorate_group::{Kind, Machine, Now, Replicated, applied_id};
+use quorate_kv::State;
+use quorate_protocol::{Ballot, Index, Levels, LogId, Recovered};
+use quorate_storage::{StorageError, Store};
+
+use super::StateFiles;
+use crate::node::groups::GroupId;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    #[error(transparent)]
+    State(#[from] StorageError),
+    #[error(transparent)]
+    Entry(#[from] UnknownEntry),
+}
+
+/// Proves that a [`Replay`] has run.
+pub struct Replayed(());
+
+pub type ReplayResult = Result<Replayed, ReplayError>;
+
+/// Takes the state after a replay, and the id of its last entry.
+pub type Finish<'a> = &'a mut dyn FnMut(&mut State<Store>, LogId) -> Result<(), StorageError>;
+
+/// The state and the log of a group.
+pub struct Replay<'a> {
+    pub group: GroupId,
+    pub store: State<Store>,
+    pub files: StateFiles,
+    pub recovered: Recovered,
+    pub finish: Finish<'a>,
+}
+
+impl Replay<'_> {
+    /// # Errors
+    /// The state or an entry is not one of this kind, or the disk fails.
+    pub fn run<K: Kind<State: Replicated<Storage = Store>>>(self, kind: K) -> ReplayResult {
+        let mut state: K::State = self.files.restore(self.store)?;
+        let end = apply_log(kind, &mut state, self.recovered)?;
+        (self.finish)(state.store_mut(), end)?;
+        Ok(Replayed(()))
+    }
+}
+
+/// Applies the entries in the log, and then a final entry that comes after all that the log has ever held.
+fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<LogId, UnknownEntry> {
+    let applied = applied_id(state.store().meta());
+    let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);
+    let (ballot, last) = ids.fold((Ballot::default(), Index(0)), |(ballot, index), id| {
+        (ballot.max(id.ballot), index.max(id.index))
+    });
+    let mut machine = Machine::new(kind, state);
+    for entry in recovered.entries.into_iter().filter(|entry| entry.id.index > applied.index) {
+        let after = state.store().meta().applied_index;
+        if entry.id.index.0 != after + 1 {
+            tracing::warn!(after, "the log has a hole: what follows is lost");
+            break;
+        }
+        machine.apply(state, [decode::<K>(entry, Levels::OWN.max)?], Now::default(), &mut Vec::new());
+    }
+    let end = LogId { ballot, index: last.next() };
+    state.store_mut().apply_noop(end.index.0, (ballot.round, ballot.node.0));
+    state.save();
+    Ok(end)
+}

@@ -1,0 +1,108 @@
+//! The volumes on a member: the threads, disk and network for [`quorate_volumes::Volumes`], which makes all
+//! decisions.
+//!
+//! Blocks have threads of their own, so that hashing and copying uploads never delays a small request. They
+//! have a lower priority: where uploads take all processors, that more than halves the latency of a put.
+
+mod disk;
+mod folder;
+mod host;
+mod scrub_file;
+mod watch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_config::Config;
+use quorate_volumes::Volumes;
+use tokio::runtime::Runtime;
+
+use crate::cluster::{Cluster, VolumeAccess};
+use crate::node::workers::Worker;
+use crate::node::{descriptors, entropy, threads};
+pub use folder::{Folder, FolderError, Known};
+pub use host::unavailable;
+use host::{BlockCalls, VolumeHost};
+
+/// This is added to the threads' nice value. They get a tenth of a processor for which they compete with one
+/// other thread.
+const NICENESS: i32 = 10;
+
+/// How long a block write may take to finish when the member stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// # Errors
+/// The system has no room for threads.
+pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
+    let nodes = config.nodes_in_process;
+    tokio::runtime::Builder::new_multi_thread()
+        .max_blocking_threads(descriptors::for_disk(nodes).min(threads::for_disk(nodes)))
+        .thread_name("files")
+        .on_thread_start(lower_priority)
+        .enable_all()
+        .build()
+}
+
+/// Lowers the calling thread's priority. Only Linux has per-thread priorities. A thread inherits its
+/// parent's, so the new value is computed from that of the process.
+fn lower_priority() {
+    use rustix::process::{getpid, getpriority_process, setpriority_process};
+    if cfg!(target_os = "linux") {
+        // If that is not allowed, the priority stays unchanged.
+        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
+    }
+}
+
+/// The volumes of a running member. They stop when this is dropped.
+pub struct RunningVolumes {
+    cluster: Arc<Cluster>,
+    volumes: Volumes,
+    runtime: Option<Runtime>,
+    folder: Arc<Folder>,
+}
+
+impl RunningVolumes {
+    /// Makes the volumes [available](Cluster::volumes) to the services.
+    pub fn new(cluster: &Arc<Cluster>, runtime: Runtime, folder: Folder) -> Self {
+        let folder = Arc::new(folder);
+        let volumes = VolumeHost::volumes(cluster, runtime.handle(), &folder);
+        cluster
+            .set_volumes(Some(VolumeAccess { volumes: volumes.clone(), runtime: runtime.handle().clone() }));
+        RunningVolumes { cluster: Arc::clone(cluster), volumes, runtime: Some(runtime), folder }
+    }
+
+    /// Serves other members at once, and begins repairs when this member is ready. The first group must run.
+    pub fn start(&self) {
+        let Some(runtime) = self.runtime.as_ref().map(Runtime::handle) else { return };
+        let cluster = &self.cluster;
+        let watch = watch::watch_folder(Arc::clone(cluster), Arc::clone(&self.folder), self.volumes.clone());
+        let identify = watch::identify_store(Arc::clone(cluster), entropy());
+        let own: [Worker; 2] = [("folder", Box::pin(watch)), ("store-id", Box::pin(identify))];
+        for worker in own.into_iter().chain(self.volumes.workers()) {
+            cluster.node.spawn_when_ready(runtime, worker);
+        }
+        let volumes = self.volumes.clone();
+        cluster.rpc.serve::<BlockCalls, _>(runtime, move |request| {
+            let volumes = volumes.clone();
+            async move { volumes.serve(request).await }
+        });
+        cluster.rpc.open(runtime);
+    }
+
+    /// Stops all tasks in the volumes' runtime, and closes the disk. The cluster and the volumes hold each
+    /// other until then.
+    pub fn stop(&mut self) {
+        self.cluster.rpc.close();
+        self.cluster.set_volumes(None);
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_timeout(STOP_TIMEOUT);
+            self.folder.close();
+        }
+    }
+}
+
+impl Drop for RunningVolumes {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

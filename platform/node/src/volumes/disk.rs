@@ -1,0 +1,109 @@
+//! Asynchronous access to the member's blocks. Calls that wait for the disk run on blocking threads.
+//!
+//! This module removes only the blocks that its caller names, and only from a [`Folder`] that is known to be
+//! the member's own.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_blocks::{BlockError, has_room};
+use quorate_volumes::{BlockId, Error, FreeSpace};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+use super::folder::Folder;
+use quorate_config::Config;
+
+/// The maximum number of concurrent block writes, which share an fdatasync. The other threads remain free for
+/// reads.
+const MAX_WRITES: usize = 32;
+
+pub struct Disk {
+    pub folder: Arc<Folder>,
+    runtime: Handle,
+    writes: Semaphore,
+    /// The directory of the blocks.
+    directory: PathBuf,
+    /// The directories of the log and the states.
+    record_directories: Vec<PathBuf>,
+}
+
+impl Disk {
+    pub fn new(folder: &Arc<Folder>, config: &Config, runtime: &Handle) -> Self {
+        Disk {
+            folder: Arc::clone(folder),
+            runtime: runtime.clone(),
+            writes: Semaphore::new(MAX_WRITES),
+            directory: config.files_directory(),
+            record_directories: config.wal_dir.iter().chain([&config.data_dir]).cloned().collect(),
+        }
+    }
+
+    pub fn free_space(&self) -> FreeSpace {
+        let for_records = self.record_directories.iter().all(|directory| has_room(directory));
+        FreeSpace { for_records, for_blocks: has_room(&self.directory) }
+    }
+
+    pub fn has_block(&self, block: BlockId) -> bool {
+        !self.folder.is_gone() && self.folder.blocks.contains(block.to_key())
+    }
+
+    pub async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
+        let _turn = self.writes.acquire().await;
+        self.change(move |folder| {
+            folder.begin_write().and_then(|()| folder.blocks.write_bytes(block.to_key(), data))
+        })
+        .await
+    }
+
+    pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
+        // Log each unreadable block once, and none if the folder is gone.
+        let is_news = self.has_block(block);
+        let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
+        let read = read.inspect_err(|error| {
+            if is_news {
+                tracing::warn!(?block, "{error}");
+            }
+        });
+        match read {
+            Ok(data) => data.ok_or(Error::NotHere),
+            Err(BlockError::Damaged { .. }) => Err(Error::Damaged),
+            Err(_) => Err(Error::Unavailable),
+        }
+    }
+
+    pub async fn remove(&self, removed: Vec<BlockId>) -> Result<(), Error> {
+        let keys: Vec<_> = removed.into_iter().map(BlockId::to_key).collect();
+        self.change(move |folder| folder.blocks.remove(&keys)).await
+    }
+
+    /// Runs a write or a removal. A failing disk does not stop the member: other members have the blocks, and
+    /// its log may be on another disk.
+    async fn change(
+        &self,
+        work: impl FnOnce(&Folder) -> Result<(), BlockError> + Send + 'static,
+    ) -> Result<(), Error> {
+        if self.folder.has_failed() {
+            return Err(Error::Unavailable);
+        }
+        self.run(work).await?.map_err(|error| {
+            match &error {
+                BlockError::Full => return Error::Full,
+                BlockError::Io { .. } | BlockError::Locked { .. } if !error.is_exhaustion() => {
+                    self.folder.report(&error)
+                }
+                _ => tracing::error!("{error}"),
+            }
+            Error::Unavailable
+        })
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Folder) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let folder = Arc::clone(&self.folder);
+        self.runtime.spawn_blocking(move || work(&folder)).await.map_err(|_| Error::Unavailable)
+    }
+}

@@ -1,0 +1,228 @@
+//! The member as the [`Host`] of its volumes.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_group::Now;
+use quorate_kv::{Directory, DirectoryChange, GroupKind, Members};
+use quorate_protocol::NodeId;
+use quorate_volumes::{
+    BlockId, DiskState, Error, FreeSpace, Host, MemberState, Options, Owner, Request, Response,
+    ScrubPosition, Severity, Task, Volumes,
+};
+use tokio::runtime::Handle;
+
+use super::disk::Disk;
+use super::folder::Folder;
+use super::scrub_file;
+use crate::cluster::Cluster;
+use crate::node::Shortage;
+use crate::node::entropy;
+use crate::node::rpc::{CallError, Interface};
+use crate::node::workers::record_failure;
+use crate::replica::{RequestError, ticks};
+
+/// The calls between the members of the volumes.
+pub struct BlockCalls;
+
+impl Interface for BlockCalls {
+    const PREFIX: &'static [u8] = &[];
+
+    type Request = Request;
+    type Response = Response;
+    type Error = Error;
+
+    fn is_bulk(request: &Request) -> bool {
+        request.is_bulk()
+    }
+}
+
+impl From<CallError> for Error {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::NotSent => Error::Unavailable,
+            CallError::TooLarge => Error::TooLarge,
+            CallError::NoAnswer => Error::OutcomeUnknown,
+        }
+    }
+}
+
+/// Converts the error of a request that has certainly changed nothing.
+pub fn unavailable(error: RequestError) -> Error {
+    if error == RequestError::Overloaded { Error::Overloaded } else { Error::Unavailable }
+}
+
+pub struct VolumeHost {
+    own: Weak<VolumeHost>,
+    cluster: Arc<Cluster>,
+    runtime: Handle,
+    disk: Disk,
+    next_nonce: AtomicU64,
+    state: Mutex<MemberState>,
+}
+
+impl VolumeHost {
+    /// Creates the volumes with this member as their host.
+    pub fn volumes(cluster: &Arc<Cluster>, runtime: &Handle, folder: &Arc<Folder>) -> Volumes {
+        let host = Arc::new_cyclic(|own| VolumeHost {
+            own: own.clone(),
+            cluster: Arc::clone(cluster),
+            runtime: runtime.clone(),
+            disk: Disk::new(folder, &cluster.node.config, runtime),
+            next_nonce: entropy().into(),
+            state: Mutex::default(),
+        });
+        Volumes::new(host, Options::default())
+    }
+
+    async fn check_room(&self, change: &DirectoryChange) -> Result<(), Error> {
+        let DirectoryChange::CreateAll { kind, groups, .. } = change else {
+            return Ok(());
+        };
+        for (_, members) in groups.iter().filter(|_| kind.has_consensus()) {
+            self.cluster.check_room(members).await.map_err(|refusal| match refusal.shortage {
+                Shortage::Descriptors => Error::NoDescriptors,
+                Shortage::Threads => Error::NoThreads,
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl Host for VolumeHost {
+    fn member(&self) -> u64 {
+        self.cluster.member()
+    }
+
+    fn members(&self) -> Arc<Members> {
+        self.cluster.first.view.table()
+    }
+
+    fn directory(&self) -> Arc<Directory> {
+        self.cluster.directory()
+    }
+
+    fn confirm_directory(&self) -> Task<'_, Result<(), Error>> {
+        Box::pin(async { self.cluster.first.confirm_read().await.map_err(unavailable) })
+    }
+
+    fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), Error>> {
+        Box::pin(async {
+            self.check_room(&change).await?;
+            let (cluster, command) = (&self.cluster, quorate_kv::Command::Keyspace(change));
+            if !cluster.wait_for_level(&command).await {
+                return Err(Error::NotAllUpgraded);
+            }
+            match cluster.propose(&command).await.map_err(|_| Error::OutcomeUnknown)?.outcome {
+                Ok(_) => Ok(()),
+                Err(quorate_kv::Error::KeyspaceExists) => Err(Error::NameTaken),
+                Err(quorate_kv::Error::TooManyKeyspaces) => Err(Error::TooManyGroups),
+                Err(_) => Err(Error::Unavailable),
+            }
+        })
+    }
+
+    fn level(&self) -> u32 {
+        self.cluster.node.level.get()
+    }
+
+    fn write_quorum(&self) -> u32 {
+        self.cluster.first.view.write_quorum()
+    }
+
+    fn leads(&self, group: u32) -> bool {
+        self.cluster.leads(group)
+    }
+
+    fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>> {
+        self.cluster.service(kind)?.owner(name, id)
+    }
+
+    fn is_connected(&self, member: u64) -> bool {
+        self.cluster.node.peers.is_connected(NodeId(member))
+    }
+
+    fn call(&self, member: u64, request: Request) -> Task<'static, Result<Response, Error>> {
+        let host = self.own.upgrade();
+        let call = self.runtime.spawn(async move {
+            match host.ok_or(Error::Unavailable)? {
+                host if member == host.member() => {
+                    Volumes::new(host, Options::default()).serve(request).await
+                }
+                host => host.cluster.rpc.call::<BlockCalls>(member, &request).await?,
+            }
+        });
+        Box::pin(async { call.await.unwrap_or(Err(Error::OutcomeUnknown)) })
+    }
+
+    fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {
+        Box::pin(self.disk.write(block, data))
+    }
+
+    fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>> {
+        Box::pin(self.disk.read(block, offset, length))
+    }
+
+    fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>> {
+        Box::pin(self.disk.remove(blocks))
+    }
+
+    fn has_block(&self, block: BlockId) -> bool {
+        self.disk.has_block(block)
+    }
+
+    fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
+        self.disk.folder.blocks.keys(from.to_key(), limit).into_iter().map(BlockId::from_key).collect()
+    }
+
+    fn usage(&self) -> (u64, u64) {
+        let usage = self.disk.folder.blocks.usage();
+        (usage.blocks, usage.bytes)
+    }
+
+    fn free_space(&self) -> FreeSpace {
+        self.disk.free_space()
+    }
+
+    fn disk(&self) -> DiskState {
+        self.disk.folder.disk_state()
+    }
+
+    fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {
+        Box::pin(scrub_file::load(&self.cluster.node.config.data_dir))
+    }
+
+    fn save_scrub_position(&self, position: ScrubPosition) -> Task<'_, ()> {
+        Box::pin(scrub_file::save(&self.cluster.node.config.data_dir, position))
+    }
+
+    fn log(&self, severity: Severity, message: std::fmt::Arguments<'_>) {
+        if severity != Severity::Info {
+            record_failure(message);
+        }
+        match severity {
+            Severity::Info => tracing::info!("{message}"),
+            Severity::Warning => tracing::warn!("{message}"),
+            Severity::Error => tracing::error!("{message}"),
+        }
+    }
+
+    fn sleep(&self, ms: u64) -> Task<'static, ()> {
+        Box::pin(tokio::time::sleep(Duration::from_millis(ms)))
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic_ms: self.cluster.node.now_ms(), wall_us: ticks::wall_us() }
+    }
+
+    fn nonce(&self) -> u64 {
+        self.next_nonce.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn with_state(&self, change: &mut dyn FnMut(&mut MemberState)) {
+        change(&mut self.state.lock());
+    }
+}

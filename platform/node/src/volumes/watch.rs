@@ -1,0 +1,58 @@
+//! Checks the [`Folder`] once a second, and gives the object store its id.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv::{Command, DirectoryChange};
+use quorate_volumes::{Request, Volumes};
+
+use super::folder::{Folder, Known};
+use crate::cluster::Cluster;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Checks the folder until the member stops.
+pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: Volumes) {
+    let mut is_confirmed = false;
+    loop {
+        // Only a folder that is not in use yet can be waiting for a confirmed read.
+        is_confirmed = is_confirmed || (folder.has_failed() && cluster.first.confirm_read().await.is_ok());
+        let Some(known) = known(&cluster, is_confirmed) else { return };
+        let checked = Arc::clone(&folder);
+        match tokio::task::spawn_blocking(move || checked.check(&known)).await {
+            Ok(Ok(true)) => _ = volumes.serve(Request::Repair).await,
+            Ok(Ok(false)) => {}
+            Ok(Err(error)) => return cluster.node.stop_signal.fail(error.to_string()),
+            Err(_) => return,
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Gives the store an id, and returns once it has one. The leader proposes `id`, which is random, when there
+/// are volumes and the level allows it.
+pub async fn identify_store(cluster: Arc<Cluster>, id: u64) {
+    let command = Command::Keyspace(DirectoryChange::IdentifyStore { id });
+    loop {
+        let Some(known) = known(&cluster, false) else { return };
+        if known.directory.store_id().is_some() {
+            return;
+        }
+        if cluster.first.leadership.is_leader()
+            && cluster.node.level.get() >= command.level()
+            && known.has_volumes()
+        {
+            // A failed proposal is repeated in the next iteration.
+            _ = cluster.propose(&command).await;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+fn known(cluster: &Cluster, is_confirmed: bool) -> Option<Known> {
+    cluster.read_meta(|meta| Known {
+        directory: meta.directory.clone().unwrap_or_default(),
+        members: Arc::clone(&meta.members),
+        is_confirmed,
+    })
+}

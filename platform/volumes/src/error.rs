@@ -1,0 +1,91 @@
+//! Why a request to the volumes, or to an owner of blobs, has failed.
+
+use core::fmt;
+
+use quorate_protocol::layout;
+
+/// The error of a request. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Error {
+    NoSuchOwner,
+    /// The directory has an entry of this kind and name already.
+    NameTaken,
+    TooManyGroups,
+    /// A member that would hold the new group lacks file descriptors (or, for `NoThreads`, threads).
+    NoDescriptors,
+    NoThreads,
+    TooLarge,
+    /// The owner's epoch rose twice during the upload. The upload can be retried.
+    UploadExpired,
+    Full,
+    /// No replica of a block could deliver it.
+    Unreadable,
+    /// Too few members answer.
+    Unavailable,
+    Overloaded,
+    /// The answer was lost: the change may have been made, or may still be.
+    OutcomeUnknown,
+    NotAllUpgraded,
+    /// Between members only: the member that was asked has no such replica or block.
+    NotHere,
+    /// A block fails its checksum, or a record of its owner cannot be decoded.
+    Damaged,
+    /// A member is to be removed, and the replicas that stay have not confirmed its blocks.
+    Unconfirmed,
+    /// A response does not belong to the kind of its request.
+    UnexpectedResponse,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Error::NoSuchOwner => "the group that owns the data does not exist",
+            Error::NameTaken => "a group with this name exists already",
+            Error::TooManyGroups => "the cluster has as many groups as it can have",
+            Error::NoDescriptors => {
+                "a member that would hold the group is at its limit of open files: raise it (ulimit -n, LimitNOFILE)"
+            }
+            Error::NoThreads => {
+                "a member that would hold the group is at its limit of threads: raise it (ulimit -u, TasksMax, \
+                 pids.max, vm.max_map_count)"
+            }
+            Error::TooLarge => "the request is too large: divide it",
+            Error::UploadExpired => "the data were swept before they were committed: send them again",
+            Error::Full => "the disks are full: delete objects, or add members",
+            Error::Unreadable => "no member that answers has the data: see `quorate files status`",
+            Error::Unavailable | Error::NotHere => "too few members answer: try again",
+            Error::Overloaded => "too many requests are in progress: try again",
+            Error::OutcomeUnknown => "no answer came in time; the change may have been made",
+            Error::NotAllUpgraded => "available once all members run release 0.3: see `quorate upgrade`",
+            Error::Damaged => "a block or a record is damaged",
+            Error::Unconfirmed => {
+                "the members that stay have not confirmed the blocks of objects that this member has: move them \
+                 with `quorate node drain` first, and see `quorate files status`"
+            }
+            Error::UnexpectedResponse => "a member's response does not match the request",
+        })
+    }
+}
+
+impl core::error::Error for Error {}
+
+// The tags that are missing here are taken by a service that uses the same connections.
+layout!(enum Error "error: unknown kind" {
+    1 => NoSuchOwner,
+    2 => NameTaken,
+    4 => TooManyGroups,
+    12 => TooLarge,
+    13 => UploadExpired,
+    14 => Full,
+    15 => Unreadable,
+    16 => Unavailable,
+    17 => Overloaded,
+    18 => OutcomeUnknown,
+    19 => NotAllUpgraded,
+    20 => NotHere,
+    21 => Damaged,
+    22 => NoDescriptors,
+    23 => NoThreads,
+    25 => Unconfirmed,
+    26 => UnexpectedResponse,
+});

@@ -1,0 +1,148 @@
+//! The interface through which [`Volumes`](crate::Volumes) reaches its environment.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+use core::pin::Pin;
+
+use bytes::Bytes;
+use quorate_directory::{Directory, DirectoryChange, GroupKind};
+use quorate_kv::Members;
+use quorate_protocol::layout;
+
+use crate::blob::BlockId;
+use crate::error::Error;
+use crate::message::{Request, Response};
+use crate::owner::Owner;
+use crate::state::MemberState;
+
+pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// A request in flight: see [`Host::call`].
+pub type Call = Task<'static, Result<Response, Error>>;
+
+/// Whether a member's disks for records and for blocks have free space. They may be the same disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FreeSpace {
+    pub for_records: bool,
+    pub for_blocks: bool,
+}
+
+/// The state of the disk that holds a member's blocks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskState {
+    /// Why the disk accepts no blocks at present, other than lack of space: it is read-only, or its folder is
+    /// gone.
+    pub failure: Option<String>,
+    /// The disk space that the block files use. It exceeds the blocks' size where the file system cannot
+    /// punch holes.
+    pub used_bytes: u64,
+    /// The disk may have blocks that [`Host::blocks`] omits, because they could not be read when the member
+    /// started.
+    pub has_unlisted: bool,
+}
+
+/// The progress of a member's slow scrub.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubPosition {
+    pub turn: u64,
+    pub next: BlockId,
+}
+
+layout!(struct ScrubPosition { turn, next });
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    Info,
+    Warning,
+    Error,
+}
+
+/// A member's clock, disk, connections and directory. Every task ends in bounded time.
+pub trait Host: Send + Sync {
+    /// Returns this member's id.
+    fn member(&self) -> u64;
+
+    /// Returns the members as this member has applied them. Like the directory, they can be stale.
+    fn members(&self) -> Arc<Members>;
+
+    /// Returns this member's copy of the directory. The host must call
+    /// [`Volumes::on_directory`](crate::Volumes::on_directory) when it has changed.
+    fn directory(&self) -> Arc<Directory>;
+
+    /// Waits until the local directory has every change that was complete before the call.
+    fn confirm_directory(&self) -> Task<'_, Result<(), Error>>;
+
+    /// Changes the directory, and waits until the change is applied locally. The errors of the directory
+    /// become [`Error::NameTaken`] and [`Error::TooManyGroups`].
+    fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), Error>>;
+
+    /// Returns the cluster's [level](quorate_protocol::level), as far as this member knows. Nothing of a
+    /// higher level may be sent or proposed.
+    fn level(&self) -> u32;
+
+    /// Returns the cluster's write quorum, which new groups get.
+    fn write_quorum(&self) -> u32;
+
+    /// Returns true if this member believes that it leads a group.
+    fn leads(&self, group: u32) -> bool;
+
+    /// Returns a handle to a group whose kind [owns blobs](GroupKind::owns_blobs). The name has no prefix of
+    /// the kind. With `None` the group counts as one that does not answer, so its blocks are kept.
+    fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>>;
+
+    fn is_connected(&self, member: u64) -> bool;
+
+    /// Asks a member, which may be this one, to [`serve`](crate::Volumes::serve) a request. The call starts
+    /// at once, and continues whether or not the task is polled. Fails with [`Error::Unavailable`] if the
+    /// request was not sent, and with [`Error::OutcomeUnknown`] if no answer came.
+    fn call(&self, member: u64, request: Request) -> Call;
+
+    /// Writes a block, and waits until it is durable. Fails with [`Error::Full`], or with
+    /// [`Error::Unavailable`] if the disk fails.
+    fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;
+
+    /// Reads a range of a block. Fails with [`Error::NotHere`] if the block is missing, [`Error::Damaged`] if
+    /// it fails its checksum, and [`Error::Unavailable`] if the disk fails. After either of the last two the
+    /// block is *in doubt*: its bytes are kept and can be asked for again, but [`has_block`](Self::has_block)
+    /// returns false until it has been read whole or written again.
+    fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>>;
+
+    fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>>;
+
+    /// Returns true if the block is durable here, and not in doubt.
+    fn has_block(&self, block: BlockId) -> bool;
+
+    /// Returns the durable blocks from `from` on, in ascending order, including those in doubt.
+    fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
+
+    /// Returns the number of blocks and their total bytes.
+    fn usage(&self) -> (u64, u64);
+
+    fn free_space(&self) -> FreeSpace;
+
+    /// Returns the state of the disk, without waiting for it.
+    fn disk(&self) -> DiskState;
+
+    /// Returns the scrub position that any incarnation of the member saved last. Losing it only restarts the
+    /// scrub.
+    fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>>;
+
+    fn save_scrub_position(&self, position: ScrubPosition) -> Task<'_, ()>;
+
+    /// Writes a line to the member's log.
+    fn log(&self, severity: Severity, message: fmt::Arguments<'_>);
+
+    /// Returns a task that ends `ms` after this call.
+    fn sleep(&self, ms: u64) -> Task<'static, ()>;
+
+    fn now(&self) -> quorate_group::Now;
+
+    /// Returns a number that no incarnation of any member has had before, except with negligible probability.
+    fn nonce(&self) -> u64;
+
+    /// Calls `change` under a lock. `change` does not call the host.
+    fn with_state(&self, change: &mut dyn FnMut(&mut MemberState));
+}

@@ -1,0 +1,45 @@
+//! Replicated storage for data that are too large for a log, and a member's part in keeping them.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | blob | the bytes of one upload. It never changes |
+//! | block | a section of a blob: what is sent, stored and repaired |
+//! | volume | an entry of the directory that says which members keep a blob's blocks. It is placed and moved like a group |
+//! | owner | a consensus group that lists the blobs which it needs: see [`Owner`] |
+//! | epoch | a counter that an owner raises at intervals. It fences uploads, so no clock decides what is garbage |
+//!
+//! [`Volumes`] is written as futures which reach clock, disk and network only through a [`Host`]: the server
+//! polls them with threads, the simulator in an order that its seed decides.
+//!
+//! Invariants:
+//! 1. A blob is committed only after each of its blocks is on the disks of a majority of its volume's
+//!    replicas.
+//! 2. An owner that does not list a blob two epochs after its upload began never will. Only then are its
+//!    blocks garbage.
+//! 3. A member removes any other block only after all replicas of its volume have confirmed that they have
+//!    it.
+//! 4. A member that answers leaves the cluster only after a majority of the replicas that stay has confirmed
+//!    each of its blocks.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod blob;
+mod clocks;
+mod error;
+pub mod folder;
+mod host;
+mod member;
+mod message;
+mod owner;
+mod state;
+pub mod tasks;
+
+pub use blob::{Blob, BlobId, BlockId, FENCE_EPOCHS};
+pub use error::Error;
+pub use host::{Call, DiskState, FreeSpace, Host, ScrubPosition, Severity, Task};
+pub use member::{Download, Hints, MAX_WRITER_BLOCKS, Options, Removal, Volumes, Writer};
+pub use message::{Health, Report, Request, Response};
+pub use owner::Owner;
+pub use state::MemberState;

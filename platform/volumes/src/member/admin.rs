@@ -1,0 +1,99 @@
+//! Operator commands for all members. They wait for as long as the work takes; [`Volumes::reports`] shows the
+//! progress.
+
+use alloc::vec::Vec;
+
+use super::volumes::Volumes;
+use crate::error::Error;
+use crate::message::{Health, Report, Request, Response};
+use crate::tasks::within;
+
+/// The interval at which a member is asked whether it is done.
+const POLL_MS: u64 = 100;
+
+impl Volumes {
+    /// Returns the report of every voter, by id; `None` for a voter that does not answer.
+    pub async fn reports(&self) -> Vec<(u64, Option<Report>)> {
+        self.ask_all(&Request::Report).await
+    }
+
+    /// Like `reports`, but waits at most `ms` for a member that hangs.
+    pub async fn reports_within(&self, ms: u64) -> Vec<(u64, Option<Report>)> {
+        let answers = self.answers(&Request::Report, Some(ms)).await;
+        answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
+    }
+
+    /// Returns the report and the health of every voter, by id. Below level 6 other members can only send a
+    /// report. Waits at most `limit_ms`, if given, for a member. A member that uploads have skipped is not
+    /// [counted](Health::is_counted) until it has been told so.
+    pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
+        let request =
+            if self.host.level() < 6 { Request::Report } else { Request::Heartbeat { missed: Vec::new() } };
+        let mut members = Vec::new();
+        for (member, answer) in self.answers(&request, limit_ms).await {
+            members.push(match answer {
+                Ok(Response::Health(health)) => (member, Some(health.report.clone()), Some(health)),
+                Ok(_) if member == self.host.member() => (member, Some(self.report()), Some(self.health())),
+                answer => (member, report_in(answer), None),
+            });
+        }
+        let healths = members.iter().filter_map(|(.., health)| health.as_ref());
+        let left_out: Vec<u64> = healths.flat_map(|health| health.left_out.clone()).collect();
+        for (member, _, health) in &mut members {
+            health.iter_mut().for_each(|health| health.is_counted &= !left_out.contains(member));
+        }
+        members
+    }
+
+    /// Runs a round of repair on every member that answers.
+    pub async fn repair_all(&self) {
+        self.run_everywhere(&Request::Repair, |asked, now| now.repairs_ended > asked.repairs_begun).await;
+    }
+
+    /// Makes every member that answers verify all its blocks and repair the damaged ones.
+    pub async fn scrub_all(&self) {
+        self.run_everywhere(&Request::Scrub, |_, now| !now.is_scrubbing).await;
+        self.repair_all().await;
+    }
+
+    async fn ask_all(&self, request: &Request) -> Vec<(u64, Option<Report>)> {
+        let answers = self.answers(request, None).await;
+        answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
+    }
+
+    /// Sends a request to all voters at once, and returns their answers by id.
+    async fn answers(&self, request: &Request, limit_ms: Option<u64>) -> Vec<(u64, Result<Response, Error>)> {
+        let call = |member| (self.host.call(member, request.clone()), limit_ms.map(|ms| self.host.sleep(ms)));
+        let ask = |member| (member, self.is_alive(member).then(|| call(member)));
+        let calls: Vec<_> = self.host.members().voters().map(ask).collect();
+        let mut answers = Vec::new();
+        for (member, call) in calls {
+            let answer = match call {
+                Some((call, Some(limit))) => within(call, limit).await,
+                Some((call, None)) => Some(call.await),
+                None => None,
+            };
+            answers.push((member, answer.unwrap_or(Err(Error::Unavailable))));
+        }
+        answers
+    }
+
+    /// Sends a request to all members, and waits until each is done, has restarted or no longer answers.
+    /// `is_done` gets a member's report from the time of the request, and its latest report.
+    async fn run_everywhere(&self, request: &Request, is_done: fn(&Report, &Report) -> bool) {
+        for (member, asked) in self.ask_all(request).await {
+            let Some(asked) = asked else { continue };
+            while let Some(now) = report_in(self.ask(member, Request::Report).await) {
+                let has_restarted = now.repairs_begun < asked.repairs_begun;
+                if has_restarted || is_done(&asked, &now) {
+                    break;
+                }
+                self.host.sleep(POLL_MS).await;
+            }
+        }
+    }
+}
+
+fn report_in(response: Result<Response, Error>) -> Option<Report> {
+    if let Ok(Response::Report(report)) = response { Some(report) } else { None }
+}

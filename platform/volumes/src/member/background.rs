@@ -1,0 +1,109 @@
+//! The tasks that run beside a member's requests. Until there are volumes they have nothing to do.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use quorate_directory::{DirectoryEntry, GroupKind};
+use quorate_group::FIRST_GROUP;
+
+use super::owners::owners_in;
+use super::volumes::Volumes;
+use crate::host::{Severity, Task};
+use crate::message::Request;
+use crate::tasks::race;
+
+/// The interval between two checks of the disks, the connections and the moves.
+const WATCH_MS: u64 = 500;
+
+impl Volumes {
+    /// Returns the background tasks with their names. None of them ends.
+    pub fn workers(&self) -> Vec<(&'static str, Task<'static, ()>)> {
+        alloc::vec![
+            ("repair", Box::pin(self.clone().run_repair())),
+            ("scrub", Box::pin(self.clone().run_scrub())),
+            ("watch", Box::pin(self.clone().watch())),
+            ("clocks", Box::pin(self.clone().watch_clocks())),
+            ("heartbeats", Box::pin(self.clone().run_heartbeats())),
+        ]
+    }
+
+    async fn watch(self) {
+        let (mut seen, mut deleted, mut moving) = (None, 0, (0, 0));
+        let mut generations = BTreeMap::new();
+        loop {
+            let directory = self.host.directory();
+            let volumes: Vec<_> =
+                directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume.clone()).collect();
+            let (has_volumes, own) = (!volumes.is_empty(), self.host.member());
+            if has_volumes {
+                self.signal(|state| &mut state.first_volumes);
+                self.log_moves(&volumes, &mut moving);
+                self.hint_after_moves(&volumes, &mut generations);
+                let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();
+                self.report_free_space(&up);
+                // A change in any of these may have left something to repair, or may make a repair possible.
+                let now = (volumes, up, self.free_space_of(own), self.host.disk().failure.is_some());
+                if seen.replace(now.clone()) != Some(now) {
+                    self.compare(None);
+                }
+                let now_deleted = directory.last_id() as usize - directory.len();
+                if core::mem::replace(&mut deleted, now_deleted) != now_deleted {
+                    self.signal(|state| &mut state.repair);
+                }
+                if self.host.leads(FIRST_GROUP) {
+                    // Bound the wait: the disks must be checked, and a member that has stopped answering
+                    // would otherwise block this loop.
+                    race(self.settle_moves(), self.host.sleep(4 * WATCH_MS)).await;
+                }
+            }
+            self.wait(|state| &mut state.directory, has_volumes.then_some(WATCH_MS)).await;
+        }
+    }
+
+    /// Sends hints to the replicas of volumes that have moved. Until this member learned of a move, it sent
+    /// its uploads to the former replicas, and the new ones may have compared before those uploads were
+    /// committed. `generations` has the volumes' generations at the last check.
+    fn hint_after_moves(&self, volumes: &[DirectoryEntry], generations: &mut BTreeMap<u32, u64>) {
+        let has_moved = |volume: &&DirectoryEntry| {
+            generations.insert(volume.id, volume.generation).is_some_and(|seen| seen != volume.generation)
+        };
+        let replicas: BTreeSet<u64> =
+            volumes.iter().filter(has_moved).flat_map(|volume| &volume.replicas).copied().collect();
+        let directory = self.host.directory();
+        for member in replicas {
+            let owners = owners_in(&directory).map(|(.., id)| id);
+            self.with_peer(member, |peer| peer.hints.extend(owners));
+        }
+    }
+
+    /// Logs when moves begin and end. `before` has the previous numbers of incoming and outgoing volumes.
+    fn log_moves(&self, volumes: &[DirectoryEntry], before: &mut (usize, usize)) {
+        let own = self.host.member();
+        let coming = volumes.iter().filter(|volume| volume.joining.contains(&own)).count();
+        let going = volumes.iter().filter(|volume| volume.leaving.contains(&own)).count();
+        match core::mem::replace(before, (coming, going)) {
+            (was_coming, was_going) if coming > was_coming || going > was_going => {
+                let counts =
+                    format_args!("moves begin: {coming} volumes come to this member, {going} leave it");
+                self.host.log(Severity::Info, counts);
+            }
+            was if was != (0, 0) && (coming, going) == (0, 0) => {
+                self.host.log(Severity::Info, format_args!("all moves to and from this member have ended"));
+            }
+            _ => {}
+        }
+    }
+
+    fn report_free_space(&self, up: &[u64]) {
+        let (member, space) = (self.host.member(), self.host.free_space());
+        if space.for_records && space.for_blocks {
+            return;
+        }
+        for to in up {
+            let full =
+                Request::Full { member, for_records: !space.for_records, for_blocks: !space.for_blocks };
+            drop(self.host.call(*to, full));
+        }
+    }
+}

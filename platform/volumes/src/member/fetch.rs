@@ -1,0 +1,222 @@
+//! The step of a [round of repair](super::repair) that fetches the blocks which this member lacks.
+//!
+//! The owners say which blocks a volume has, so one rule covers a member that was down, a damaged block, an
+//! empty disk and a new replica: fetch what is listed and not here. Comparing replicas with each other
+//! instead would bring deleted blocks back, and would not notice what all of them have lost.
+//!
+//! There is one exception. An owner without a majority lists nothing, and would hold up the move of every
+//! volume. So after a while a new replica copies all that the volume's other members have of that owner. Any
+//! garbage among these blocks is removed when the owner is available again.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::owners::OwnerHandle;
+use super::repair::Rounds;
+use super::volumes::Volumes;
+use crate::blob::{BlobId, BlockId};
+use crate::error::Error;
+use crate::host::Severity;
+use crate::message::{Request, Response};
+use crate::tasks::for_each_concurrent;
+
+/// The number of blocks that are fetched concurrently.
+const WINDOW: usize = 4;
+
+/// How long a new replica waits for an owner's list of blobs.
+const LIST_TIMEOUT_MS: u64 = 20_000;
+
+impl Volumes {
+    /// Fetches the missing blocks of `answering`, the owners that have answered in this round.
+    ///
+    /// # Errors
+    /// Says what is left undone, and why.
+    pub(super) async fn fill(&self, rounds: &mut Rounds, answering: Vec<OwnerHandle>) -> Result<(), String> {
+        let volumes: Vec<u32> = rounds.volumes.keys().copied().collect();
+        // Count first, so that the operator can see the progress.
+        let lacking = self.count_missing(rounds, answering, &volumes).await;
+        let (before, begun_ms) = (self.publish_count(rounds), self.now_ms());
+        let is_news = !lacking.is_empty() && self.can_write() && rounds.fetch_failed != before;
+        if is_news {
+            self.host.log(Severity::Info, format_args!("repair begins: {before} blocks are missing here"));
+        }
+        let mut incomplete = BTreeSet::new();
+        for mut owner in lacking {
+            let (mut pages, mut failed) = (Listed::new(&volumes), 0);
+            while let Some(blocks) = pages.next_missing(&mut owner, self).await {
+                let left = self.fetch_all(blocks).await;
+                failed += left.len() as u64;
+                incomplete.extend(left.iter().map(|block| block.volume));
+            }
+            self.record(rounds, &owner, &pages, failed);
+        }
+        let missing = self.publish_count(rounds);
+        rounds.fetch_failed = missing;
+        if is_news || missing < before {
+            let (fetched, seconds) = (before.saturating_sub(missing), (self.now_ms() - begun_ms) / 1000);
+            let ended =
+                format!("repair ends: {fetched} blocks fetched in {seconds} s, {missing} still missing");
+            self.host.log(Severity::Info, format_args!("{ended}"));
+        }
+        self.publish_complete(rounds, &incomplete).await;
+        self.obstacle(rounds, missing).map_or(Ok(()), Err)
+    }
+
+    /// Counts the missing blocks, and returns the owners that have any.
+    async fn count_missing(
+        &self,
+        rounds: &mut Rounds,
+        answering: Vec<OwnerHandle>,
+        volumes: &[u32],
+    ) -> Vec<OwnerHandle> {
+        let mut lacking = Vec::new();
+        for mut owner in answering {
+            if rounds.owners[&owner.id].is_filled {
+                continue;
+            }
+            let (mut pages, mut missing) = (Listed::new(volumes), 0);
+            while let Some(blocks) = pages.next_missing(&mut owner, self).await {
+                missing += blocks.len() as u64;
+            }
+            self.record(rounds, &owner, &pages, missing);
+            lacking.extend((missing > 0 && !pages.has_failed).then_some(owner));
+        }
+        lacking
+    }
+
+    fn record(&self, rounds: &mut Rounds, owner: &OwnerHandle, pages: &Listed, missing: u64) {
+        let known = rounds.owners.entry(owner.id).or_default();
+        match pages.has_failed {
+            true => known.set_silent(self.now_ms()),
+            false => (known.is_filled, known.missing) = (missing == 0, missing),
+        }
+    }
+
+    /// Publishes the number of missing blocks in the report, and returns it.
+    fn publish_count(&self, rounds: &Rounds) -> u64 {
+        let missing = rounds.owners.values().map(|known| known.missing).sum();
+        let (silent, volumes) = (self.silent_owners(rounds), rounds.volumes.clone());
+        self.state(|state| {
+            (state.report.missing, state.silent_owners, state.counted) = (missing, silent, Some(volumes));
+        });
+        missing
+    }
+
+    async fn publish_complete(&self, rounds: &Rounds, incomplete: &BTreeSet<u32>) {
+        let silent = rounds.owners.iter().filter_map(|(id, known)| Some((*id, known.silent_since_ms?)));
+        let silent: Vec<(u32, u64)> = silent.collect();
+        let may_copy = self.host.level() >= 6
+            && silent.iter().all(|(_, since_ms)| self.now_ms() >= since_ms + LIST_TIMEOUT_MS);
+        if !silent.is_empty() && !may_copy {
+            return;
+        }
+        let mut complete = rounds.volumes.clone();
+        complete.retain(|volume, _| !incomplete.contains(volume));
+        for volume in rounds.volumes.keys() {
+            for (owner, _) in &silent {
+                if complete.contains_key(volume) && self.copy_unlisted(*volume, *owner).await.is_err() {
+                    complete.remove(volume);
+                }
+            }
+        }
+        self.state(|state| state.complete = complete);
+    }
+
+    /// If this member is joining a volume, fetches the blocks of an owner that the volume's other members
+    /// have. Members that are leaving may be dead.
+    async fn copy_unlisted(&self, id: u32, owner: u32) -> Result<(), Error> {
+        let own = self.host.member();
+        let Some(volume) = self.volume(id).filter(|volume| volume.joining.contains(&own)) else {
+            return Ok(());
+        };
+        let leaving = volume.leaving.iter().filter(|member| self.is_alive(**member));
+        for member in volume.replicas.iter().chain(leaving).filter(|member| **member != own) {
+            let mut from = Some(BlockId { bucket: owner, ..BlockId::first_of(id) });
+            while let Some(first) = from {
+                let Response::Blocks(mut blocks) = self.ask(*member, Request::Blocks(first)).await? else {
+                    return Err(Error::Unavailable);
+                };
+                from = blocks.last().map(|last| last.next());
+                blocks.retain(|block| !self.host.has_block(*block));
+                if !self.fetch_all(blocks).await.is_empty() {
+                    return Err(Error::Unreadable);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn can_write(&self) -> bool {
+        self.free_space_of(self.host.member()).for_blocks && self.host.disk().failure.is_none()
+    }
+
+    fn obstacle(&self, rounds: &Rounds, missing: u64) -> Option<String> {
+        let silent = self.silent_owners(rounds);
+        if !silent.is_empty() {
+            return Some(format!("these groups have no majority that answers: {}", silent.join(", ")));
+        }
+        (missing > 0).then(|| match self.host.disk().failure {
+            Some(failure) => failure,
+            None if !self.can_write() => "this member's disk is full".into(),
+            None => {
+                format!("{missing} blocks could not be read at any member that answers, or not be written")
+            }
+        })
+    }
+
+    /// Fetches the blocks, and returns those that are still missing.
+    async fn fetch_all(&self, mut blocks: Vec<BlockId>) -> Vec<BlockId> {
+        let fetch = |block: BlockId| async move {
+            if self.can_write()
+                && let Ok(data) = self.fetch(block).await
+                && self.write(block, data).await.is_ok()
+            {
+                self.state(|state| {
+                    state.report.fetched += 1;
+                    state.report.missing = state.report.missing.saturating_sub(1);
+                });
+            }
+        };
+        for_each_concurrent(blocks.clone(), WINDOW, fetch).await;
+        blocks.retain(|block| !self.host.has_block(*block));
+        blocks
+    }
+}
+
+/// Pages of the blocks that an owner lists in some volumes.
+pub(super) struct Listed<'a> {
+    volumes: &'a [u32],
+    after: Option<BlobId>,
+    pub has_failed: bool,
+}
+
+impl<'a> Listed<'a> {
+    /// Starts at the first page. `volumes` must be in ascending order.
+    pub fn new(volumes: &'a [u32]) -> Self {
+        Listed { volumes, after: None, has_failed: false }
+    }
+
+    /// Returns the next page of blocks, in ascending order.
+    pub async fn next(&mut self, owner: &mut OwnerHandle) -> Option<Vec<BlockId>> {
+        let blobs = match owner.blobs(self.volumes.into(), self.after).await {
+            Ok(blobs) => blobs,
+            Err(error) => {
+                self.has_failed = error != Error::NoSuchOwner;
+                return None;
+            }
+        };
+        self.after = Some(blobs.last()?.0);
+        let id = owner.id;
+        let blocks_of = |(blob, count): (BlobId, u32)| (0..count).map(move |index| blob.block(id, index));
+        Some(blobs.into_iter().flat_map(blocks_of).collect())
+    }
+
+    /// Returns the blocks of the next page that this member lacks.
+    async fn next_missing(&mut self, owner: &mut OwnerHandle, member: &Volumes) -> Option<Vec<BlockId>> {
+        let mut blocks = self.next(owner).await?;
+        blocks.retain(|block| !member.host.has_block(*block));
+        Some(blocks)
+    }
+}

@@ -1,0 +1,43 @@
+//! A member's reports of its own state.
+
+use super::volumes::Volumes;
+use super::writer::GRACE_MS;
+use crate::host::DiskState;
+use crate::message::{Health, Report};
+use crate::state::Peer;
+
+impl Volumes {
+    /// Returns this member's report.
+    pub fn report(&self) -> Report {
+        let ((blocks, bytes), space) = (self.host.usage(), self.free_space_of(self.host.member()));
+        let is_full = !(space.for_blocks && space.for_records);
+        Report { blocks, bytes, is_full, ..self.state(|state| state.report.clone()) }
+    }
+
+    /// Returns the report, with details on how far it can be trusted.
+    pub fn health(&self) -> Health {
+        let (report, volumes, now) = (self.report(), self.own_volumes(), self.now_ms());
+        let (DiskState { failure, used_bytes, .. }, has_volumes) = (self.host.disk(), self.has_volumes());
+        let clock_offset_ms = self.clock_offset_ms().unwrap_or(0);
+        // A member refuses blocks while it is being removed.
+        let is_leaving = self.is_being_removed();
+        self.state(|state| {
+            let is_current =
+                !is_leaving && state.stale.is_empty() && state.counted.as_ref() == Some(&volumes);
+            let has_missed = |(member, peer): (&u64, &Peer)| {
+                (!peer.hints.is_empty() || !peer.hints_sent.is_empty()).then_some(*member)
+            };
+            Health {
+                report,
+                unreadable: state.unreadable,
+                used_bytes,
+                disk_failure: failure,
+                silent_owners: state.silent_owners.clone(),
+                left_out: state.peers.iter().filter_map(has_missed).collect(),
+                clock_offset_ms,
+                is_counted: !has_volumes || (is_current && state.silent_owners.is_empty()),
+                is_stalled: state.writes.count > 0 && now > state.writes.progress_ms + GRACE_MS,
+            }
+        })
+    }
+}

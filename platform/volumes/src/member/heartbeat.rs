@@ -1,0 +1,136 @@
+//! The failure detector of the volumes, and the hints to members that uploads have left out.
+//!
+//! A member that hangs stays connected, so every request to it would wait for a timeout. Members therefore
+//! send each other a heartbeat twice a second, over the same path as requests.
+//!
+//! | a member is | if | and then |
+//! |---|---|---|
+//! | slow | it has missed the grace for a block, or says that its disk stalls or fails | uploads leave it out while others suffice |
+//! | suspected | a heartbeat has had no answer for a second | it is slow; reads and commands go to it last |
+//! | hung | for five seconds | moves and an operator's commands take it for dead |
+//!
+//! A suspicion can be false. So a client's request never fails because of one, and nothing is removed because
+//! of one.
+//!
+//! A heartbeat also names the owners of which the receiver has missed blocks, as in Dynamo's hinted handoff.
+//! Hints are lost with the process; its connections then close, which makes the others compare everything.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::future::poll_fn;
+
+use super::volumes::Volumes;
+use crate::error::Error;
+use crate::host::{Severity, Task};
+use crate::message::{Request, Response};
+use crate::tasks::within;
+
+const HEARTBEAT_MS: u64 = 500;
+const SUSPECTED_MS: u64 = 1_000;
+const HUNG_MS: u64 = 5_000;
+
+impl Volumes {
+    pub(super) async fn run_heartbeats(self) {
+        self.wait(|state| &mut state.first_volumes, None).await;
+        // The unanswered heartbeats by member, each with the time at which it was sent.
+        let mut unanswered: BTreeMap<u64, (u64, Task<'static, ()>)> = BTreeMap::new();
+        loop {
+            let (now, members) = (self.now_ms(), self.host.members());
+            let is_up = |member: &u64| members.get(*member).is_some() && self.is_up(*member);
+            self.state(|state| state.peers.retain(|member, _| members.get(*member).is_some()));
+            unanswered.retain(|member, _| is_up(member));
+            for member in members.iter().map(|member| member.id) {
+                match unanswered.get(&member) {
+                    Some((sent_ms, _)) if now >= sent_ms + SUSPECTED_MS => self.suspect(member, *sent_ms),
+                    Some(_) => {}
+                    None if is_up(&member) => {
+                        unanswered.insert(member, (now, Box::pin(self.clone().heartbeat(member))));
+                    }
+                    None => {
+                        self.with_peer(member, |peer| (peer.silent_since_ms, peer.is_slow) = (None, false))
+                    }
+                }
+            }
+            let mut pause = self.host.sleep(HEARTBEAT_MS);
+            poll_fn(|context| {
+                unanswered.retain(|_, (_, heartbeat)| heartbeat.as_mut().poll(context).is_pending());
+                pause.as_mut().poll(context)
+            })
+            .await;
+        }
+    }
+
+    async fn heartbeat(self, member: u64) {
+        let missed: Vec<u32> = self.with_peer(member, |peer| {
+            peer.hints_sent.append(&mut peer.hints);
+            peer.hints_sent.iter().copied().collect()
+        });
+        let request = match (self.host.level() >= 6, missed.is_empty()) {
+            (true, _) => Request::Heartbeat { missed },
+            (false, true) => Request::Report,
+            (false, false) => Request::Repair,
+        };
+        let is_slow = match self.host.call(member, request).await {
+            Ok(Response::Health(health)) => health.is_stalled || health.disk_failure.is_some(),
+            Ok(_) => false,
+            Err(_) => return,
+        };
+        let was_suspected = self.with_peer(member, |peer| {
+            peer.hints_sent.clear();
+            peer.is_slow = is_slow;
+            peer.silent_since_ms.take().is_some()
+        });
+        if was_suspected {
+            self.host
+                .log(Severity::Info, format_args!("member {member:x} answers requests for blocks again"));
+        }
+    }
+
+    fn suspect(&self, member: u64, since_ms: u64) {
+        if !self.is_suspected(member) {
+            self.with_peer(member, |peer| peer.silent_since_ms = Some(since_ms));
+            let message = "is connected but does not answer: blocks are read and written without it";
+            self.host.log(Severity::Warning, format_args!("member {member:x} {message}"));
+        }
+    }
+
+    fn silent_since_ms(&self, member: u64) -> Option<u64> {
+        self.state(|state| state.peers.get(&member)?.silent_since_ms)
+    }
+
+    /// Returns true if a member has not answered a heartbeat for a second. Requests should go to it last.
+    pub fn is_suspected(&self, member: u64) -> bool {
+        self.silent_since_ms(member).is_some()
+    }
+
+    pub(super) fn is_slow(&self, member: u64) -> bool {
+        self.state(|state| {
+            state.peers.get(&member).is_some_and(|peer| peer.is_slow || peer.silent_since_ms.is_some())
+        })
+    }
+
+    /// Returns true if a member is connected and does not hang.
+    pub(super) fn is_alive(&self, member: u64) -> bool {
+        self.is_up(member) && self.silent_since_ms(member).is_none_or(|since| self.now_ms() < since + HUNG_MS)
+    }
+
+    /// Waits for the answer to a request that may be repeated elsewhere. Fails with [`Error::OutcomeUnknown`]
+    /// as soon as the member becomes suspected. A member that is suspected already is the last resort, and is
+    /// waited for.
+    pub async fn unless_suspected<T, E: From<Error>>(
+        &self,
+        member: u64,
+        call: Task<'static, Result<T, E>>,
+    ) -> Result<T, E> {
+        if member == self.host.member() || self.is_suspected(member) {
+            return call.await;
+        }
+        let suspicion = async {
+            while !self.is_suspected(member) {
+                self.host.sleep(HEARTBEAT_MS / 2).await;
+            }
+        };
+        within(call, suspicion).await.unwrap_or_else(|| Err(Error::OutcomeUnknown.into()))
+    }
+}

@@ -1,0 +1,165 @@
+//! Moves of volumes. The directory says where a volume ought to be; then
+//!
+//! 1. members that leave refuse new blocks, and those that join fetch what the owners list, by their repair;
+//! 2. each leaving member *hands over*: it sends the replicas what they still lack, such as blocks that are
+//!    not committed yet, and removes a block once all of them have confirmed it, and has read it there if
+//!    only one replica stays;
+//! 3. the first group's leader tells the directory that the move has settled.
+//!
+//! A member confirms no block of a volume while it hands that over. So of two members that each take the
+//! other for a replica, at most one removes a block, and no block is lost however old their directories are
+//! and however moves overlap. An error or a missing answer is not a confirmation.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_directory::{DirectoryChange, DirectoryEntry, GroupKind, Move};
+
+use super::volumes::Volumes;
+use crate::blob::BlockId;
+use crate::error::Error;
+use crate::host::Severity;
+use crate::message::{Request, Response};
+use crate::tasks::for_each_concurrent;
+
+/// The number of blocks that are confirmed and removed at a time.
+const PAGE_BLOCKS: usize = 256;
+
+/// The number of blocks that are sent concurrently.
+const WINDOW: usize = 8;
+
+impl Volumes {
+    /// Hands over the blocks of all volumes that have left this member.
+    ///
+    /// # Errors
+    /// This member still has blocks of others' volumes. The text gives the reason for the last such volume.
+    pub(super) async fn hand_over_all(&self) -> Result<(), String> {
+        let (mut next, mut result) = (Some(0), Ok(()));
+        while let Some(first) = next.and_then(|id| self.host.blocks(BlockId::first_of(id), 1).pop()) {
+            next = first.volume.checked_add(1);
+            result = self.hand_over(first.volume).await.and(result);
+        }
+        result
+    }
+
+    async fn hand_over(&self, id: u32) -> Result<(), String> {
+        let is_others = |volume: &DirectoryEntry| !volume.replicas.contains(&self.host.member());
+        let mut count = 0;
+        while let Some(volume) = self.volume(id).filter(is_others) {
+            let blocks = self.blocks_of(BlockId::first_of(id), PAGE_BLOCKS);
+            if blocks.is_empty() {
+                break;
+            }
+            // Wait until the new replicas are complete, or blocks would be both fetched and sent.
+            for member in &volume.joining {
+                if self.ask_moved(*member, [id].into(), Vec::new()).await.is_empty() {
+                    return Err(format!("member {member:x} has not fetched its new volumes yet"));
+                }
+            }
+            if count == 0 {
+                self.host.log(Severity::Info, format_args!("the hand-over of volume {id} begins"));
+            }
+            count += blocks.len();
+            self.state(|state| state.handing_over = Some(id));
+            let removed = self.confirm_and_remove(&volume.replicas, blocks).await;
+            self.state(|state| state.handing_over = None);
+            removed?;
+        }
+        if count > 0 {
+            self.host.log(Severity::Info, format_args!("the hand-over of volume {id} ends: {count} blocks"));
+        }
+        Ok(())
+    }
+
+    async fn confirm_and_remove(&self, replicas: &[u64], blocks: Vec<BlockId>) -> Result<(), String> {
+        if replicas.is_empty() {
+            return Err("a volume has no replica".into());
+        }
+        for member in replicas {
+            let supplied = match replicas.len() {
+                1 => self.supply_last(*member, &blocks).await,
+                _ => self.supply(*member, &blocks).await,
+            };
+            supplied.map_err(|error| format!("member {member:x} has not confirmed them: {error}"))?;
+        }
+        let count = blocks.len() as u64;
+        self.host.remove_blocks(blocks).await.map_err(|_| "this member's disk fails to remove them")?;
+        self.state(|state| state.report.handed_over += count);
+        Ok(())
+    }
+
+    /// Sends a replica the blocks that it lacks. On success it has confirmed all of `blocks`.
+    pub(super) async fn supply(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
+        let Response::Blocks(lacking) = self.ask(member, Request::Lacks(blocks.into())).await? else {
+            return Err(Error::Unavailable);
+        };
+        let send = |block| async move {
+            let data = self.fetch(block).await?;
+            self.ask(member, Request::Store { block, data }).await.map(drop)
+        };
+        // Send in batches, so that a failure stops the transfer early.
+        for part in lacking.chunks(4 * WINDOW) {
+            for_each_concurrent(part.into(), WINDOW, send).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+
+    /// Supplies the only remaining replica, and reads its copies, because one may have undetected damage. The
+    /// replica then lacks that block, and the next attempt sends it.
+    pub(super) async fn supply_last(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
+        self.supply(member, blocks).await?;
+        self.verify_at(member, blocks).await
+    }
+
+    /// Reads a member's copies of the blocks, which verifies their checksums.
+    pub(super) async fn verify_at(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
+        let read = |block| async move {
+            self.ask(member, Request::Read { block, offset: 0, length: u32::MAX }).await.map(drop)
+        };
+        for part in blocks.chunks(4 * WINDOW) {
+            for_each_concurrent(part.into(), WINDOW, read).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+
+    async fn ask_moved(&self, member: u64, joining: Vec<u32>, leaving: Vec<u32>) -> Vec<u32> {
+        match self.ask(member, Request::Moved { joining, leaving }).await {
+            Ok(Response::Volumes(volumes)) => volumes,
+            _ => Vec::new(),
+        }
+    }
+
+    /// Ends the moves whose members have done their part. A leaving member that is down or hangs is not
+    /// waited for: it may be dead, and the new replicas have all that is listed. If it comes back, it hands
+    /// over then.
+    pub(super) async fn settle_moves(&self) {
+        let directory = self.host.directory();
+        let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
+        let moving: Vec<&DirectoryEntry> = volumes.filter(|volume| !volume.is_settled()).collect();
+        let mut parts: BTreeMap<u64, (Vec<u32>, Vec<u32>)> = BTreeMap::new();
+        for volume in &moving {
+            for member in &volume.joining {
+                parts.entry(*member).or_default().0.push(volume.id);
+            }
+            for member in volume.leaving.iter().filter(|member| self.is_alive(**member)) {
+                parts.entry(*member).or_default().1.push(volume.id);
+            }
+        }
+        let mut unfinished = BTreeSet::new();
+        for (member, (joining, leaving)) in parts {
+            let done = self.ask_moved(member, joining.clone(), leaving.clone()).await;
+            unfinished.extend(joining.into_iter().chain(leaving).filter(|id| !done.contains(id)));
+        }
+        let settled = moving.iter().filter(|volume| !unfinished.contains(&volume.id));
+        let settled: Vec<Move> =
+            settled.map(|volume| Move { id: volume.id, generation: volume.generation }).collect();
+        let (count, left) = (settled.len(), moving.len() - settled.len());
+        // If this fails, the next check retries it.
+        if count > 0 && self.host.change_directory(DirectoryChange::SettleMoves(settled)).await.is_ok() {
+            self.host
+                .log(Severity::Info, format_args!("the moves of {count} volumes have ended; {left} go on"));
+        }
+    }
+}

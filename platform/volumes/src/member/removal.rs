@@ -1,0 +1,210 @@
+//! What must hold before a member is removed from the cluster, which takes its blocks away.
+//!
+//! The directory cannot tell: a block needs only a majority, so a replica that was down or full lacks blocks
+//! without being marked. So the member itself is asked. It first stops taking and confirming blocks, and then
+//! has each of its blocks confirmed by a majority of the replicas that stay, sending what they lack. That
+//! covers uploads that are not committed yet. Of two members that are removed at the same time, at most one
+//! relies on the other, just as in a [hand-over](super::moves). If only one replica stays, its copies are
+//! also read.
+//!
+//! A member that is dead cannot help, and must be removable. Then the blocks that are left without a copy are
+//! counted.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use quorate_directory::{DirectoryEntry, GroupKind};
+
+use super::fetch::Listed;
+use super::volumes::Volumes;
+use crate::blob::BlockId;
+use crate::error::Error;
+use crate::host::{Severity, Task};
+use crate::message::{Request, Response};
+use crate::tasks::within;
+
+/// The timeout for the confirmations, or for the count. etcd's clients do not wait much longer for a removal;
+/// a member that needs more time must be drained first.
+const TIMEOUT_MS: u64 = 3_000;
+
+/// How long a member that has agreed to its removal accepts no blocks, unless it is told earlier that it
+/// stays. This is much longer than a membership change may take.
+const PAUSE_MS: u64 = 60_000;
+
+/// The number of blocks that are confirmed at a time.
+const PAGE_BLOCKS: usize = 4096;
+
+/// Permits the removal of a member. If the removal has certainly not happened, pass this value to
+/// [`Volumes::cancel_removal`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Removal {
+    member: u64,
+    /// Names the attempt, if the member has stopped taking blocks for it.
+    attempt: Option<u64>,
+    /// The number of blocks that no other answering member has; `None` if they could not be counted in
+    /// time.
+    pub blocks_without_copy: Option<u64>,
+}
+
+impl Volumes {
+    /// Makes sure that the cluster can do without a member's blocks. Call it before the member's removal is
+    /// proposed.
+    ///
+    /// # Errors
+    /// [`Error::Unconfirmed`]: the member answers, and the replicas that stay have not confirmed its blocks
+    /// in time.
+    pub async fn secure_blocks_of(&self, member: u64) -> Result<Removal, Error> {
+        self.host.confirm_directory().await?;
+        let safe = Removal { member, attempt: None, blocks_without_copy: Some(0) };
+        if !self.has_volumes() || self.host.members().get(member).is_none() {
+            return Ok(safe);
+        }
+        if !self.is_alive(member) {
+            let counted = within(self.count_without_copy(member), self.host.sleep(TIMEOUT_MS)).await;
+            return Ok(Removal { blocks_without_copy: counted.flatten(), ..safe });
+        }
+        if self.host.level() < 6 {
+            let is_safe = within(self.are_others_complete(member), self.host.sleep(TIMEOUT_MS)).await;
+            return if is_safe == Some(true) { Ok(safe) } else { Err(Error::Unconfirmed) };
+        }
+        let attempt = self.host.nonce();
+        let removal = Removal { attempt: Some(attempt), ..safe };
+        let call = self.host.call(member, Request::PrepareRemoval { attempt });
+        match within(call, self.host.sleep(TIMEOUT_MS + 1_000)).await {
+            Some(Ok(Response::Done)) => Ok(removal),
+            _ => {
+                self.cancel_removal(removal);
+                Err(Error::Unconfirmed)
+            }
+        }
+    }
+
+    /// Cancels a removal: the member stays, and accepts blocks again.
+    pub fn cancel_removal(&self, removal: Removal) {
+        if let Some(attempt) = removal.attempt {
+            drop(self.host.call(removal.member, Request::CancelRemoval { attempt }));
+        }
+    }
+
+    /// Returns true if this member has agreed to its removal, or is about to.
+    pub(super) fn is_being_removed(&self) -> bool {
+        let until_ms = self.state(|state| state.removals.values().copied().max());
+        until_ms.is_some_and(|until_ms| self.now_ms() < until_ms)
+    }
+
+    /// Prepares this member for its removal. The future is boxed because it serves requests itself, and so
+    /// that the future of every other request stays small.
+    pub(super) fn prepare_removal(&self, attempt: u64) -> Task<'_, Result<(), Error>> {
+        Box::pin(self.pause_and_secure(attempt))
+    }
+
+    async fn pause_and_secure(&self, attempt: u64) -> Result<(), Error> {
+        let now = self.now_ms();
+        self.state(|state| {
+            state.removals.retain(|_, until_ms| now < *until_ms);
+            state.removals.insert(attempt, now + PAUSE_MS)
+        });
+        let secured = within(self.secure_own_blocks(), self.host.sleep(TIMEOUT_MS)).await;
+        if secured != Some(Ok(())) {
+            self.state(|state| state.removals.remove(&attempt));
+            let message = "this member is not removed, since the others have not confirmed its blocks";
+            self.host
+                .log(Severity::Warning, format_args!("{message}: drain it first (`quorate node drain`)"));
+            return Err(Error::Unconfirmed);
+        }
+        Ok(())
+    }
+
+    async fn secure_own_blocks(&self) -> Result<(), Error> {
+        self.host.confirm_directory().await?;
+        let disk = self.host.disk();
+        // A failing disk may also have more blocks than it lists.
+        let has_unlisted = disk.has_unlisted || disk.failure.is_some();
+        if has_unlisted && self.count_without_copy(self.host.member()).await != Some(0) {
+            return Err(Error::Unconfirmed);
+        }
+        let mut from = BlockId::default();
+        while let Some(first) = self.host.blocks(from, 1).pop() {
+            let page = self.blocks_of(first, PAGE_BLOCKS);
+            from = page.last().unwrap_or(&first).next();
+            self.secure(&self.volume(first.volume).ok_or(Error::Unconfirmed)?, &page).await?;
+        }
+        Ok(())
+    }
+
+    /// Gets blocks of one volume confirmed by a majority of the remaining replicas.
+    async fn secure(&self, volume: &DirectoryEntry, blocks: &[BlockId]) -> Result<(), Error> {
+        let mut staying: Vec<u64> =
+            volume.replicas.iter().copied().filter(|member| *member != self.host.member()).collect();
+        staying.sort_by_key(|member| (self.is_slow(*member), volume.joining.contains(member)));
+        if let [last] = staying[..] {
+            return self.supply_last(last, blocks).await;
+        }
+        let mut needed = staying.len() / 2 + 1;
+        for member in staying {
+            needed -= usize::from(self.supply(member, blocks).await.is_ok());
+            if needed == 0 {
+                return Ok(());
+            }
+        }
+        Err(Error::Unconfirmed)
+    }
+
+    /// Returns true if the others have a copy of each block, and either the member has no blocks or a new
+    /// round of repair finds none missing at the others. This is used below level 6, where a member cannot be
+    /// asked to prepare.
+    async fn are_others_complete(&self, member: u64) -> bool {
+        self.repair_all().await;
+        let reports = self.reports().await;
+        let is_empty = reports
+            .iter()
+            .any(|(id, report)| *id == member && report.as_ref().is_some_and(|it| it.blocks == 0));
+        let mut others = reports.iter().filter(|(id, _)| *id != member);
+        // A member that reports no blocks may have packs that it could not load.
+        (is_empty || others.all(|(_, report)| report.as_ref().is_some_and(|report| report.missing == 0)))
+            && self.count_without_copy(member).await == Some(0)
+    }
+
+    /// Counts the listed blocks in a member's volumes that no other replica confirms. Returns `None` if a
+    /// owner does not answer.
+    async fn count_without_copy(&self, member: u64) -> Option<u64> {
+        let directory = self.host.directory();
+        let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
+        let held: BTreeSet<u32> = volumes.filter(|it| it.is_held_by(member)).map(|it| it.id).collect();
+        let (held, mut count) = (Vec::from_iter(held), 0);
+        for mut owner in self.known_owners().into_iter().filter(|_| !held.is_empty()) {
+            let mut pages = Listed::new(&held);
+            while let Some(page) = pages.next(&mut owner).await {
+                for blocks in page.chunk_by(|a, b| a.volume == b.volume) {
+                    count += self.unconfirmed(blocks.into(), member).await.len() as u64;
+                }
+            }
+            if pages.has_failed {
+                return None;
+            }
+        }
+        Some(count)
+    }
+
+    /// Returns the blocks, all of one volume, that no replica other than `but` confirms.
+    async fn unconfirmed(&self, mut blocks: Vec<BlockId>, but: u64) -> Vec<BlockId> {
+        let volume = blocks.first().and_then(|block| self.volume(block.volume)).unwrap_or_default();
+        let staying: Vec<u64> = volume.replicas.into_iter().filter(|member| *member != but).collect();
+        // While the member answers, a sound copy can still replace one with undetected damage.
+        if let [last] = staying[..]
+            && self.is_alive(but)
+            && self.verify_at(last, &blocks).await.is_err()
+        {
+            return blocks;
+        }
+        for member in staying {
+            if !blocks.is_empty()
+                && let Ok(Response::Blocks(lacking)) = self.ask(member, Request::Lacks(blocks.clone())).await
+            {
+                blocks = lacking;
+            }
+        }
+        blocks
+    }
+}

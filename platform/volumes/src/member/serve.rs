@@ -1,0 +1,148 @@
+//! Answers the requests of members, this one included.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::volumes::Volumes;
+use crate::blob::BlockId;
+use crate::error::Error;
+use crate::host::FreeSpace;
+use crate::message::{Request, Response};
+
+/// The maximum number of blocks in an answer to [`Request::Blocks`].
+const PAGE_BLOCKS: usize = 4096;
+
+impl Volumes {
+    /// Answers a request from a member.
+    ///
+    /// # Errors
+    /// [`Error::NotHere`], or an error of the directory or the disk.
+    pub async fn serve(&self, request: Request) -> Result<Response, Error> {
+        Ok(match request {
+            Request::Clock => Response::Clock { wall_ms: self.wall_ms() },
+            Request::Store { block, data } => self.store(block, data).await.map(|()| Response::Done)?,
+            Request::Read { block, offset, length } => {
+                Response::Data(self.read(block, offset, length).await?)
+            }
+            Request::Lacks(blocks) => Response::Blocks(self.missing_of(blocks)?),
+            Request::Moved { joining, leaving } => Response::Volumes(self.moved(joining, leaving).await?),
+            Request::Full { member, for_records, for_blocks } => {
+                let said = (FreeSpace { for_records: !for_records, for_blocks: !for_blocks }, self.now_ms());
+                self.state(|state| state.full.insert(member, said));
+                Response::Done
+            }
+            Request::Report => Response::Report(self.report()),
+            Request::Repair => {
+                let report = self.report();
+                self.compare(None);
+                Response::Report(report)
+            }
+            Request::Scrub => {
+                self.state(|state| (state.report.is_scrubbing, state.report.scrubbed) = (true, 0));
+                self.signal(|state| &mut state.scrub);
+                Response::Report(self.report())
+            }
+            Request::Heartbeat { missed } => {
+                missed.into_iter().for_each(|owner| self.compare(Some(owner)));
+                Response::Health(self.health())
+            }
+            Request::PrepareRemoval { attempt } => {
+                self.prepare_removal(attempt).await.map(|()| Response::Done)?
+            }
+            Request::CancelRemoval { attempt } => {
+                self.state(|state| state.removals.remove(&attempt));
+                Response::Done
+            }
+            Request::Blocks(from) => {
+                let mut blocks = self.blocks_of(from, PAGE_BLOCKS);
+                blocks.retain(|block| block.bucket == from.bucket);
+                Response::Blocks(blocks)
+            }
+            Request::Retain { owner, blobs } => {
+                self.state(|state| state.retained.extend(blobs.into_iter().map(|blob| (owner, blob))));
+                Response::Done
+            }
+        })
+    }
+
+    /// Returns true if others may rely on the blocks that this member has of a volume.
+    fn is_keeping(&self, volume: u32) -> bool {
+        self.volume(volume).is_some_and(|volume| volume.replicas.contains(&self.host.member()))
+            && self.state(|state| state.handing_over != Some(volume))
+            && !self.is_being_removed()
+    }
+
+    async fn store(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
+        if !self.is_keeping(block.volume) {
+            // The sender may know of a move before this member does.
+            self.host.confirm_directory().await?;
+        }
+        if self.is_keeping(block.volume) {
+            self.write(block, data).await?;
+        }
+        // Check again: a member that has reported that it holds nothing of a volume must acknowledge nothing
+        // afterwards.
+        if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
+    }
+
+    /// Returns the blocks that this member lacks. A member hands over only what it has confirmed before the
+    /// hand-over began, so the disk is checked last.
+    fn missing_of(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
+        if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
+            return Err(Error::NotHere);
+        }
+        blocks.retain(|block| !self.host.has_block(*block));
+        Ok(blocks)
+    }
+
+    /// Writes a block to the local disk. The future must be polled to completion, or the disk appears
+    /// stalled.
+    pub(super) async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
+        let now = self.now_ms();
+        self.state(|state| {
+            state.writes.progress_ms = if state.writes.count == 0 { now } else { state.writes.progress_ms };
+            state.writes.count += 1;
+        });
+        let written = self.host.write_block(block, data).await;
+        let now = self.now_ms();
+        self.state(|state| {
+            (state.writes.count, state.writes.progress_ms) = (state.writes.count - 1, now);
+            state.written.insert(block.bucket);
+        });
+        written
+    }
+
+    pub(super) async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
+        let was_trusted = self.host.has_block(block);
+        let data = self.host.read_block(block, offset, length).await;
+        match data {
+            Ok(_) | Err(Error::NotHere) => return data,
+            Err(Error::Damaged) => self.state(|state| state.report.damaged += u64::from(was_trusted)),
+            Err(_) => self.state(|state| state.unreadable += 1),
+        }
+        if was_trusted && !self.host.has_block(block) {
+            self.compare(Some(block.bucket));
+        }
+        data
+    }
+
+    async fn moved(&self, mut joining: Vec<u32>, mut leaving: Vec<u32>) -> Result<Vec<u32>, Error> {
+        self.host.confirm_directory().await?;
+        let own = self.own_volumes();
+        self.state(|state| {
+            joining.retain(|volume| own.contains_key(volume) && own.get(volume) == state.complete.get(volume))
+        });
+        leaving.retain(|volume| {
+            !own.contains_key(volume) && self.blocks_of(BlockId::first_of(*volume), 1).is_empty()
+        });
+        Ok([joining, leaving].concat())
+    }
+
+    /// Returns the local blocks of `from`'s volume, starting at `from`.
+    pub(super) fn blocks_of(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
+        let mut blocks = self.host.blocks(from, limit);
+        blocks.retain(|block| block.volume == from.volume);
+        blocks
+    }
+}

@@ -1,0 +1,142 @@
+//! Reads the clocks of the voters, for the [cluster's time](crate::clocks), and warns of those that are far
+//! off.
+//!
+//! That happens in the background, so a write waits for it only after a start, a pause, or a jump of this
+//! member's clock. Below level 6 members cannot ask each other, and each stamps writes by its own clock.
+
+use alloc::vec::Vec;
+use core::future::poll_fn;
+use core::task::Poll;
+
+use super::owners::owners_in;
+use super::volumes::Volumes;
+use crate::clocks::{self, Bases, Finding};
+use crate::error::Error;
+use crate::host::Severity;
+use crate::message::{Request, Response};
+use crate::tasks::race;
+
+/// The cluster level that [`Request::Clock`] needs.
+const LEVEL: u32 = 6;
+
+/// The interval between two rounds. The short one applies while a clock is far off, or no majority answers.
+const INTERVAL_MS: u64 = 10_000;
+const SHORT_INTERVAL_MS: u64 = 1_000;
+
+/// The timeout for an answer. A reading lags by the time that its answer has taken.
+const TIMEOUT_MS: u64 = 4_000;
+
+/// Which answers a round waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    ForAll,
+    ForAgreement,
+}
+
+impl Volumes {
+    /// Returns how far this member's clock is ahead of the cluster's time; negative if it is behind. Returns
+    /// `None` until the member has heard from a majority of the voters, which it asks once there is an owner
+    /// and the level is 6.
+    pub fn clock_offset_ms(&self) -> Option<i64> {
+        let now = self.host.now();
+        self.state(|state| state.clocks.offset_ms(now))
+    }
+
+    /// Returns the timestamp for a write, since the Unix epoch.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if this member has never heard from a majority of the voters.
+    pub async fn stamp_ms(&self) -> Result<u64, Error> {
+        if self.host.level() < LEVEL {
+            return Ok(self.wall_ms());
+        }
+        let known = || {
+            let now = self.host.now();
+            self.state(|state| state.clocks.stamp_ms(now))
+        };
+        if let Some(stamp_ms) = known() {
+            return Ok(stamp_ms);
+        }
+        self.read_clocks(Wait::ForAgreement).await;
+        known().ok_or(Error::Unavailable)
+    }
+
+    /// Returns a Unix time that the clocks of a majority of the voters have reached. They are asked now,
+    /// which needs level 6.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no majority answers.
+    pub async fn reached_ms(&self) -> Result<u64, Error> {
+        let (read, voters) = self.read_clocks(Wait::ForAgreement).await;
+        let base = clocks::reached(&read, voters).ok_or(Error::Unavailable)?;
+        Ok(self.now_ms().saturating_add_signed(base))
+    }
+
+    pub(super) async fn watch_clocks(self) {
+        loop {
+            let mut interval_ms = INTERVAL_MS;
+            if self.host.level() >= LEVEL && owners_in(&self.host.directory()).next().is_some() {
+                self.read_clocks(Wait::ForAll).await;
+                if !self.state(|state| state.clocks.is_calm()) {
+                    interval_ms = SHORT_INTERVAL_MS;
+                }
+            }
+            self.host.sleep(interval_ms).await;
+        }
+    }
+
+    /// Runs one round. Returns its readings, and the number of voters.
+    async fn read_clocks(&self, wait: Wait) -> (Bases, usize) {
+        let (own, began) = (self.host.member(), self.host.now());
+        let voters: Vec<u64> = self.host.members().voters().collect();
+        let mut read = Bases::from_iter(voters.contains(&own).then(|| (own, clocks::own_base(began))));
+        let others = voters.iter().copied().filter(|member| *member != own && self.is_up(*member));
+        let mut calls: Vec<_> =
+            others.map(|member| (member, self.host.call(member, Request::Clock))).collect();
+        let answered = poll_fn(|context| {
+            calls.retain_mut(|(member, call)| {
+                let Poll::Ready(answer) = call.as_mut().poll(context) else { return true };
+                if let Ok(Response::Clock { wall_ms }) = answer {
+                    read.insert(*member, clocks::base(wall_ms, self.now_ms()));
+                }
+                false
+            });
+            let is_decided = wait == Wait::ForAgreement && clocks::is_decided(&read, voters.len());
+            if calls.is_empty() || is_decided { Poll::Ready(()) } else { Poll::Pending }
+        });
+        race(answered, self.host.sleep(TIMEOUT_MS)).await;
+        let ended = self.host.now();
+        if clocks::is_interrupted(began, ended, TIMEOUT_MS) {
+            return (Bases::new(), voters.len());
+        }
+        for finding in self.state(|state| state.clocks.record(&voters, &read, ended)) {
+            self.log_finding(finding);
+        }
+        (read, voters.len())
+    }
+
+    fn log_finding(&self, finding: Finding) {
+        let seconds = |ms: i64| ms.unsigned_abs() / 1000;
+        match finding {
+            Finding::Jumped { by_ms } => {
+                let direction = if by_ms > 0 { "forward" } else { "back" };
+                let message =
+                    format_args!("this member's clock has jumped {direction} by {} s", seconds(by_ms));
+                self.host.log(Severity::Warning, message);
+            }
+            Finding::FarOff { member, ahead_ms } => {
+                let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
+                let message = format_args!(
+                    "the clock of member {member:x} is {} s {direction} the time by which writes are dated: \
+                     synchronize the clocks of all members",
+                    seconds(ahead_ms)
+                );
+                self.host.log(Severity::Warning, message);
+            }
+            Finding::Agrees { member } => {
+                let message = format_args!("the clock of member {member:x} agrees with the others again");
+                self.host.log(Severity::Info, message);
+            }
+        }
+    }
+}

@@ -1,0 +1,307 @@
+//! Stores the bytes of an upload as a blob.
+//!
+//! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk.
+//! The others get a moment more, so that a slower disk slows the upload down instead of falling ever further
+//! behind. A replica that misses this grace period is left out for the rest of the blob, and by all uploads
+//! for as long as it is [slow](super::heartbeat). A replica that was left out gets a hint after the commit,
+//! and fetches the blocks that it lacks.
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::future::poll_fn;
+use core::task::Poll;
+
+use bytes::{Bytes, BytesMut};
+use quorate_directory::{DirectoryEntry, GroupKind};
+
+use super::volumes::Volumes;
+use crate::blob::{Blob, BlobId, BlockId};
+use crate::error::Error;
+use crate::host::Call;
+use crate::message::Request;
+use crate::owner::Owner;
+
+/// The number of blocks of one upload that are in flight at a time.
+const WINDOW: usize = 4;
+
+/// The maximum number of blocks that a writer holds in memory.
+pub const MAX_WRITER_BLOCKS: usize = WINDOW + 1;
+
+/// A block that too few replicas have accepted is resent once, or up to this many times if its volume keeps
+/// moving.
+const MAX_RESENDS: u32 = 8;
+
+/// How long replicas may take after a majority has a block.
+pub(super) const GRACE_MS: u64 = 1_000;
+
+/// Stores one blob; see the [module](self). If a writer is dropped, the blocks that it has stored are swept.
+pub struct Writer<O> {
+    volumes: Volumes,
+    owner: O,
+    /// The announced size; 0 if unknown.
+    expected: u64,
+    size: u64,
+    buffer: BytesMut,
+    /// The blob's id, set when the first block is sent.
+    id: Option<BlobId>,
+    /// The volume's generation when the first block was sent.
+    first_generation: u64,
+    next_index: u32,
+    sent: VecDeque<Sent>,
+    /// Members that are sent no more blocks while the others suffice.
+    left_out: BTreeSet<u64>,
+    /// Members that may lack a block.
+    lacking: BTreeSet<u64>,
+    /// When the owner's epoch was read, or the blob was last reserved.
+    fenced_since_ms: u64,
+}
+
+/// A block in flight.
+struct Sent {
+    block: BlockId,
+    data: Bytes,
+    calls: Vec<(u64, Call)>,
+    majority: usize,
+    /// The volume's generation when its replicas were looked up.
+    generation: u64,
+}
+
+/// What members must be told after a blob has been committed: see [`Volumes::send_hints`].
+#[derive(Clone, Debug, Default)]
+pub struct Hints {
+    /// Members that lack blocks of the blob.
+    left_out: Vec<u64>,
+    /// The blob's volume, and its generation when the upload began.
+    placed: Option<(u32, u64)>,
+}
+
+impl Volumes {
+    /// Returns a writer for one blob. `expected` is the size if it is known, otherwise 0; it only saves
+    /// copies.
+    pub fn writer<O: Owner>(&self, owner: O, expected: u64) -> Writer<O> {
+        Writer {
+            volumes: self.clone(),
+            owner,
+            expected,
+            size: 0,
+            buffer: BytesMut::new(),
+            id: None,
+            first_generation: 0,
+            next_index: 0,
+            sent: VecDeque::new(),
+            left_out: BTreeSet::new(),
+            lacking: BTreeSet::new(),
+            fenced_since_ms: 0,
+        }
+    }
+
+    /// Has the replicas that lack blocks of a blob fetch them. Call it after each attempt to commit the blob,
+    /// and not before: a member that compares earlier finds nothing missing.
+    pub fn send_hints(&self, owner: u32, hints: &Hints) {
+        // Members that have joined the volume meanwhile lack blocks, too.
+        let moved = hints.placed.and_then(|(id, began)| self.volume(id).filter(|it| it.generation != began));
+        for member in hints.left_out.iter().chain(moved.iter().flat_map(|volume| &volume.replicas)) {
+            self.with_peer(*member, |peer| peer.hints.insert(owner));
+        }
+    }
+}
+
+fn majority(volume: &DirectoryEntry) -> usize {
+    volume.replicas.len() / 2 + 1
+}
+
+impl<O: Owner> Writer<O> {
+    /// Appends data. Must be called at least every [`sweep_ms`](crate::Options::sweep_ms) / 3, or the upload
+    /// may expire.
+    ///
+    /// # Errors
+    /// The upload cannot go on.
+    pub async fn write(&mut self, mut data: &[u8]) -> Result<(), Error> {
+        let block_bytes = self.volumes.options.block_bytes as usize;
+        while !data.is_empty() {
+            if self.buffer.is_empty() {
+                self.buffer.reserve(self.expected.saturating_sub(self.size).min(block_bytes as u64) as usize);
+            }
+            let (taken, rest) = data.split_at(data.len().min(block_bytes - self.buffer.len()));
+            self.buffer.extend_from_slice(taken);
+            (data, self.size) = (rest, self.size + taken.len() as u64);
+            if self.buffer.len() == block_bytes {
+                self.send_buffer().await?;
+            }
+        }
+        self.keep_reserved().await
+    }
+
+    /// Returns true if no block has been sent, and at most `bytes` have been written.
+    pub fn is_buffered_within(&self, bytes: usize) -> bool {
+        self.id.is_none() && self.buffer.len() <= bytes
+    }
+
+    /// Abandons the upload, and returns the bytes that have not been sent.
+    pub fn into_buffer(self) -> (O, Bytes) {
+        (self.owner, self.buffer.freeze())
+    }
+
+    /// Finishes the upload. The blob must be committed to the returned owner, since it belongs to that very
+    /// group.
+    ///
+    /// # Errors
+    /// Too few replicas have taken a block.
+    pub async fn finish(mut self) -> Result<(O, Blob, Hints), Error> {
+        if !self.buffer.is_empty() {
+            self.send_buffer().await?;
+        }
+        while !self.sent.is_empty() {
+            self.finish_oldest().await?;
+        }
+        let block_bytes = self.volumes.options.block_bytes;
+        let volume = self.id.and_then(|id| self.volumes.volume(id.volume)).unwrap_or_default();
+        let hints = Hints {
+            left_out: volume.replicas.into_iter().filter(|id| self.lacking.contains(id)).collect(),
+            placed: self.id.map(|id| (id.volume, self.first_generation)),
+        };
+        Ok((self.owner, Blob { id: self.id.unwrap_or_default(), size: self.size, block_bytes }, hints))
+    }
+
+    async fn keep_reserved(&mut self) -> Result<(), Error> {
+        let now = self.volumes.now_ms();
+        if let Some(id) = self.id.filter(|_| now >= self.fenced_since_ms + self.volumes.options.sweep_ms / 3)
+        {
+            match self.owner.reserve(id).await {
+                Ok(()) => self.fenced_since_ms = now,
+                Err(error @ (Error::UploadExpired | Error::NoSuchOwner)) => return Err(error),
+                // There is time for another attempt.
+                Err(_) => self.fenced_since_ms += self.volumes.options.sweep_ms / 30,
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_buffer(&mut self) -> Result<(), Error> {
+        let id = match self.id {
+            Some(id) => id,
+            None => self.begin().await?,
+        };
+        if self.sent.len() >= WINDOW {
+            self.finish_oldest().await?;
+        }
+        let (block, data) =
+            (id.block(self.owner.id(), self.next_index), core::mem::take(&mut self.buffer).freeze());
+        self.next_index = self.next_index.checked_add(1).ok_or(Error::TooLarge)?;
+        let sent = self.send(block, data, false)?;
+        if block.index == 0 {
+            self.first_generation = sent.generation;
+        }
+        self.sent.push_back(sent);
+        Ok(())
+    }
+
+    async fn begin(&mut self) -> Result<BlobId, Error> {
+        self.fenced_since_ms = self.volumes.now_ms();
+        let epoch = self.owner.epoch().await?;
+        let nonce = self.volumes.host.nonce();
+        Ok(*self.id.insert(BlobId { volume: self.volumes.choose_volume(nonce)?, epoch, nonce }))
+    }
+
+    /// Sends a block to its volume's replicas. `is_repeated` means that the healthy replicas did not suffice.
+    fn send(&mut self, block: BlockId, data: Bytes, is_repeated: bool) -> Result<Sent, Error> {
+        let volumes = &self.volumes;
+        let volume = volumes.volume(block.volume).ok_or(Error::Unavailable)?;
+        let up = || volume.replicas.iter().filter(|member| volumes.is_up(**member));
+        let mut replicas: Vec<&u64> =
+            up().filter(|member| !self.left_out.contains(member) && !volumes.is_slow(**member)).collect();
+        if is_repeated || replicas.len() < majority(&volume) {
+            replicas = up().collect();
+        }
+        self.lacking.extend(volume.replicas.iter().filter(|member| !replicas.contains(member)));
+        let store =
+            |&member| (member, volumes.host.call(member, Request::Store { block, data: data.clone() }));
+        Ok(Sent {
+            calls: replicas.into_iter().map(store).collect(),
+            block,
+            data,
+            majority: majority(&volume),
+            generation: volume.generation,
+        })
+    }
+
+    async fn finish_oldest(&mut self) -> Result<(), Error> {
+        let Some(mut sent) = self.sent.pop_front() else { return Ok(()) };
+        let mut result = self.wait_for(&mut sent).await;
+        for attempt in 0..MAX_RESENDS {
+            if result.is_ok() {
+                break;
+            }
+            // The volume may have moved, and the replicas that were left out may be needed now.
+            self.volumes.host.confirm_directory().await?;
+            let generation = self.volumes.volume(sent.block.volume).map(|volume| volume.generation);
+            if attempt > 0 && generation == Some(sent.generation) {
+                break;
+            }
+            self.left_out.clear();
+            sent = self.send(sent.block, sent.data, true)?;
+            result = self.wait_for(&mut sent).await;
+        }
+        result
+    }
+
+    async fn wait_for(&mut self, sent: &mut Sent) -> Result<(), Error> {
+        let (mut stored, mut error, mut grace) = (0, Error::Unavailable, None);
+        let (volumes, left_out, lacking) = (&self.volumes, &mut self.left_out, &mut self.lacking);
+        poll_fn(|context| {
+            sent.calls.retain_mut(|(member, call)| {
+                let Poll::Ready(result) = call.as_mut().poll(context) else { return true };
+                match result {
+                    Ok(_) => stored += 1,
+                    Err(reason) => {
+                        left_out.insert(*member);
+                        lacking.insert(*member);
+                        error = if reason == Error::Full { reason } else { error };
+                    }
+                }
+                false
+            });
+            let is_awaited =
+                |(member, _): &(u64, Call)| !left_out.contains(member) && !volumes.is_slow(*member);
+            match stored >= sent.majority {
+                true if sent.calls.iter().any(is_awaited) => {
+                    grace.get_or_insert_with(|| volumes.host.sleep(GRACE_MS)).as_mut().poll(context)
+                }
+                false if !sent.calls.is_empty() => Poll::Pending,
+                _ => Poll::Ready(()),
+            }
+        })
+        .await;
+        for (member, _) in &sent.calls {
+            lacking.insert(*member);
+            if left_out.insert(*member) {
+                volumes.with_peer(*member, |peer| peer.is_slow = true);
+            }
+        }
+        if stored >= sent.majority { Ok(()) } else { Err(error) }
+    }
+}
+
+impl Volumes {
+    /// Chooses one of the volumes with the fewest replicas that are down, full or slow. So such a member
+    /// costs nothing while enough others are healthy.
+    fn choose_volume(&self, draw: u64) -> Result<u32, Error> {
+        let (directory, members) = (self.host.directory(), self.host.members());
+        let is_full = |member: &u64| !self.free_space_of(*member).for_blocks;
+        let usable: Vec<u64> =
+            members.voters().filter(|member| self.is_up(*member) && !is_full(member)).collect();
+        let slow: Vec<u64> = usable.iter().copied().filter(|member| self.is_slow(*member)).collect();
+        let volumes = directory.of_kind(GroupKind::Volume).filter_map(|(_, volume)| {
+            let among = |some: &[u64]| volume.replicas.iter().filter(|member| some.contains(member)).count();
+            let count = among(&usable);
+            (count >= majority(volume)).then(|| (volume.replicas.len() - count + among(&slow), volume.id))
+        });
+        let mut best: Vec<(usize, u32)> = volumes.collect();
+        match best.iter().map(|(unusable, _)| *unusable).min() {
+            Some(fewest) => best.retain(|(unusable, _)| *unusable == fewest),
+            None if members.voters().any(|member| is_full(&member)) => return Err(Error::Full),
+            None => return Err(Error::Unavailable),
+        }
+        Ok(best[(draw % best.len() as u64) as usize].1)
+    }
+}

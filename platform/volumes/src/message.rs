@@ -1,0 +1,171 @@
+//! Requests between members, and their responses. Repeating a request is harmless.
+//!
+//! The tags 1, 2 and 12 of requests and 2, 3 and 9 of responses are taken by a service that uses the same
+//! connections.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+
+use crate::blob::{BlobId, BlockId};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// Stores a block. The answer is sent once the block is durable.
+    Store {
+        block: BlockId,
+        data: Bytes,
+    },
+    /// Reads a range of a block. The answer is shorter if the block ends earlier.
+    Read {
+        block: BlockId,
+        offset: u32,
+        length: u32,
+    },
+    /// Asks which of these blocks, all of one volume, the member lacks. The sender may rely on the member for
+    /// the others.
+    Lacks(Vec<BlockId>),
+    /// Asks for which of these volumes the member has done its part of a move.
+    Moved {
+        joining: Vec<u32>,
+        leaving: Vec<u32>,
+    },
+    /// Says that a disk of the sender is nearly full. It is repeated while that lasts.
+    Full {
+        member: u64,
+        for_records: bool,
+        for_blocks: bool,
+    },
+    Report,
+    /// Starts a round of repair soon. This request and the next are answered with the report.
+    Repair,
+    /// Reads and verifies all blocks.
+    Scrub,
+    /// Asks for the time on the member's own clock. Needs level 6.
+    Clock,
+    /// A heartbeat, which is answered with the member's health. `missed` names the owners whose uploads have
+    /// skipped the receiver. This and the following requests need level 6.
+    Heartbeat {
+        missed: Vec<u32>,
+    },
+    /// Asks the member to accept and confirm no blocks for a while, and to get all its blocks confirmed by
+    /// the remaining replicas.
+    PrepareRemoval {
+        attempt: u64,
+    },
+    CancelRemoval {
+        attempt: u64,
+    },
+    /// Asks for a page of the member's blocks, starting at this block and limited to its volume and owner.
+    Blocks(BlockId),
+    /// A download still needs these blobs: if they are garbage, their grace period restarts.
+    Retain {
+        owner: u32,
+        blobs: Vec<BlobId>,
+    },
+}
+
+impl Request {
+    /// Returns true if the request or its answer carries a block, behind which other requests should not
+    /// wait.
+    pub fn is_bulk(&self) -> bool {
+        matches!(self, Request::Store { .. } | Request::Read { .. })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Response {
+    Done,
+    Data(Bytes),
+    Blocks(Vec<BlockId>),
+    Volumes(Vec<u32>),
+    Report(Report),
+    /// The Unix time on the member's clock.
+    Clock {
+        wall_ms: u64,
+    },
+    Health(Health),
+}
+
+/// The state of a member. Event counters start at 0 when the member starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The number of blocks on the member's disk.
+    pub blocks: u64,
+    pub bytes: u64,
+    pub is_full: bool,
+    /// Blocks that the member should have but lacks, as far as its rounds of repair have found.
+    pub missing: u64,
+    pub fetched: u64,
+    /// Blocks removed after other members had confirmed them.
+    pub handed_over: u64,
+    /// Blocks removed as garbage.
+    pub swept: u64,
+    /// Blocks that failed their checksum.
+    pub damaged: u64,
+    /// Rounds of repair that have begun, and those that have ended.
+    pub repairs_begun: u64,
+    pub repairs_ended: u64,
+    /// Blocks verified by the scrub that was asked for last.
+    pub scrubbed: u64,
+    pub is_scrubbing: bool,
+}
+
+/// A member's [`Report`], with further details of its state. Needs level 6.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    pub report: Report,
+    /// Block reads that have failed on the member's disk since the member started.
+    pub unreadable: u64,
+    /// For this field and the next, see [`DiskState`](crate::DiskState).
+    pub used_bytes: u64,
+    pub disk_failure: Option<String>,
+    /// Some of the owners that did not answer the member's last round of repair.
+    pub silent_owners: Vec<String>,
+    /// Members that this member's uploads have skipped, and that have not been told yet. Their counts are too
+    /// low.
+    pub left_out: Vec<u64>,
+    /// How far the member's clock is ahead of the cluster's time; 0 if that is not known.
+    pub clock_offset_ms: i64,
+    /// Whether all owners were compared since the member last had a reason to doubt its count of missing
+    /// blocks. Otherwise that count is a lower bound.
+    pub is_counted: bool,
+    /// The member's disk has not finished a write for a second.
+    pub is_stalled: bool,
+}
+
+layout!(enum Request "request: unknown kind" {
+    3 => Store { block, data },
+    4 => Read { block, offset, length },
+    5 => Lacks(blocks),
+    6 => Moved { joining, leaving },
+    7 => Full { member, for_records, for_blocks },
+    8 => Report,
+    9 => Repair,
+    10 => Scrub,
+    11 => Clock,
+    15 => Heartbeat { missed },
+    16 => PrepareRemoval { attempt },
+    17 => CancelRemoval { attempt },
+    18 => Blocks(from),
+    19 => Retain { owner, blobs },
+});
+layout!(enum Response "response: unknown kind" {
+    1 => Done,
+    4 => Data(data),
+    5 => Blocks(blocks),
+    6 => Volumes(volumes),
+    7 => Report(report),
+    8 => Clock { wall_ms },
+    11 => Health(health),
+});
+layout!(struct Report {
+    blocks, bytes, missing, fetched, handed_over, swept, damaged, repairs_begun, repairs_ended, scrubbed;
+    flags is_full, is_scrubbing
+});
+layout!(struct Health {
+    report, unreadable, used_bytes, disk_failure, silent_owners, left_out, clock_offset_ms;
+    flags is_counted, is_stalled
+});

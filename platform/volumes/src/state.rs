@@ -1,0 +1,87 @@
+//! The state that the tasks of a member share. It is lost with the process.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::task::Waker;
+
+use crate::blob::BlobId;
+use crate::clocks::Clocks;
+use crate::host::FreeSpace;
+use crate::message::Report;
+
+/// See [`Host::with_state`](crate::Host::with_state).
+#[derive(Debug, Default)]
+pub struct MemberState {
+    pub(crate) report: Report,
+    /// The number of block reads that have failed on the disk.
+    pub(crate) unreadable: u64,
+    pub(crate) writes: Writes,
+    /// The owners that the next round of repair must compare, because blocks of them may be missing here.
+    pub(crate) stale: Stale,
+    /// The volumes, with their generations, for which the report counts the missing blocks. `None` while they
+    /// are being counted.
+    pub(crate) counted: Option<BTreeMap<u32, u64>>,
+    /// Some of the owners that did not answer in the last round.
+    pub(crate) silent_owners: Vec<String>,
+    /// Volumes of which the last round of repair left nothing missing here, each with its generation when
+    /// that round began. After a later move the entry is meaningless: the volume may have been elsewhere
+    /// meanwhile.
+    pub(crate) complete: BTreeMap<u32, u64>,
+    /// Owners of which blocks were written since the last round began. These blocks may be garbage.
+    pub(crate) written: BTreeSet<u32>,
+    /// Blobs, with their owners, that long downloads have asked to keep since the last round began.
+    pub(crate) retained: BTreeSet<(u32, BlobId)>,
+    /// The volume whose blocks this member is about to remove. Nobody may rely on them meanwhile.
+    pub(crate) handing_over: Option<u32>,
+    /// Attempts to remove this member from the cluster, each with its deadline. Nobody may rely on any of its
+    /// blocks meanwhile.
+    pub(crate) removals: BTreeMap<u64, u64>,
+    /// Members with a full disk, and when they said so.
+    pub(crate) full: BTreeMap<u64, (FreeSpace, u64)>,
+    pub(crate) peers: BTreeMap<u64, Peer>,
+    pub(crate) clocks: Clocks,
+    pub(crate) repair: Signal,
+    pub(crate) scrub: Signal,
+    pub(crate) directory: Signal,
+    pub(crate) first_volumes: Signal,
+}
+
+/// Wakes one task.
+#[derive(Debug, Default)]
+pub(crate) struct Signal {
+    pub is_set: bool,
+    pub waker: Option<Waker>,
+}
+
+/// Writes of blocks that the disk has not finished.
+#[derive(Debug, Default)]
+pub(crate) struct Writes {
+    pub count: u32,
+    /// When a write last ended, or when the first pending write began.
+    pub progress_ms: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Stale {
+    pub is_everything: bool,
+    pub owners: BTreeSet<u32>,
+}
+
+impl Stale {
+    pub fn is_empty(&self) -> bool {
+        !self.is_everything && self.owners.is_empty()
+    }
+}
+
+/// The condition of a member, which may be this one, as heartbeats and uploads have shown it.
+#[derive(Debug, Default)]
+pub(crate) struct Peer {
+    /// When the heartbeat that made the member suspected was sent.
+    pub silent_since_ms: Option<u64>,
+    pub is_slow: bool,
+    /// Owners of which the member has missed blocks. `hints` have yet to be sent, and `hints_sent` to be
+    /// acknowledged.
+    pub hints: BTreeSet<u32>,
+    pub hints_sent: BTreeSet<u32>,
+}

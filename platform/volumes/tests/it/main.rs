@@ -1,0 +1,6 @@
+//! Tests of the volumes by themselves. The services that own blobs test them further, with several members
+//! and under faults.
+
+mod folder;
+mod host;
+mod owners;

@@ -1,0 +1,500 @@
+//! The state of one group's log, without its entries: enough to refuse a write that could not be read back,
+//! to free segments, and to tell what a lost frame can have changed.
+//!
+//! A group's log has one of two forms ([`Form`]). *Appended* (Raft, Zab): dense, truncated and extended at
+//! its end. *Put* (Paxos): slots, each written on its own, with holes. A log without entries may take either.
+//!
+//! Invariants of a [`GroupLog`]: 1. `base.index <= last`; 2. the log's entries have indexes from
+//! `base.index + 1` to `last`, without holes if it is appended, and each entry is the last one written at its
+//! index; 3. `held` is not before any of them, and decreases only by [`WriteOp::Truncate`] of a log that ends
+//! with it; 4. `held_before_damage` never decreases. [`GroupLog::check`] enforces them.
+//!
+//! Every frame carries a summary of these states. It does not tell what became of the entries from before a
+//! gap, some of which a lost frame may have replaced. For an appended log, `last_truncation` and
+//! `lowest_truncated` answer that; see [`GroupLog::surviving_before`]. In a put log nothing is dropped, since
+//! an older acceptance is still true, but `held_before_damage` records that there may have been a newer one;
+//! see [`GroupLog::possible_loss`].
+
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::{Ballot, Entry, Index, LogId, WriteOp};
+
+/// The value of `lowest_truncated` if this segment has no truncation.
+const NO_TRUNCATION: Index = Index(u64::MAX);
+
+/// How a log's entries are written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Form {
+    /// The log never had any entries.
+    #[default]
+    Unwritten = 0,
+    /// Written by [`WriteOp::Append`] and [`WriteOp::Truncate`].
+    Appended = 1,
+    /// Written by [`WriteOp::Put`].
+    Put = 2,
+}
+
+/// One group's state, without its entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupLog {
+    pub promised: Ballot,
+    /// The ballot of the leader whose history the replica adopted last.
+    pub joined: Ballot,
+    /// The last entry that was purged or is covered by a snapshot.
+    pub base: LogId,
+    /// The greatest index of an entry, `base.index` if it has none.
+    pub last: Index,
+    /// Appended: the greatest entry, by (round, index), that the log ever had, except those that a truncation
+    /// removed. Put: the greatest ballot and, independently, the greatest index that it ever had.
+    pub held: LogId,
+    pub form: Form,
+    /// Put: `held` when damage was last found or the log was reset to an earlier index; zero before that.
+    pub held_before_damage: LogId,
+    /// The sequence number of the last frame that replaced or removed entries. For entries removed by a
+    /// recovery: of the frame after it. In a put log, every frame that put entries counts.
+    pub last_truncation: u64,
+    /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
+    /// summary: in the segment before.
+    pub lowest_truncated: Index,
+    /// If a recovery made the last truncation: the first frame since which the kept entries are unchanged.
+    pub unchanged_since: u64,
+    /// The sequence number of the last frame that reset the log.
+    pub last_reset: u64,
+}
+
+impl Default for GroupLog {
+    fn default() -> Self {
+        GroupLog {
+            promised: Ballot::default(),
+            joined: Ballot::default(),
+            base: LogId::default(),
+            last: Index(0),
+            held: LogId::default(),
+            form: Form::Unwritten,
+            held_before_damage: LogId::default(),
+            last_truncation: 0,
+            lowest_truncated: NO_TRUNCATION,
+            unchanged_since: 0,
+            last_reset: 0,
+        }
+    }
+}
+
+/// A [`WriteOp`] without its entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    Promise {
+        promised: Ballot,
+        joined: Ballot,
+    },
+    Append {
+        first: Index,
+        last: Index,
+        held: LogId,
+    },
+    Put {
+        first: Index,
+        held: LogId,
+    },
+    /// A truncation, with the ballots of the entry at `last` and of the log's last entry, if known.
+    Truncate {
+        last: Index,
+        ballots: Option<(Ballot, Ballot)>,
+    },
+    Reset(LogId),
+    Purge(LogId),
+    /// The following operations rewrite the whole log; see [`Wal::rewrite`](crate::Wal::rewrite).
+    Rewrite,
+}
+
+impl Change {
+    /// Returns the change that `op` makes, or `None` if it has no entries.
+    pub fn of(op: &WriteOp) -> Option<Change> {
+        Some(match op {
+            WriteOp::Meta { promised, joined } => Change::Promise { promised: *promised, joined: *joined },
+            WriteOp::Append(entries) => {
+                let (first, last) = (entries.first()?.id.index, entries.last()?.id.index);
+                let held = entries.iter().fold(LogId::default(), |held, entry| later(held, entry.id));
+                Change::Append { first, last, held }
+            }
+            WriteOp::Put(entries) => {
+                let first = entries.first()?.id.index;
+                Change::Put {
+                    first,
+                    held: entries.iter().fold(LogId::default(), |held, entry| join(held, entry.id)),
+                }
+            }
+            WriteOp::Truncate(last) => Change::Truncate { last: *last, ballots: None },
+            WriteOp::Reset { id } => Change::Reset(*id),
+            WriteOp::Purge { id } => Change::Purge(*id),
+        })
+    }
+
+    /// Adds the ballots that a truncation needs, for a log that ends at `end`.
+    pub fn with(mut self, end: Index, ballot_at: impl Fn(Index) -> Option<Ballot>) -> Change {
+        if let Change::Truncate { last, ballots } = &mut self {
+            *ballots = ballot_at(*last).zip(ballot_at(end));
+        }
+        self
+    }
+}
+
+/// Returns the greater of two ids by (round, index).
+fn later(a: LogId, b: LogId) -> LogId {
+    if rank(b) > rank(a) { b } else { a }
+}
+
+fn rank(id: LogId) -> (u64, Index) {
+    (id.ballot.round, id.index)
+}
+
+/// Returns the greater ballot and the greater index of two ids.
+pub fn join(a: LogId, b: LogId) -> LogId {
+    LogId { ballot: a.ballot.max(b.ballot), index: a.index.max(b.index) }
+}
+
+/// Returns true if neither ballot nor index of `b` is greater than that of `a`.
+fn covers(a: LogId, b: LogId) -> bool {
+    join(a, b) == a
+}
+
+impl GroupLog {
+    /// Checks that the log could be read back after `op`. The error says what is wrong.
+    pub fn check(&self, op: &WriteOp) -> Result<(), String> {
+        let holds = |form| self.form == form && self.last > self.base.index;
+        match op {
+            WriteOp::Append(_) | WriteOp::Truncate(_) if holds(Form::Put) => {
+                Err("as to a dense log, while it holds entries that were put slot by slot".into())
+            }
+            WriteOp::Put(_) if holds(Form::Appended) => {
+                Err("by slots, while it holds entries that were appended".into())
+            }
+            WriteOp::Append(entries) => self.check_append(entries),
+            WriteOp::Put(entries) => self.check_put(entries),
+            WriteOp::Truncate(last) if *last < self.base.index => Err(format!(
+                "a cut after index {last}, which is before its log begins, at {}",
+                self.base.index.next()
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that `entries` are the whole log, as far as this state can tell. The error says what is wrong.
+    pub fn check_rewrite(&self, entries: &[Entry], ballots: &BallotStarts) -> Result<(), String> {
+        if self.form == Form::Put {
+            return self.check_put(entries);
+        }
+        self.check_append(entries)?;
+        let ends = entries.first().zip(entries.last()).map(|(first, last)| (first.id.index, last.id.index));
+        let held = (self.last > self.base.index).then_some((self.base.index.next(), self.last));
+        let other = |entry: &&Entry| ballots.at(entry.id.index, self.base) != Some(entry.id.ballot);
+        match entries.iter().find(other) {
+            _ if ends != held => Err(format!("again {} entries that are not all of its log", entries.len())),
+            Some(entry) => Err(format!("again an entry {} that its log does not hold", entry.id)),
+            None => Ok(()),
+        }
+    }
+
+    fn check_append(&self, entries: &[Entry]) -> Result<(), String> {
+        let Some(first) = entries.first() else { return Ok(()) };
+        if first.id.index <= self.base.index || first.id.index > self.last.next() {
+            return Err(format!(
+                "from index {}, with its log from {} to {}",
+                first.id.index,
+                self.base.index.next(),
+                self.last
+            ));
+        }
+        match entries.windows(2).find(|pair| pair[1].id.index != pair[0].id.index.next()) {
+            Some(pair) => Err(format!("index {} after index {}", pair[1].id.index, pair[0].id.index)),
+            None => Ok(()),
+        }
+    }
+
+    fn check_put(&self, entries: &[Entry]) -> Result<(), String> {
+        let Some(first) = entries.first() else { return Ok(()) };
+        if first.id.index <= self.base.index {
+            return Err(format!("slot {}, with its log from {}", first.id.index, self.base.index.next()));
+        }
+        match entries.windows(2).find(|pair| pair[1].id.index <= pair[0].id.index) {
+            Some(pair) => Err(format!("slot {} after slot {}", pair[1].id.index, pair[0].id.index)),
+            None => Ok(()),
+        }
+    }
+
+    /// Applies a change written in frame `sequence`.
+    pub fn apply(&mut self, change: Change, sequence: u64) {
+        match change {
+            Change::Promise { promised, joined } => (self.promised, self.joined) = (promised, joined),
+            Change::Append { first, last, held } => {
+                if first <= self.last {
+                    self.truncate(first, sequence);
+                }
+                self.form = Form::Appended;
+                self.last = last;
+                self.held = later(self.held, held);
+            }
+            Change::Put { first, held } => {
+                self.form = Form::Put;
+                self.last = self.last.max(held.index);
+                self.held = join(self.held, held);
+                (self.last_truncation, self.lowest_truncated) = (sequence, self.lowest_truncated.min(first));
+            }
+            Change::Truncate { last, ballots } if last < self.last => {
+                if let Some((ballot, end)) = ballots {
+                    self.record_truncation(
+                        LogId { ballot, index: last },
+                        LogId { ballot: end, index: self.last },
+                    );
+                }
+                self.truncate(last.next(), sequence);
+            }
+            Change::Truncate { .. } => {}
+            Change::Reset(id) => {
+                self.record_reset(id);
+                self.truncate(Index(0), sequence);
+                self.last_reset = sequence;
+                (self.base, self.last) = (id, id.index);
+                self.record_base(id);
+            }
+            Change::Purge(id) if id.index > self.base.index => {
+                self.base = id;
+                self.last = self.last.max(id.index);
+                self.record_base(id);
+            }
+            Change::Purge(_) | Change::Rewrite => {}
+        }
+    }
+
+    /// Records that the entries after `last`, up to `end`, are removed: no peer relies on them. Entries that
+    /// the disk had lost before still count as held.
+    fn record_truncation(&mut self, last: LogId, end: LogId) {
+        if rank(end) >= rank(self.held) {
+            self.held = last;
+        }
+    }
+
+    /// Records a reset. A log reset to begin before its end has held more than it will contain.
+    fn record_reset(&mut self, id: LogId) {
+        if id.index >= self.last {
+            return;
+        }
+        match self.form {
+            Form::Put => self.held_before_damage = join(self.held_before_damage, join(self.held, self.base)),
+            Form::Appended | Form::Unwritten => self.held = later(self.held, self.base),
+        }
+    }
+
+    /// Records a new base. Purged or snapshotted entries count as held, if the log ever held any.
+    fn record_base(&mut self, id: LogId) {
+        if self.form == Form::Appended && self.held != LogId::default() {
+            self.held = later(self.held, id);
+        }
+    }
+
+    /// Removes the entries from `first` on, in frame `sequence`.
+    pub fn truncate(&mut self, first: Index, sequence: u64) {
+        self.last = self.last.min(first.prev()).max(self.base.index);
+        self.last_truncation = sequence;
+        self.lowest_truncated = self.lowest_truncated.min(first);
+    }
+
+    /// Starts a new segment.
+    pub fn begin_segment(&mut self) {
+        self.lowest_truncated = NO_TRUNCATION;
+    }
+
+    /// Records that a recovery kept only the entries up to `last`. The last gap it found began with frame
+    /// `gap`; the next frame will be `sequence`.
+    pub fn record_recovery(&mut self, last: Index, gap: u64, sequence: u64) {
+        self.truncate(last.next(), sequence);
+        self.unchanged_since = gap;
+    }
+
+    /// Returns the index below which an appended log's entries from before a gap are unchanged. The state was
+    /// read from frame `sequence`, and the gap begins with frame `gap`. `covered` means that the gap lies in
+    /// the segment that `lowest_truncated` describes.
+    pub fn surviving_before(&self, gap: u64, covered: bool, sequence: u64) -> Index {
+        if self.last_truncation < gap {
+            return NO_TRUNCATION;
+        }
+        match covered {
+            // A recovery has read around this gap, or one that began earlier.
+            _ if self.last_truncation == sequence && self.unchanged_since <= gap => {
+                Index(self.last.0.saturating_add(1))
+            }
+            true => self.lowest_truncated,
+            false => Index(0),
+        }
+    }
+
+    /// Returns the greatest ballot and index of the entries that may be lost with the frames from number
+    /// `gap` on. Only a log written by [`WriteOp::Put`], whose slots can be overwritten, has such a loss.
+    pub fn possible_loss(&self, gap: u64) -> Option<LogId> {
+        let some = self.form == Form::Put && self.last_truncation >= gap && self.last > self.base.index;
+        some.then_some(LogId { index: self.last, ..self.held })
+    }
+
+    /// Returns true if a recovery has recorded this possible loss.
+    pub fn has_recorded(&self, possible_loss: LogId) -> bool {
+        covers(self.held_before_damage, possible_loss)
+    }
+
+    /// Returns the value for [`Recovered::held`](crate::Recovered::held).
+    pub fn reported_held(&self) -> LogId {
+        match self.form {
+            Form::Put => self.held_before_damage,
+            Form::Appended | Form::Unwritten => self.held,
+        }
+    }
+
+    /// Returns the length of this state's encoding.
+    pub fn bytes(&self) -> u64 {
+        let has = |some: bool, bytes: u64| if some { bytes } else { 0 };
+        97 + has(self.joined != Ballot::default(), 16)
+            + has(self.held_before_damage != LogId::default(), 24)
+            + has(self.last_reset > 0, 8)
+    }
+
+    /// Returns true if this state can follow `read`. They differ only after a recovery, which may keep fewer
+    /// entries. `held_is_uncertain` means a truncation in `read` could not be followed.
+    pub fn may_follow(&self, read: &GroupLog, held_is_uncertain: bool) -> bool {
+        let fewer = self.last <= read.last || self.last == self.base.index;
+        let held = match self.form {
+            Form::Put => covers(self.held, read.held),
+            Form::Appended | Form::Unwritten => held_is_uncertain || rank(self.held) >= rank(read.held),
+        };
+        (self.promised, self.joined, self.form) == (read.promised, read.joined, read.form)
+            && self.base.index >= read.base.index
+            && covers(self.held_before_damage, read.held_before_damage)
+            && held
+            && fewer
+    }
+}
+
+/// Flags of the optional fields; the low two bits are the form.
+const HAS_JOINED: u8 = 4;
+const HAS_LOST: u8 = 8;
+const HAS_RESET: u8 = 16;
+
+impl Encode for GroupLog {
+    fn encode(&self, out: &mut Writer) {
+        let has = |some: bool, flag: u8| if some { flag } else { 0 };
+        let joined = has(self.joined != Ballot::default(), HAS_JOINED);
+        let lost = has(self.held_before_damage != LogId::default(), HAS_LOST);
+        let reset = has(self.last_reset > 0, HAS_RESET);
+        out.u8(self.form as u8 | joined | lost | reset);
+        self.promised.encode(out);
+        self.base.encode(out);
+        self.last.encode(out);
+        self.held.encode(out);
+        out.u64(self.last_truncation);
+        self.lowest_truncated.encode(out);
+        out.u64(self.unchanged_since);
+        if joined > 0 {
+            self.joined.encode(out);
+        }
+        if lost > 0 {
+            self.held_before_damage.encode(out);
+        }
+        if reset > 0 {
+            out.u64(self.last_reset);
+        }
+    }
+}
+
+impl Decode for GroupLog {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let flags = input.u8()?;
+        let form = match flags & 3 {
+            0 => Form::Unwritten,
+            1 => Form::Appended,
+            2 => Form::Put,
+            _ => return Err(Malformed("form of a log")),
+        };
+        let (promised, base) = (Ballot::decode(input)?, LogId::decode(input)?);
+        let (last, held) = (Index::decode(input)?, LogId::decode(input)?);
+        let (last_truncation, lowest_truncated) = (input.u64()?, Index::decode(input)?);
+        let unchanged_since = input.u64()?;
+        let mut log = GroupLog {
+            promised,
+            base,
+            last,
+            held,
+            form,
+            last_truncation,
+            lowest_truncated,
+            unchanged_since,
+            ..GroupLog::default()
+        };
+        if flags & HAS_JOINED > 0 {
+            log.joined = Ballot::decode(input)?;
+        }
+        if flags & HAS_LOST > 0 {
+            log.held_before_damage = LogId::decode(input)?;
+        }
+        if flags & HAS_RESET > 0 {
+            log.last_reset = input.u64()?;
+        }
+        Ok(log)
+    }
+}
+
+/// The first entry of each ballot in an appended log, for finding the last ballot after a truncation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BallotStarts {
+    /// The first entry of each ballot. The earliest of them may be purged.
+    firsts: Vec<LogId>,
+}
+
+impl BallotStarts {
+    pub fn of(entries: &[Entry]) -> Self {
+        let mut ballots = BallotStarts::default();
+        ballots.extend(entries);
+        ballots
+    }
+
+    fn extend(&mut self, entries: &[Entry]) {
+        for Entry { id, .. } in entries {
+            if self.firsts.last().is_none_or(|first| first.ballot != id.ballot) {
+                self.firsts.push(*id);
+            }
+        }
+    }
+
+    fn drop_from(&mut self, index: Index) {
+        self.firsts.truncate(self.firsts.partition_point(|first| first.index < index));
+    }
+
+    /// Returns the ballot of the entry at `index`, which must be in the log or be the base.
+    pub fn at(&self, index: Index, base: LogId) -> Option<Ballot> {
+        if index <= base.index {
+            return Some(base.ballot);
+        }
+        let upto = self.firsts.partition_point(|first| first.index <= index);
+        Some(self.firsts[..upto].last()?.ballot)
+    }
+
+    pub fn apply(&mut self, op: &WriteOp) {
+        match op {
+            WriteOp::Append(entries) => {
+                if let Some(first) = entries.first() {
+                    self.drop_from(first.id.index);
+                }
+                self.extend(entries);
+            }
+            WriteOp::Truncate(last) => {
+                self.firsts.truncate(self.firsts.partition_point(|first| first.index <= *last));
+            }
+            WriteOp::Reset { .. } => self.firsts.clear(),
+            WriteOp::Purge { id } => {
+                let upto = self.firsts.partition_point(|first| first.index <= id.index);
+                self.firsts.drain(..upto.saturating_sub(1));
+            }
+            WriteOp::Meta { .. } | WriteOp::Put(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "group_log_tests.rs"]
+mod tests;

@@ -1,0 +1,77 @@
+//! Shared by all tests: the binary, free ports, and processes that never outlive a test.
+
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::sync::LazyLock;
+
+pub use quorate_harness::Process;
+pub use quorate_harness::ports::free_pairs as free_ports;
+use quorate_harness::{Cluster, Setup};
+
+/// Returns the path of the binary under test, which is named `quorate`.
+pub fn program() -> &'static str {
+    static LINK: LazyLock<String> = LazyLock::new(link_binary);
+    &LINK
+}
+
+/// Gives this package's binary the product's name, in a folder of its own. The link is a hard one, because
+/// `quorate dev` puts the folder of its executable on the `PATH` of the command that it runs.
+fn link_binary() -> String {
+    let binary = Path::new(env!("CARGO_BIN_EXE_quorate-e2e"));
+    let folder = binary.with_file_name("e2e");
+    let link = folder.join("quorate");
+    std::fs::create_dir_all(&folder).expect("a directory");
+    // The link is replaced in one step, since other runs of the tests may be using it.
+    let staging = tempfile::tempdir_in(&folder).expect("a directory");
+    let new_link = staging.path().join("quorate");
+    std::fs::hard_link(binary, &new_link).expect("a link");
+    std::fs::rename(&new_link, &link).expect("a link");
+    link.into_os_string().into_string().expect("UTF-8")
+}
+
+pub fn setup(members: usize) -> Setup {
+    Setup::new(program(), members)
+}
+
+/// Starts a cluster, and waits until it serves.
+pub fn start(members: usize) -> Cluster {
+    Cluster::start(setup(members))
+}
+
+/// Returns a command for the binary under test, without the environment's settings.
+pub fn quorate() -> Command {
+    let mut command = quorate_harness::cluster::bare(program().as_ref());
+    command.stdin(Stdio::null());
+    command
+}
+
+/// Runs the binary until it exits, which must happen soon.
+pub fn run(words: &[&str]) -> Output {
+    quorate_harness::process::output(quorate().args(words))
+}
+
+/// Runs the binary and asserts success. Returns its output.
+pub fn ok(words: &[&str]) -> String {
+    let output = run(words);
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+/// Runs the binary and asserts this exit code. Returns its error message.
+pub fn refused(words: &[&str], code: i32) -> String {
+    let output = run(words);
+    assert_eq!(output.status.code(), Some(code), "{words:?}: {output:?}");
+    String::from_utf8(output.stderr).expect("text")
+}
+
+/// Copies a directory with all that is below it.
+pub fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).expect("a directory");
+    for entry in std::fs::read_dir(from).expect("a directory").flatten() {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        match from.is_dir() {
+            true => copy(&from, &to),
+            false => drop(std::fs::copy(&from, &to).expect("copied")),
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! Runs the commands and programs of the user documentation exactly as they are written there.
+//!
+//! Each page runs in a network of its own, so that ports and addresses are those of the text. [`TERMINAL`]
+//! stands in for the reader's other terminals, and a few lines before a page set up its prerequisites.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::common::program;
+
+/// The wrapper that is `quorate` on the reader's path. A server gets a terminal of its own, and the next
+/// command waits until it serves. A watch also gets a terminal, but nothing waits for it. Passwords are typed
+/// where they are asked for.
+const TERMINAL: &str = r#"#!/bin/bash
+case "$*" in
+    dev*' -- '*) exec "$QUORATE" "$@" ;;
+    dev* | serve*) ready='Ctrl-C ends it|ready to serve client requests' ;;
+    watch*) "$QUORATE" "$@" & exit ;;
+    txn*) exec "$QUORATE" "$@" ;;
+    *--user*) export ETCDCTL_PASSWORD=secret ;;&
+    *) exec "$QUORATE" "$@" <<<secret ;;
+esac
+output=$(mktemp -p "$HOME")
+"$QUORATE" "$@" >"$output" 2>&1 </dev/null &
+echo "$! $*" >>"$HOME/servers"
+for _ in $(seq 600); do
+    sleep 0.1
+    ! grep -qE "$ready" "$output" || exit 0
+    kill -0 $! 2>/dev/null || break
+done
+cat "$output" >&2
+exit 1
+"#;
+
+/// The script that runs before each page. All processes end with the shell.
+const BEGINNING: &str = r#"
+set -euo pipefail
+ip link set lo up
+for host in 1 2 3; do ip address add 10.0.0.$host/32 dev lo; done
+set -x
+"#;
+
+struct Block {
+    line: usize,
+    language: String,
+    text: String,
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// Returns the fenced blocks of a page.
+fn blocks(page: &str) -> Vec<Block> {
+    let text = fs::read_to_string(root().join(page)).expect(page);
+    let mut blocks: Vec<Block> = Vec::new();
+    let mut is_inside = false;
+    for (number, line) in text.lines().enumerate() {
+        match line.strip_prefix("```") {
+            Some(_) if is_inside => is_inside = false,
+            Some(language) => {
+                is_inside = true;
+                blocks.push(Block { line: number + 2, language: language.into(), text: String::new() });
+            }
+            None if is_inside => {
+                let text = &mut blocks.last_mut().expect("inside of one").text;
+                text.push_str(line);
+                text.push('\n');
+            }
+            None => {}
+        }
+    }
+    blocks
+}
+
+/// Returns a command that runs in a network and a process tree of its own. If the system refuses that, prints
+/// the reason and returns `None`.
+fn isolated() -> Option<Command> {
+    let unshare = |flags: &[&str]| {
+        let mut command = Command::new("unshare");
+        command.args(["--net", "--pid", "--fork", "--kill-child"]).args(flags);
+        command
+    };
+    for flags in [&[][..], &["--map-root-user"]] {
+        let tried = unshare(flags).args(["ip", "link", "set", "lo", "up"]).output();
+        if tried.is_ok_and(|output| output.status.success()) {
+            return Some(unshare(flags));
+        }
+    }
+    quorate_harness::skip("a network namespace needs `unshare`, `ip`, and the right to use them");
+    None
+}
+
+/// Runs a script as a reader would who has just installed the binary. Returns what it printed.
+fn read_along(script: &str) -> Option<String> {
+    let home = tempfile::tempdir().expect("a directory");
+    let (path, programs) = (home.path(), home.path().join("bin"));
+    fs::create_dir(&programs).expect("a directory");
+    let terminal = programs.join("quorate");
+    fs::write(&terminal, TERMINAL).expect("a script");
+    fs::set_permissions(&terminal, fs::Permissions::from_mode(0o755)).expect("a script");
+    if quorate_harness::etcd::find().is_empty() {
+        symlink(program(), programs.join("etcdctl")).expect("a link");
+    }
+    let file = path.join("page.sh");
+    fs::write(&file, format!("{BEGINNING}{script}")).expect("a script");
+    let mut command = isolated()?;
+    let others = std::env::var("PATH").unwrap_or_default();
+    command.arg("bash").arg(&file).current_dir(path).stdin(Stdio::null());
+    command.env("PATH", format!("{}:{others}", programs.display())).env("HOME", path);
+    command.env("QUORATE", program()).env("ETCDCTL_API", "3");
+    let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output().expect("bash runs");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{}\n{printed}\n{said}", output.status);
+    Some(printed)
+}
+
+/// Runs all shell commands of a page. `meanwhile` has the commands that the reader runs before the block that
+/// contains a given text.
+fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
+    run_pages(&[page], meanwhile);
+}
+
+/// The same for pages that continue each other, in one shell.
+fn run_pages(pages: &[&str], meanwhile: &[(&str, &str)]) {
+    let blocks = pages.iter().flat_map(|page| blocks(page).into_iter().map(move |block| (page, block)));
+    let mut script = String::new();
+    let mut done = 0;
+    for (page, Block { line, text, .. }) in blocks.filter(|(_, block)| block.language == "sh") {
+        for (_, before) in meanwhile.iter().filter(|(part, _)| text.contains(part)) {
+            script += &format!("\n{before}\n");
+            done += 1;
+        }
+        // Cargo's other commands build this workspace.
+        let text = text.replace("cargo run --release -- ", "quorate ");
+        let text: Vec<&str> = text.lines().filter(|line| !line.starts_with("cargo ")).collect();
+        // Background commands finish before the reader continues.
+        script += &format!("\n: {page}:{line}\n{}\nwait\n", text.join("\n"));
+    }
+    assert_eq!(done, meanwhile.len(), "{pages:?} have other commands now");
+    read_along(&script);
+}
+
+#[test]
+fn readme() {
+    run_page("README.md", &[]);
+}
+
+/// Each line to paste in the table of uses is a command of the page that its row links to.
+#[test]
+fn uses() {
+    let readme = fs::read_to_string(root().join("README.md")).expect("README.md");
+    let rows: Vec<&str> = readme.lines().filter(|line| line.contains("`<br>`")).collect();
+    assert!(!rows.is_empty(), "README.md has no table of uses");
+    for row in rows {
+        let (_, link) = row.split_once("](").expect("a link");
+        let (page, cells) = link.split_once(')').expect("a link");
+        let blocks = blocks(page);
+        for command in cells.split('`').skip(1).step_by(2) {
+            assert!(blocks.iter().any(|block| block.text.contains(command)), "{page} has no `{command}`");
+        }
+    }
+}
+
+#[test]
+fn first_key() {
+    run_page("docs/etcd/README.md", &[]);
+}
+
+#[test]
+fn read_levels() {
+    run_page("docs/etcd/consistency.md", &[("--consistency", "quorate dev\nquorate put greeting hello")]);
+}
+
+/// The page gives the settings of the first machine; they are applied to all three.
+#[test]
+fn install() {
+    let blocks = blocks("docs/operate/install.md");
+    let settings = &blocks.iter().find(|block| block.text.contains("ETCD_NAME=a")).expect("settings").text;
+    let packaged = fs::read_to_string(root().join("packaging/debian/default")).expect("settings");
+    for line in settings.lines() {
+        assert!(packaged.contains(&format!("\n#{line}\n")), "packaging/debian/default has no {line}");
+    }
+    let mut script = String::new();
+    for (name, host) in [("a", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "10.0.0.3")] {
+        let own = |line: &str| match line.split_once('=') {
+            Some(("ETCD_INITIAL_CLUSTER", _)) => line.to_owned(),
+            // All three machines are this one.
+            _ => line
+                .replace("=a", &format!("={name}"))
+                .replace("10.0.0.1", host)
+                .replace(",http://127.0.0.1:2379", ""),
+        };
+        let lines: Vec<String> = settings.lines().map(own).collect();
+        script += &format!("(set -a\n{}\nexec quorate serve --data-dir {name}) &\n", lines.join("\n"));
+    }
+    read_along(&format!("{script}wait\nquorate endpoint health --cluster --endpoints 10.0.0.2:2379\n"));
+}
+
+#[test]
+fn backups() {
+    let before = "quorate dev\nquorate keyspace create tenant-7\nquorate put greeting hello";
+    run_page("docs/operate/backups.md", &[("snapshot save backup.db", before)]);
+}
+
+#[test]
+fn client() {
+    let before = r#"
+        printf '#!/bin/sh\n' >backup.sh
+        chmod +x backup.sh
+        quorate dev
+    "#;
+    let folders = "mkdir -p ~/.local/share/bash-completion/completions ~/.zfunc ~/.config/fish/completions";
+    run_page("docs/etcd/command-line.md", &[("put greeting hello", before), ("completions bash", folders)]);
+}
+
+#[test]
+fn operating() {
+    let lose_disk = r#"
+        lost=$(grep -- '--name b ' ~/servers | cut -d ' ' -f 1)
+        kill -9 "$lost"
+        while kill -0 "$lost" 2>/dev/null; do sleep 0.1; done
+        rm -r data/b
+    "#;
+    let pages = ["docs/operate/README.md", "docs/operate/troubleshooting.md"];
+    run_pages(&pages, &[("--replace-lost-disk", lose_disk)]);
+}
+
+#[test]
+fn keyspaces() {
+    run_page("docs/etcd/keyspaces.md", &[]);
+}
+
+#[test]
+fn files() {
+    if Command::new("rclone").arg("version").output().is_err() {
+        return quorate_harness::skip("rclone is not installed");
+    }
+    let own_settings = "unset ${!AWS_*} ${!RCLONE_*} XDG_CONFIG_HOME; export AWS_EC2_METADATA_DISABLED=true";
+    run_pages(&["docs/s3/README.md", "docs/s3/operating.md"], &[("rclone config create q", own_settings)]);
+}
+
+#[test]
+fn transactions() {
+    let before = "
+        quorate dev
+        quorate keyspace create orders
+        quorate keyspace create stock
+        quorate --keyspace stock put apples 5
+    ";
+    run_page("docs/etcd/transactions.md", &[("quorate txn", before)]);
+}
+
+#[test]
+fn security() {
+    run_page("docs/operate/security.md", &[("user add root", "quorate dev")]);
+}
+
+/// The output of each of the first programs.
+const GREETINGS: &str = "hello\nhello again\none at a time\n";
+
+/// The language of a program, whether its client library is installed, and the command that runs it.
+///
+/// Debian has Go's client as of release 3.4, which has the same functions under another path.
+const LANGUAGES: &[[&str; 3]] = &[
+    ["python", "python3 -c 'import etcd3gw'", "python3 program"],
+    ["js", "node -e 'require(\"etcd3\")'", "node program"],
+    [
+        "go",
+        "GO111MODULE=off GOPATH=/usr/share/gocode go list go.etcd.io/etcd/clientv3",
+        "sed 's,etcd/client/v3,etcd/clientv3,' program >first.go; GO111MODULE=off GOPATH=/usr/share/gocode go run first.go",
+    ],
+    ["rust", "test -x \"$EXAMPLE\"", "\"$EXAMPLE\""],
+];
+
+#[test]
+fn first_programs() {
+    let blocks = blocks("docs/etcd/README.md");
+    // Cargo puts the example beside the tests: `cargo test` builds both, `cargo test --test it` the tests
+    // alone.
+    let tests = std::env::current_exe().expect("a path");
+    let example = tests.ancestors().nth(2).expect("a build folder").join("examples/first");
+    for [language, is_installed, run] in LANGUAGES {
+        let program = blocks.iter().find(|block| block.language == *language).expect(language);
+        if *language == "rust" {
+            let (_, example) = include_str!("../../examples/first.rs").split_once("\n\n").expect("a heading");
+            assert_eq!(program.text, example, "docs/etcd/README.md");
+        }
+        let script = format!(
+            "EXAMPLE='{}'\nif ! ( {is_installed} ) >/dev/null; then echo missing; exit; fi\n\
+             cat >program <<'END'\n{}END\nquorate dev\n{run}\n",
+            example.display(),
+            program.text
+        );
+        match read_along(&script).as_deref() {
+            None => return,
+            Some("missing\n") => {
+                quorate_harness::skip(&format!("{language} or its client library is missing"))
+            }
+            Some(printed) => assert_eq!(printed, GREETINGS, "{language}"),
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! No number of clients or buckets exhausts a member, and a member that stops finishes its transfers.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+use quorate_harness::s3::{Client, Failure, Request};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use rustix::process::{Pid, Resource, Signal, getrlimit, getuid, prlimit};
+
+use super::store::{BLOCK_BYTES, Store, content, scaled};
+use crate::common::{Process, ok, program, refused, setup};
+
+const LARGE_BYTES: usize = 16 * BLOCK_BYTES;
+
+/// Starts a member after this `ulimit`, without waiting.
+fn launch_limited(cluster: &Cluster, at: usize, limit: &str) -> Process {
+    let mut shell = quorate_harness::cluster::bare("bash".as_ref());
+    Process::start(
+        shell.args(["-c", &format!("ulimit {limit}; exec \"$0\" \"$@\""), program()]).args(cluster.words(at)),
+    )
+}
+
+fn start_limited(cluster: &Cluster, limit: &str) -> Process {
+    let mut member = launch_limited(cluster, 0, limit);
+    member.says("ready to serve client requests");
+    member
+}
+
+/// Creates the bucket `public`, in which anybody may do these actions, with the object `large`.
+fn publish(client: &mut Client, actions: &str) {
+    client.create_bucket("public").expect("a bucket");
+    let policy = format!(
+        r#"{{"Statement": {{"Effect": "Allow", "Principal": "*", "Action": [{actions}],
+        "Resource": ["arn:aws:s3:::public", "arn:aws:s3:::public/*"]}}}}"#
+    );
+    client
+        .send(&Request::new("PUT", "/public").query("policy", "").body(policy.as_bytes()))
+        .expect("a policy");
+    client.put("public", "large", &content("large", LARGE_BYTES)).expect("an object");
+}
+
+/// Connects, and sends as much of these bytes as the system accepts at once.
+fn send(port: u16, bytes: &[u8]) -> TcpStream {
+    let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+    socket.set_nonblocking(true).expect("an option");
+    _ = socket.write_all(bytes);
+    socket.set_nonblocking(false).expect("an option");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("an option");
+    socket
+}
+
+fn head(line: &str, length: usize) -> String {
+    let form = if line.starts_with("POST") && !line.contains('?') {
+        "multipart/form-data; boundary=x"
+    } else {
+        "a/b"
+    };
+    format!("{line} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: {form}\r\nContent-Length: {length}\r\n\r\n")
+}
+
+/// Reads until the answer has this text.
+fn expect(socket: &mut TcpStream, text: &str) {
+    let (mut answer, mut piece) = (String::new(), [0; 1024]);
+    while !answer.contains(text) {
+        let length = socket.read(&mut piece).unwrap_or(0);
+        assert!(length > 0, "no {text:?} in {answer:?}");
+        answer += &String::from_utf8_lossy(&piece[..length]);
+    }
+}
+
+/// Returns the beginning of a form with these fields, and this many bytes of its file.
+fn form(fields: &[(&str, &str)], file_bytes: usize) -> String {
+    let field = |(name, value): &(&str, &str)| {
+        format!("--x\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
+    };
+    let file =
+        "--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\nContent-Type: a/b\r\n\r\n";
+    fields.iter().map(field).collect::<String>() + file + &"f".repeat(file_bytes)
+}
+
+/// Returns the partial requests that unknown clients send before they stall.
+fn openings() -> Vec<String> {
+    let filler = " ".repeat(3 * BLOCK_BYTES);
+    vec![
+        String::new(),
+        format!("GET /public/large HTTP/1.1\r\nA: {}", "a".repeat(30_000)),
+        format!("GET /public/large HTTP/1.1\r\nA: {}", "a".repeat(400_000)),
+        head("GET /public/large", 0),
+        head("GET /public/large", 0),
+        head("GET /public", 0).repeat(50),
+        head("POST /nowhere?delete", 4 << 20) + &filler,
+        head("POST /public?delete", 4 << 20) + &filler,
+        head("PUT /public/new", LARGE_BYTES) + &filler,
+        head("POST /public", LARGE_BYTES) + &form(&[("key", "new")], 3 * BLOCK_BYTES),
+    ]
+}
+
+/// Puts a key over a new connection, with etcdctl if it is installed.
+fn put_key(cluster: &Cluster) {
+    let words = ["--endpoints", &cluster.endpoint(0), "put", "a", "b"];
+    match Command::new("etcdctl").env("ETCDCTL_API", "3").arg("--command-timeout=30s").args(words).output() {
+        Ok(output) => assert!(output.status.success(), "{output:?}"),
+        Err(_) => _ = ok(&words),
+    }
+}
+
+#[test]
+fn strangers_cost_a_member_little_and_other_clients_nothing() {
+    let (descriptors, buckets, strangers) = scaled((400, 10, 400), (1_024, 250, 1_000));
+    quorate_server::raise_file_limit();
+    let cluster = Cluster::prepare(setup(1).with_s3());
+    let mut member = start_limited(&cluster, &format!("-n {descriptors}"));
+    cluster.create_s3_key(0);
+    let mut client = cluster.s3(0);
+    publish(&mut client, r#""s3:GetObject", "s3:ListBucket", "s3:PutObject", "s3:DeleteObject""#);
+    (1..buckets).for_each(|number| client.create_bucket(&format!("bucket{number}")).expect("a bucket"));
+    for number in 0..scaled(30, 1_000) {
+        client.put("public", &format!("{number}{}", "k".repeat(1_000)), b"").expect("an object");
+    }
+    let (before, large, openings) = (member.memory_bytes(), content("large", LARGE_BYTES), openings());
+    let (mut open, mut peak) = (Vec::new(), 0);
+    // The last rounds add no connections, and so show how much the remaining connections hold.
+    for round in 0..scaled(3, 30) {
+        let arriving = (open.len()..strangers).take(scaled(200, 100));
+        open.extend(arriving.map(|at| send(cluster.s3_port(0), openings[at % openings.len()].as_bytes())));
+        put_key(&cluster);
+        let mut newcomer = cluster.s3(0);
+        newcomer.create_bucket(&format!("round{round}")).expect("a bucket");
+        newcomer.put("bucket1", "large", &large).expect("an upload");
+        assert!(newcomer.get("bucket1", "large").expect("a download").is_some_and(|read| read.body == large));
+        peak = peak.max(member.memory_bytes());
+    }
+    let growth = peak.saturating_sub(before);
+    println!(
+        "{strangers} strangers, {buckets} buckets: {} MB and {} MB more",
+        before / 1_000_000,
+        growth / 1_000_000
+    );
+    assert!(growth <= 256_000_000, "{growth}");
+    assert!(member.ended().is_none() && !member.said().contains("Too many open files"), "{}", member.said());
+}
+
+#[test]
+fn silent_connections_to_the_client_port_make_room() {
+    let cluster = Cluster::prepare(setup(1));
+    let _member = start_limited(&cluster, "-n 200");
+    let _silent: Vec<_> = (0..150).map(|_| send(cluster.client_port(0), b"")).collect();
+    put_key(&cluster);
+}
+
+#[test]
+fn the_caller_is_checked_before_a_body_is_kept() {
+    let store = Store::of(Cluster::start(setup(1).with_s3()));
+    publish(&mut store.cluster.s3(0), r#""s3:GetObject""#);
+    let forged = [
+        ("key", "k"),
+        ("AWSAccessKeyId", quorate_harness::s3::KEY_ID),
+        ("policy", "e30="),
+        ("signature", "AAAA"),
+    ];
+    for (opening, code) in [
+        (head("POST /public?delete", BLOCK_BYTES), "AccessDenied"),
+        (head("POST /bucket?transaction", BLOCK_BYTES), "AccessDenied"),
+        (head("PUT /nowhere?lifecycle", BLOCK_BYTES), "AccessDenied"),
+        (head("POST /public", BLOCK_BYTES) + &form(&[("key", "k")], 30_000), "AccessDenied"),
+        (head("POST /public", BLOCK_BYTES) + &form(&forged, 30_000), "SignatureDoesNotMatch"),
+    ] {
+        expect(&mut send(store.cluster.s3_port(0), opening.as_bytes()), code);
+    }
+}
+
+#[test]
+fn a_download_needs_little_memory_if_there_is_little() {
+    let store = Store::of(Cluster::start(setup(1).with_s3().flag("--request-memory-bytes=1000000")));
+    let (mut client, large) = (store.cluster.s3(0), content("large", LARGE_BYTES));
+    publish(&mut client, r#""s3:GetObject""#);
+    let mut unread = send(store.cluster.s3_port(0), head("GET /public/large", 0).as_bytes());
+    expect(&mut unread, "200 OK");
+    assert!(
+        client.get_range("public", "large", 70_001..3_000_003).expect("a range") == large[70_001..3_000_003]
+    );
+    drop(unread);
+    store.cluster.shows(0, "quorate_budget_used{budget=\"block_bytes\"} 0");
+}
+
+#[test]
+fn a_stalled_reader_or_writer_is_ended() {
+    let store = Store::of(Cluster::start(setup(1).with_s3().flag("--s3-stall-timeout=2s")));
+    publish(&mut store.cluster.s3(0), r#""s3:GetObject", "s3:PutObject""#);
+    let mut reader = send(store.cluster.s3_port(0), head("GET /public/large", 0).as_bytes());
+    let mut writer = send(store.cluster.s3_port(0), (head("PUT /public/new", BLOCK_BYTES) + "a").as_bytes());
+    expect(&mut reader, "200 OK");
+    expect(&mut writer, "RequestTimeout");
+    store.cluster.shows(0, "quorate_budget_used{budget=\"s3_connections\"} 0");
+    store.cluster.shows(0, "quorate_budget_used{budget=\"block_bytes\"} 0");
+}
+
+#[test]
+fn a_member_that_stops_waits_for_transfers_and_for_nothing_else() {
+    let mut store = Store::of(Cluster::start(setup(1).with_s3().flag("--s3-stop-timeout=1h")));
+    publish(&mut store.cluster.s3(0), r#""s3:PutObject""#);
+    let port = store.cluster.s3_port(0);
+    let _idle = [
+        send(port, b""),
+        send(port, b"GET / HT"),
+        send(port, head("POST /nowhere?delete", BLOCK_BYTES).as_bytes()),
+    ];
+    let mut upload = send(port, head("PUT /public/new", 50 * 1024).as_bytes());
+    store.cluster.member(0).signal(Signal::TERM);
+    // The upload lasts longer than a request to a keyspace may take.
+    for _ in 0..50 {
+        std::thread::sleep(Duration::from_millis(100));
+        upload.write_all(&[0; 1024]).expect("it goes on");
+    }
+    expect(&mut upload, "200 OK");
+    assert!(store.cluster.member_mut(0).ends().success());
+}
+
+/// Creates buckets until one is refused for this limit. Returns how many there are.
+fn create_until_refused(cluster: &Cluster, limit: &str) -> usize {
+    let mut client = cluster.s3(0);
+    let attempt =
+        |number| client.create_bucket(&format!("bucket{number}")).err().map(|failure| (number, failure));
+    let (count, failure) = (0..200).find_map(attempt).expect("one is refused");
+    assert!(matches!(&failure, Failure::Refused(answer) if answer.text().contains(limit)), "{failure}");
+    assert!(refused(&["--endpoints", &cluster.endpoint(0), "keyspace", "create", "more"], 1).contains(limit));
+    count
+}
+
+#[test]
+fn a_group_is_refused_if_another_member_has_no_descriptor() {
+    let mut cluster = Cluster::prepare(setup(3).with_s3());
+    (0..2).for_each(|at| cluster.launch(at));
+    let mut limited = launch_limited(&cluster, 2, "-n 120");
+    limited.says("ready to serve client requests");
+    cluster.create_s3_key(0);
+    assert!(create_until_refused(&cluster, "limit of open files") > 0);
+    cluster.s3(2).put("bucket0", "a", b"b").expect("it serves");
+    assert!(limited.ended().is_none());
+}
+
+#[test]
+fn replicas_without_threads_wait_until_there_are_some() {
+    if !getuid().is_root() {
+        return quorate_harness::skip("without root, the limit would count all threads of this user");
+    }
+    let cluster = Cluster::prepare(setup(1).with_s3());
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let mut member = start_limited(&cluster, &format!("-S -u {}", 120 + cores));
+    cluster.create_s3_key(0);
+    let last = format!("bucket{}", create_until_refused(&cluster, "limit of threads") - 1);
+    cluster.s3(0).put(&last, "a", b"b").expect("an object");
+    member.stop(Signal::TERM);
+
+    let mut member = start_limited(&cluster, &format!("-S -u {}", 95 + cores));
+    member.says("cannot start all its replicas");
+    put_key(&cluster);
+    prlimit(Pid::from_raw(member.id() as i32), Resource::Nproc, getrlimit(Resource::Nproc))
+        .expect("it is raised");
+    cluster.shows(0, "quorate_replicas_waiting 0");
+    wait_until!(cluster.s3(0).get(&last, "a").is_ok_and(|read| read.is_some()), TIMEOUT, "{}", member.said());
+}

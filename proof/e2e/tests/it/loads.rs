@@ -1,0 +1,115 @@
+//! Loading a snapshot into a keyspace of a running cluster, with real processes.
+
+use std::path::Path;
+
+use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_harness::raw;
+
+use crate::common::{free_ports, ok, program, refused, start};
+
+/// Writes history, deletions, a compaction, a lease, and a user: several megabytes, so that the load takes
+/// several commands.
+async fn fill(client: &mut Client) -> i64 {
+    client.lease_grant(600, Some(etcd_client::LeaseGrantOptions::new().with_id(77))).await.expect("a lease");
+    client.put("leased", "x", Some(PutOptions::new().with_lease(77))).await.expect("put");
+    for round in 0..6 {
+        for first in (0..600).step_by(100) {
+            let put = |n| TxnOp::put(format!("k/{n:04}"), vec![b'0' + round; 700], None);
+            client
+                .txn(Txn::new().and_then((first..first + 100).map(put).collect::<Vec<_>>()))
+                .await
+                .expect("txn");
+        }
+    }
+    client.compact(20, None).await.expect("compact");
+    client.user_add("reader", "secret", None).await.expect("a user");
+    client.delete("k/0007", None).await.expect("delete").header().expect("a header").revision()
+}
+
+fn load(words: &[&str], endpoint: &str) -> String {
+    ok(&[words, &["--endpoints", endpoint]].concat())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_becomes_a_keyspace() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("saved.db");
+    let saved = file.to_str().expect("text");
+    let source = start(1);
+    let revision = fill(&mut source.client(0).await).await;
+    raw::save_snapshot(&source.endpoint(0), "", &file).await.expect("a snapshot");
+    let due = raw::hash_kv(&source.endpoint(0), 0).await;
+
+    let mut cluster = start(3);
+    let (endpoint, port) = (cluster.endpoint(1), free_ports(1));
+    load(&["keyspace", "create", "t", "--port", &port.to_string()], &endpoint);
+    let keyspace = format!("http://127.0.0.1:{port}");
+    let everything =
+        pb::WatchCreateRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+    let mut watching = raw::Watching::open(&raw::at(&keyspace), everything).await.expect("a watch");
+    assert!(watching.next().await.expect("an answer").created);
+    let loaded = load(&["keyspace", "load", "t", saved], &endpoint);
+    assert_eq!(loaded, format!("Keyspace t loaded, at revision {revision}\n"));
+    let mut client = Client::connect([&keyspace], None).await.expect("a client");
+    assert_eq!(raw::hash_kv(&keyspace, 0).await, due, "every record and revision");
+    let seen = watching.next().await.expect("an answer");
+    assert!(seen.canceled && seen.compact_revision == 20, "a watcher has missed compacted changes: {seen:?}");
+    let lease = client.lease_time_to_live(77, Some(etcd_client::LeaseTimeToLiveOptions::new().with_keys()));
+    let lease = lease.await.expect("the lease");
+    assert!(
+        lease.granted_ttl() == 600 && lease.ttl() > 500 && lease.keys() == [b"leased".to_vec()],
+        "{lease:?}"
+    );
+    assert_eq!(client.user_list().await.expect("users").users(), ["reader"]);
+    let next = client.put("next", "", None).await.expect("it goes on");
+    assert_eq!(next.header().expect("a header").revision(), revision + 1);
+    let again = refused(&["keyspace", "load", "t", saved, "--endpoints", &endpoint], 1);
+    assert!(again.contains("has never been written"), "{again}");
+
+    // Load into the default keyspace, and check it on all members and after a restart.
+    load(&["keyspace", "load", "default", saved], &endpoint);
+    for at in 0..3 {
+        cluster.stop(at);
+        cluster.restart(at);
+        cluster.client(at).await.get("leased", None).await.expect("it serves");
+        assert_eq!(raw::hash_kv(&cluster.endpoint(at), 0).await, due, "member {at}");
+    }
+    load(&["keyspace", "create", "u", "--snapshot", saved, "--replicas", "1"], &cluster.endpoint(0));
+    let shown = load(&["keyspace", "show", "u", "-w", "json"], &cluster.endpoint(2));
+    assert!(shown.contains(&format!("\"revision\":{revision}")), "{shown}");
+}
+
+/// A failed load leaves an empty keyspace, which can be written, or loaded again.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_cannot_be_loaded_leaves_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (file, bad) = (directory.path().join("saved.db"), directory.path().join("bad.db"));
+    let cluster = start(1);
+    let endpoint = cluster.endpoint(0);
+    fill(&mut cluster.client(0).await).await;
+    raw::save_snapshot(&endpoint, "", &file).await.expect("a snapshot");
+    let mut damaged = std::fs::read(&file).expect("the file");
+    let middle = damaged.len() / 2;
+    damaged[middle] ^= 1;
+    std::fs::write(&bad, damaged).expect("written");
+    let try_load = |name: &str, path: &Path, due: &str| {
+        let words = ["keyspace", "load", name, path.to_str().expect("text"), "--endpoints", &endpoint];
+        let said = refused(&words, 1);
+        assert!(said.contains(due), "{said}");
+    };
+    load(&["keyspace", "create", "t", "--quota", "1000000"], &endpoint);
+    try_load("t", &bad, "does not have the SHA-256 at its end");
+    try_load("t", &directory.path().join("none.db"), "No such file");
+    try_load("t", Path::new(program()), "quorate: ");
+    try_load("t", &file, "database space exceeded");
+    try_load("nobody", &file, "keyspace not found");
+    let in_t = |words: &[&str]| load(&[words, &["--keyspace", "t"]].concat(), &endpoint);
+    assert_eq!(in_t(&["get", "", "--prefix", "--keys-only"]), "", "nothing is left of it");
+    load(&["keyspace", "set", "t", "--quota", "100000000"], &endpoint);
+    load(&["keyspace", "load", "t", file.to_str().expect("text")], &endpoint);
+    let first = TxnOp::get("k/0001", None);
+    let txn = Txn::new().when([Compare::version("k/0001", CompareOp::Greater, 0)]).and_then([first]);
+    assert!(cluster.client(0).await.txn(txn).await.expect("a read").succeeded());
+    assert!(in_t(&["get", "k/0001"]).len() > 700);
+}

@@ -1,0 +1,80 @@
+//! The log of a member: logging never waits for the reader, and log shippers find etcd's fields.
+
+use std::io::{PipeReader, Read, Write};
+use std::process::{Child, ExitStatus};
+
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::common::{quorate, setup};
+
+/// The capacity of a pipe.
+const PIPE_BYTES: usize = 1 << 16;
+
+/// A member whose log goes into a pipe that is full already.
+struct Unread {
+    child: Child,
+    log: PipeReader,
+}
+
+impl Unread {
+    fn start(cluster: &Cluster) -> Unread {
+        let (log, mut pipe) = std::io::pipe().expect("a pipe");
+        pipe.write_all(&[b'\n'; PIPE_BYTES]).expect("there is room");
+        let mut command = quorate();
+        command.args(cluster.words(0)).args(["--log-level=debug", "--log-format=json"]);
+        Unread { child: command.stderr(pipe).spawn().expect("the binary starts"), log }
+    }
+
+    fn ends(&mut self) -> ExitStatus {
+        let id = Pid::from_raw(self.child.id() as i32).expect("a process");
+        kill_process(id, Signal::TERM).expect("it runs");
+        wait_until!(self.child.try_wait().expect("a child").is_some(), TIMEOUT, "it does not end");
+        self.child.wait().expect("a child")
+    }
+}
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+#[test]
+fn a_member_serves_and_ends_while_nobody_reads_its_log() {
+    let cluster = Cluster::prepare(setup(1));
+    let mut member = Unread::start(&cluster);
+    cluster.retry(&[0], &["put", "a", "1"], TIMEOUT);
+    assert_eq!(member.ends().code(), Some(0));
+
+    // Now the pipe is read, though late: nothing is missing, not even the last line.
+    let mut member = Unread::start(&cluster);
+    cluster.retry(&[0], &["get", "a"], TIMEOUT);
+    let mut log = member.log.try_clone().expect("a pipe");
+    let reader = std::thread::spawn(move || {
+        let mut text = String::new();
+        log.read_to_string(&mut text).expect("text");
+        text
+    });
+    assert_eq!(member.ends().code(), Some(0));
+    let text = reader.join().expect("the log");
+    for line in ["ready to serve client requests", "received SIGTERM", "stopped"] {
+        assert!(text.contains(line), "{line} is missing: {text}");
+    }
+}
+
+#[test]
+fn json_has_etcds_fields() {
+    // Start without the flags of the harness, which choose another format.
+    let said = Cluster::start(Setup { flags: vec!["--wal-segment-bytes=4194304".into()], ..setup(1) }).log(0);
+    let ready =
+        said.lines().find(|line| line.contains("ready to serve client requests")).expect("it is ready");
+    let line: serde_json::Map<String, serde_json::Value> = serde_json::from_str(ready).expect("JSON");
+    let names: Vec<&str> = line.keys().map(String::as_str).collect();
+    assert_eq!(names, ["level", "ts", "caller", "msg", "member", "urls"]);
+    assert_eq!((&line["level"], &line["msg"]), (&"info".into(), &"ready to serve client requests".into()));
+    let (ts, caller) = (line["ts"].as_str().expect("text"), line["caller"].as_str().expect("text"));
+    assert!(ts.len() == "2026-01-31T12:00:00.000Z".len() && ts.ends_with('Z'), "{ts}");
+    assert!(caller.starts_with("service/readiness.rs:"), "{caller}");
+}

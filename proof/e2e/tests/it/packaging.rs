@@ -1,0 +1,138 @@
+//! The files of `packaging/` fit the binary: its metrics, its flags and its commands.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use quorate_harness::{Process, TIMEOUT, ports::free_pairs, process::output, wait_until};
+use yaml_rust2::{Yaml, YamlLoader};
+
+use crate::common::{program, quorate, start};
+use crate::http::{get, post};
+
+fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging")
+}
+
+fn read(file: &str) -> String {
+    fs::read_to_string(folder().join(file)).expect(file)
+}
+
+/// Returns all metrics that a text names.
+fn metrics_in(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    words
+        .filter(|word| {
+            ["etcd_", "quorate_", "grpc_server_", "process_"].iter().any(|of| word.starts_with(of))
+        })
+        .collect()
+}
+
+#[test]
+fn alerts_and_the_dashboard_name_metrics_that_exist() {
+    let cluster = start(2);
+    assert_eq!(post(&cluster.endpoint(0), "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
+    // There are round trips once the members have connected.
+    let metrics = || get(&cluster.endpoint(0), "/metrics").body;
+    let round_trips = "\netcd_network_peer_round_trip_time_seconds_bucket{";
+    wait_until!(metrics().contains(round_trips), TIMEOUT, "{}", metrics());
+    let metrics = metrics();
+    let samples = metrics.lines().filter(|line| !line.starts_with('#'));
+    let known: BTreeSet<&str> = samples.filter_map(|line| line.split(['{', ' ']).next()).collect();
+    for file in ["monitoring/alerts.yaml", "monitoring/dashboard.json"] {
+        let text = read(file);
+        let named = metrics_in(&text);
+        assert!(named.len() > 10, "{file}: {named:?}");
+        let missing: Vec<&&str> = named.difference(&known).collect();
+        assert!(missing.is_empty(), "{file}: no metric is called {missing:?}");
+    }
+    serde_json::from_str::<serde_json::Value>(&read("monitoring/dashboard.json")).expect("JSON");
+}
+
+/// Returns the arguments of the container in the StatefulSet.
+fn arguments() -> Vec<String> {
+    let documents = YamlLoader::load_from_str(&read("kubernetes/quorate.yaml")).expect("YAML");
+    let set =
+        documents.iter().find(|document| document["kind"].as_str() == Some("StatefulSet")).expect("a set");
+    assert_eq!(set["spec"]["replicas"].as_i64(), Some(3));
+    let args = &set["spec"]["template"]["spec"]["containers"][0]["args"];
+    args.as_vec().expect("arguments").iter().filter_map(Yaml::as_str).map(str::to_owned).collect()
+}
+
+/// Only names and addresses are replaced, as a cluster's name server would do it.
+#[test]
+fn the_members_of_the_stateful_set_form_a_cluster() {
+    let home = tempfile::tempdir().expect("a directory");
+    let ports = free_pairs(3);
+    let mut members: Vec<(Process, String)> = Vec::new();
+    for at in 0..3 {
+        let port = |of: u16, offset: u16| ports + of * 10 + offset;
+        let mut args: Vec<String> = arguments();
+        for arg in &mut args {
+            *arg = arg
+                .replace("$(POD)", &format!("quorate-{at}"))
+                .replace("/data/", &format!("{}/{at}/", home.path().display()));
+            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2)] {
+                *arg = arg.replace(&format!("0.0.0.0:{from}"), &format!("127.0.0.1:{}", port(at, offset)));
+                for of in 0..3 {
+                    *arg = arg.replace(
+                        &format!("quorate-{of}.quorate:{from}"),
+                        &format!("127.0.0.1:{}", port(of, offset)),
+                    );
+                }
+            }
+        }
+        let mut command = quorate();
+        members.push((Process::start(command.args(args)), format!("http://127.0.0.1:{}", port(at, 2))));
+    }
+    for (member, metrics) in &mut members {
+        member.says("ready to serve client requests");
+        wait_until!(
+            get(metrics, "/readyz").status == 200,
+            TIMEOUT,
+            "{}",
+            get(metrics, "/readyz?verbose").body
+        );
+        assert_eq!(get(metrics, "/livez").status, 200);
+        assert!(!member.said().contains("no effect"), "{}", member.said());
+    }
+}
+
+/// Runs the backup as its unit does. Returns whether it succeeded.
+fn back_up(endpoint: &str, home: &Path) -> bool {
+    let path = format!("{}:{}", home.display(), std::env::var("PATH").unwrap_or_default());
+    let mut command = Command::new("sh");
+    command.arg(folder().join("backup")).env("PATH", path).env("ETCDCTL_ENDPOINTS", endpoint);
+    output(command.env("BACKUP_DIR", home.join("backups"))).status.success()
+}
+
+#[test]
+fn the_backup_has_all_keyspaces_and_deletes_old_files_only_after_success() {
+    let cluster = start(1);
+    let created = post(&cluster.endpoint(0), "/v3/keyspace/create", r#"{"name":"tenant-7"}"#);
+    assert_eq!(created.status, 200, "{}", created.body);
+    let home = tempfile::tempdir().expect("a directory");
+    let (home, backups) = (home.path(), home.path().join("backups"));
+    symlink(program(), home.join("quorate")).expect("a link");
+    fs::create_dir(&backups).expect("a directory");
+    let (old, other) = (backups.join("default-20200101T000000Z.db"), backups.join("mine.db"));
+    for file in [&old, &other] {
+        fs::write(file, "").expect("a file");
+        assert!(
+            Command::new("touch").args(["-d", "2020-01-01"]).arg(file).status().expect("touch").success()
+        );
+    }
+    assert!(!back_up("127.0.0.1:1", home) && old.exists(), "a failure must delete nothing");
+    assert!(back_up(&cluster.endpoint(0), home));
+    assert!(!old.exists() && other.exists());
+    let files = fs::read_dir(&backups).expect("files").flatten();
+    let mut names: Vec<String> = files.map(|file| file.file_name().to_string_lossy().into_owned()).collect();
+    names.sort();
+    let begins = |at: usize, with: &str| names[at].starts_with(with);
+    assert!(
+        names.len() == 3 && begins(0, "default-") && begins(1, "mine") && begins(2, "tenant-7-"),
+        "{names:?}"
+    );
+}

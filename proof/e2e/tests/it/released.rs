@@ -1,0 +1,101 @@
+//! Earlier releases: all their data is readable, and their members are upgraded one by one.
+//!
+//! `QUORATE_RELEASED` names a directory with a subdirectory for each release, which has the program
+//! (`quorate.xz`), and for each protocol the data directories of three members (`raft.tar.zst`), with the
+//! hash of their history and the content of one of their keyspaces.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use quorate_harness::{Cluster, Setup, records, upgrade};
+
+use crate::common::{Process, free_ports, ok, program, quorate, refused};
+
+quorate_harness::under_each_protocol!(
+    members_are_upgraded_one_by_one_and_back,
+    the_data_of_a_release_open_whole
+);
+
+/// Returns the directories of all available releases.
+fn releases() -> Vec<PathBuf> {
+    let Some(root) = std::env::var_os("QUORATE_RELEASED") else {
+        quorate_harness::skip("QUORATE_RELEASED names no directory with earlier releases");
+        return Vec::new();
+    };
+    let listed = std::fs::read_dir(&root).expect("QUORATE_RELEASED is a directory");
+    let mut found: Vec<PathBuf> = listed.map(|entry| entry.expect("an entry").path()).collect();
+    found.sort();
+    assert!(!found.is_empty(), "QUORATE_RELEASED is empty");
+    found
+}
+
+pub fn program_of(release: &Path, directory: &Path) -> PathBuf {
+    let program = directory.join("quorate");
+    // A file that this process writes is open in the forks of other tests, too, and cannot be run meanwhile.
+    let mut unpack = Command::new("sh");
+    unpack
+        .args(["-c", r#"xz -dc "$0" >"$1" && chmod +x "$1""#])
+        .arg(release.join("quorate.xz"))
+        .arg(&program);
+    assert!(unpack.status().expect("sh").success());
+    program
+}
+
+fn members_are_upgraded_one_by_one_and_back(protocol: &str) {
+    for release in releases() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (old, new) = (program_of(&release, directory.path()), program());
+        let mut cluster = Cluster::start(Setup::new(&old, 3).protocol(protocol));
+        let records = records::below(Path::new("/usr"), 20_000);
+        match upgrade::run(&mut cluster, &old, new.as_ref(), records) {
+            Ok(verdict) => println!("{}: {verdict:?}", release.display()),
+            Err(violation) => panic!("{violation}\n{}", cluster.post_mortem()),
+        }
+    }
+}
+
+/// Unpacks the data directories of three members.
+pub fn unpack(release: &Path, protocol: &str, into: &Path) {
+    let archive = release.join(format!("{protocol}.tar.zst"));
+    let unpacked = Command::new("tar")
+        .args(["--zstd", "-xf"])
+        .arg(&archive)
+        .arg("-C")
+        .arg(into)
+        .stdin(Stdio::null())
+        .status();
+    assert!(unpacked.expect("tar").success(), "{archive:?}");
+}
+
+/// Returns the hashes in the output of `endpoint hashkv`.
+fn hashes(table: &str) -> Vec<&str> {
+    table.lines().skip(1).filter_map(|line| line.split_whitespace().last()).collect()
+}
+
+/// Checks keys, leases, users with their rights, and keyspaces, all at their revisions; also after a second
+/// start, which reads what this release has written.
+fn the_data_of_a_release_open_whole(protocol: &str) {
+    for release in releases() {
+        let directory = tempfile::tempdir().expect("a directory");
+        unpack(&release, protocol, directory.path());
+        let saved =
+            |what: &str| std::fs::read_to_string(release.join(format!("{protocol}.{what}.txt"))).expect(what);
+        for _ in 0..2 {
+            let port = free_ports(3);
+            let words = ["dev", "--protocol", protocol, "--client-port", &port.to_string(), "--data-dir"];
+            let mut dev = Process::start(quorate().args(words).arg(directory.path()));
+            dev.prints("Ctrl-C ends it");
+            let endpoints = [0, 10, 20].map(|far| format!("127.0.0.1:{}", port + far)).join(",");
+            let root =
+                |words: &[&str]| ok(&[words, &["--endpoints", &endpoints, "--user", "root:secret"]].concat());
+            let (hash, now) = (saved("hashkv"), root(&["endpoint", "hashkv"]));
+            assert_eq!(hashes(&now), [hashes(&hash)[0]; 3]);
+            assert_eq!(root(&["get", "", "--prefix", "--keyspace", "tenant"]), saved("tenant"));
+            assert!(root(&["lease", "list"]).starts_with("found 1 leases"));
+            let ann = ["--endpoints", &endpoints, "--user", "ann:pw"];
+            assert!(ok(&[&["get", "/app/k1"], &ann[..]].concat()).contains("value 1"));
+            refused(&[&["get", "other"], &ann[..]].concat(), 1);
+            dev.stop(rustix::process::Signal::INT);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Clients over TLS.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use quorate_harness::{TIMEOUT, run_async};
+use quorate_tls::ClientSettings;
+use quorate_tls::issue::Subject;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+
+use super::office::{Office, connect, exchange, refused, secure};
+use crate::common::{free_ports, quorate};
+
+const SERVER: [(&str, &str); 2] = [("cert-file", "server.pem"), ("key-file", "server.key")];
+
+#[test]
+fn certificates_decide_who_is_served_and_are_renewed_without_a_restart() {
+    let (office, elsewhere, port) = (Office::new(), Office::new(), free_ports(1));
+    office.server();
+    let (alice, bob) = (office.client("alice"), office.client("bob"));
+    office.revoke(&[&bob]);
+    let more = [("trusted-ca-file", "ca.pem"), ("client-crl-file", "crl.pem")];
+    let _member = office.serve(
+        port,
+        &format!("https://127.0.0.1:{port}"),
+        &office.flags(&[&SERVER[..], &more].concat()),
+    );
+    run_async(async {
+        let mut client = connect(port, office.trusting(Some(&alice))).await.expect("alice is served");
+        client.put("a", "1", None).await.expect("a put");
+
+        let late = office.issue("late", &Subject::new("late", &[]).expired());
+        let stranger = elsewhere.client("alice");
+        for (who, certificate) in [
+            ("nobody", None),
+            ("revoked", Some(&bob)),
+            ("expired", Some(&late)),
+            ("stranger", Some(&stranger)),
+        ] {
+            let refused = connect(port, office.trusting(certificate)).await;
+            assert!(refused.is_err(), "{who} is served");
+            for _ in 0..10 {
+                let told = told(port, office.trusting(certificate)).await;
+                assert!(told.contains("fatal alert"), "{who} is not told why: {told}");
+            }
+        }
+        let misled = ClientSettings {
+            trusted_ca_file: Some(elsewhere.path("ca.pem")),
+            ..office.trusting(Some(&alice))
+        };
+        refused(port, misled, "it trusts another authority").await;
+
+        office.revoke(&[&alice]);
+        refused(port, office.trusting(Some(&alice)), "its certificate is revoked now").await;
+        connect(port, office.trusting(Some(&bob))).await.expect("bob no longer is");
+        client.get("a", None).await.expect("an open connection goes on");
+
+        let before = server_certificate(port, office.trusting(Some(&bob))).await;
+        office.server();
+        let after = server_certificate(port, office.trusting(Some(&bob))).await;
+        assert_ne!(before, after, "the new certificate is not in force");
+        std::fs::write(office.path("server.pem"), "broken").expect("written");
+        assert_eq!(server_certificate(port, office.trusting(Some(&bob))).await, after);
+    });
+}
+
+/// Returns the error of a refused client. With TLS 1.3 the client has sent requests by then; if that write
+/// fails, many clients never read the refusal.
+async fn told(port: u16, settings: ClientSettings) -> String {
+    let mut stream = secure(port, settings).await.expect("its half of a handshake");
+    for _ in 0..3 {
+        stream.write_all(PREFACE).await.expect("the connection is open");
+        stream.flush().await.expect("the connection is open");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    stream.read_u8().await.expect_err("it is refused").to_string()
+}
+
+async fn server_certificate(port: u16, settings: ClientSettings) -> Vec<u8> {
+    let stream = secure(port, settings).await.expect("a connection");
+    let connection = stream.get_ref().1;
+    assert_eq!(connection.alpn_protocol(), Some(&b"h2"[..]), "clients in Go insist on it");
+    connection.peer_certificates().expect("a certificate")[0].to_vec()
+}
+
+const GET_VERSION: &[u8] = b"GET /version HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+#[test]
+fn each_port_speaks_what_its_urls_say() {
+    let (office, base) = (Office::new(), free_ports(2));
+    let (secured, both) = (base, base + 10);
+    office.server();
+    let socket = office.path("socket");
+    // One URL twice, and one address with both schemes.
+    let urls = format!(
+        "https://127.0.0.1:{secured},https://127.0.0.1:{secured},http://127.0.0.1:{both},https://127.0.0.1:{both},unix://{}",
+        socket.display()
+    );
+    let mut member = office.serve(base, &urls, &office.flags(&SERVER));
+    run_async(async {
+        let http1 = || ClientSettings { protocols: &["http/1.1"], ..office.trusting(None) };
+        for port in [secured, both] {
+            connect(port, office.trusting(None)).await.expect("gRPC over TLS");
+            let answer = exchange(secure(port, http1()).await.expect("a connection"), GET_VERSION).await;
+            assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("etcdserver"), "{answer}");
+        }
+        let plain =
+            |port: u16| async move { TcpStream::connect(("127.0.0.1", port)).await.expect("a connection") };
+        assert!(exchange(plain(both).await, GET_VERSION).await.starts_with("HTTP/1.1 200"));
+        let local = UnixStream::connect(&socket).await.expect("a local socket");
+        assert!(exchange(local, GET_VERSION).await.starts_with("HTTP/1.1 200"));
+
+        let answer = exchange(plain(secured).await, GET_VERSION).await;
+        assert!(answer.contains("Client sent an HTTP request to an HTTPS server"), "{answer}");
+        let answer = exchange(plain(secured).await, PREFACE).await;
+        assert!(answer.contains("this port speaks TLS"), "{answer}");
+    });
+    member.stop(rustix::process::Signal::TERM);
+    assert!(!socket.exists(), "the socket's file is left");
+}
+
+/// Dials until there is a connection: on a busy machine, some handshakes take longer than a server waits.
+async fn dial(port: u16, settings: ClientSettings) {
+    let begun = Instant::now();
+    while let Err(error) = secure(port, settings.clone()).await {
+        assert!(begun.elapsed() < TIMEOUT, "no handshake: {error}");
+    }
+}
+
+/// A thousand clients connect at once, and as many connect and send nothing.
+#[test]
+fn handshakes_do_not_stall_the_serving_of_others() {
+    const CLIENTS: usize = 1000;
+    let (office, port) = (Office::new(), free_ports(1));
+    office.server();
+    let _member = office.serve(port, &format!("https://127.0.0.1:{port}"), &office.flags(&SERVER));
+    let is_over = Arc::new(AtomicBool::new(false));
+    let handshakes = Arc::new(AtomicUsize::new(0));
+    let over = Arc::clone(&is_over);
+    let completed = Arc::clone(&handshakes);
+    let settings = office.trusting(None);
+    let (report_ready, ready) = std::sync::mpsc::channel();
+    // The reader has a runtime of its own, so that the handshake work of the new clients does not delay it.
+    let reader = std::thread::spawn(move || {
+        let mut most = 0;
+        run_async(async {
+            let mut client = connect(port, settings).await.expect("a client");
+            client.get("a", None).await.expect("a read");
+            report_ready.send(()).expect("the test waits");
+            while !over.load(Ordering::Relaxed) {
+                let before = completed.load(Ordering::Relaxed);
+                client.get("a", None).await.expect("a read");
+                most = most.max(completed.load(Ordering::Relaxed) - before);
+            }
+        });
+        most
+    });
+    ready.recv().expect("the reader is connected");
+    run_async(async {
+        let mut silent = Vec::new();
+        for _ in 0..CLIENTS {
+            silent.push(TcpStream::connect(("127.0.0.1", port)).await.expect("a connection"));
+        }
+        let counted = |_| {
+            let handshake = dial(port, office.trusting(None));
+            let completed = Arc::clone(&handshakes);
+            tokio::spawn(async move {
+                handshake.await;
+                completed.fetch_add(1, Ordering::Relaxed);
+            })
+        };
+        let dialled: Vec<_> = (0..CLIENTS).map(counted).collect();
+        for task in dialled {
+            task.await.expect("a handshake");
+        }
+    });
+    is_over.store(true, Ordering::Relaxed);
+    // A read that waited behind the handshakes would be overtaken by most of them, on a machine of any speed.
+    let most = reader.join().expect("no panic");
+    println!("at most {most} handshakes completed during one read");
+    assert!(most < CLIENTS / 2, "{most} handshakes completed during one read");
+}
+
+#[test]
+fn dev_makes_certificates_and_says_how_to_use_them() {
+    let (temporary, port) = (tempfile::tempdir().expect("a directory"), free_ports(3));
+    let mut command = quorate();
+    command.env("TMPDIR", temporary.path()).args(["dev", "--tls", "--client-port", &port.to_string()]);
+    let mut cluster = crate::common::Process::start(&mut command);
+    cluster.prints("Ctrl-C ends it.");
+    let output = cluster.output();
+    let line = output.lines().find(|line| line.contains("put greeting")).expect("a command to try");
+    let words: Vec<&str> = line.split_whitespace().skip(1).collect();
+    assert!(words.contains(&"--cacert") && line.contains("https://127.0.0.1"), "{line}");
+    assert_eq!(crate::common::ok(&words), "OK\n");
+    bench(&words[3..]);
+    let Ok(version) = Command::new("etcdctl").env("ETCDCTL_API", "3").arg("version").output() else {
+        return quorate_harness::skip("etcdctl is not installed");
+    };
+    let put = Command::new("etcdctl").env("ETCDCTL_API", "3").args(&words).output().expect("etcdctl runs");
+    assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n", "{put:?} {version:?}");
+}
+
+/// Runs a load over TLS, as a user. `flags` name the servers and the files.
+fn bench(flags: &[&str]) {
+    for line in
+        ["user add root:secret", "user grant-role root root", "auth enable", "--user root:secret user list"]
+    {
+        crate::common::ok(&[flags, &line.split(' ').collect::<Vec<_>>()].concat());
+    }
+    let load = ["bench", "range", "--fill", "--total=200", "--warmup=10", "--key-space=100", "--clients=8"];
+    let all = [flags, &load, &["--idle-connections=3", "--slow-connections=3", "--json"]].concat();
+    let refused = crate::common::run(&all);
+    assert_eq!(refused.status.code(), Some(1), "nobody: {refused:?}");
+    let range = crate::common::ok(&[&all[..], &["--user", "root:secret"]].concat());
+    assert!(range.contains("\"succeeded\":200,") && range.contains("\"found\":200,"), "{range}");
+    crate::common::ok(&[flags, &["auth", "disable", "--user", "root:secret"]].concat());
+}
+
+#[test]
+fn a_certificate_of_its_own_making() {
+    let (office, port) = (Office::new(), free_ports(1));
+    let member = office.serve(port, &format!("https://127.0.0.1:{port}"), &["--auto-tls".into()]);
+    run_async(async {
+        let careless =
+            ClientSettings { skips_verification: true, protocols: &["h2"], ..ClientSettings::default() };
+        connect(port, careless).await.expect("a client that does not look");
+        refused(port, office.trusting(None), "nobody has signed the server's certificate").await;
+    });
+    assert!(office.path(&format!("data-{port}/fixtures/client/cert.pem")).exists());
+    drop(member);
+}

@@ -1,0 +1,84 @@
+//! What nodes and the nemesis tell the object store. Its tasks receive these within the same event.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_files::{Answer, Error, Outcome, Proposal};
+use quorate_group::GroupId;
+use quorate_kv::{Directory, Members, MemoryStorage};
+use quorate_protocol::Random;
+
+use super::env::Env;
+use crate::faults::FaultClass;
+
+/// The first group's state at an index of its log.
+#[derive(Clone)]
+pub struct View {
+    pub index: u64,
+    pub members: Arc<Members>,
+    pub directory: Arc<Directory>,
+}
+
+pub enum Notice {
+    /// The node's process has ended.
+    Ended {
+        power: bool,
+    },
+    /// The node has restored the state of the first group, or has applied an entry to it.
+    View(View),
+    Role {
+        group: GroupId,
+        is_leader: bool,
+    },
+    /// The node is the first to apply a command of a bucket. `state` is the state after the command.
+    Committed {
+        group: GroupId,
+        proposal: Box<Proposal>,
+        is_ok: bool,
+        state: Box<MemoryStorage>,
+    },
+    /// A command that this node has proposed has ended.
+    Executed {
+        request: u64,
+        outcome: Result<Outcome, Error>,
+    },
+    Answered {
+        request: u64,
+        answer: Box<Result<Answer, Error>>,
+    },
+    /// A call or a reply has arrived from the node at the place `from`.
+    Message {
+        from: usize,
+        body: Bytes,
+    },
+    /// The nemesis has chosen a fault of the object store.
+    Fault {
+        class: FaultClass,
+        random: Random,
+    },
+}
+
+impl Env {
+    /// Queues a notice from the node at `place`, if the world has an object store.
+    pub fn notify(&mut self, place: usize, notice: impl FnOnce() -> Notice) {
+        if self.swarm.has_files() {
+            self.notices.push((place, notice()));
+        }
+    }
+}
+
+impl View {
+    pub fn of(meta: &quorate_kv::Meta) -> Self {
+        let directory = meta.directory.clone().unwrap_or_default();
+        View { index: meta.applied_index, members: meta.members.clone(), directory }
+    }
+
+    pub fn group(&self, id: GroupId) -> Option<&quorate_kv::DirectoryEntry> {
+        self.groups().find(|group| group.id == id)
+    }
+
+    /// Returns the buckets and volumes.
+    pub fn groups(&self) -> impl Iterator<Item = &quorate_kv::DirectoryEntry> {
+        self.directory.iter().map(|(_, group)| group)
+    }
+}

@@ -1,0 +1,175 @@
+//! How often each fault occurs in a run.
+
+use quorate_protocol::Random;
+
+use super::{Chance, FaultClass, Group};
+use crate::draw::{intensity, one_of};
+
+/// Rates that are drawn in this order, some of them in their own way; see [`Faults::draw`].
+const DRAWN: [FaultClass; 11] = [
+    FaultClass::Loss,
+    FaultClass::Duplicates,
+    FaultClass::Corrupt,
+    FaultClass::Strike,
+    FaultClass::CrashAfterSync,
+    FaultClass::CrashAfterPromise,
+    FaultClass::CrashInInstall,
+    FaultClass::CrashInRecovery,
+    FaultClass::CrashAfterReadIndex,
+    FaultClass::Power,
+    FaultClass::Answers,
+];
+
+/// The actions that half of the runs are limited to: elections and replication are most sensitive to them.
+const BASIC: [FaultClass; 9] = [
+    FaultClass::Crash,
+    FaultClass::Blackout,
+    FaultClass::Pause,
+    FaultClass::Partition,
+    FaultClass::OneWay,
+    FaultClass::Isolate,
+    FaultClass::Reset,
+    FaultClass::Change,
+    FaultClass::Transfer,
+];
+
+/// The actions that make clocks differ by more than any bound.
+const UNBOUNDED_CLOCKS: [FaultClass; 3] = [FaultClass::Rate, FaultClass::Jump, FaultClass::Freeze];
+
+#[derive(Clone, Debug)]
+pub struct Faults {
+    /// The level of each [`FaultClass`].
+    levels: [u64; FaultClass::ALL.len()],
+    /// The mean time between two actions of the nemesis; 0 for no actions.
+    pub every_us: u64,
+    /// The longest delay between an election and the attack on the new leader.
+    pub strike_within_us: u64,
+    /// The longest time that a crashed node stays down. The shortest is a millisecond.
+    pub down_us: u64,
+}
+
+/// No faults.
+impl Default for Faults {
+    fn default() -> Self {
+        Faults { levels: [0; FaultClass::ALL.len()], every_us: 0, strike_within_us: 0, down_us: 0 }
+    }
+}
+
+fn draw(class: FaultClass, random: &mut Random) -> u64 {
+    let chance = class.chance().filter(|_| class.group() != Group::Files);
+    chance.map_or(0, |Chance { percent, most }| intensity(random, percent, most))
+}
+
+impl Faults {
+    /// Draws the faults of a run. With `leases`, reads rely on clocks, so the clocks stay within their drift
+    /// bound.
+    ///
+    /// `timeout_us` is the election timeout, `message_us` the maximum latency of a message.
+    pub fn draw(random: &mut Random, timeout_us: u64, message_us: u64, leases: bool) -> Self {
+        // Leader after leader fails almost as soon as it is elected: logs diverge.
+        let storm = random.percent(35);
+        // Voters crash as soon as they have voted, and restart while the election for the same term is still
+        // going on.
+        let amnesia = random.percent(20);
+        let mut faults = Faults::default();
+        for class in [FaultClass::Loss, FaultClass::Duplicates, FaultClass::Corrupt] {
+            faults.set(class, draw(class, random));
+        }
+        faults.every_us = random.between(timeout_us / 2, 8 * timeout_us);
+        faults.draw_actions(random, leases);
+        let strike = if storm { random.between(50, 96) } else { draw(FaultClass::Strike, random) };
+        faults.set(FaultClass::Strike, strike);
+        faults.strike_within_us = if storm { 4 * message_us } else { timeout_us };
+        faults.set(FaultClass::CrashAfterSync, draw(FaultClass::CrashAfterSync, random));
+        let promise =
+            if amnesia { random.between(30, 90) } else { draw(FaultClass::CrashAfterPromise, random) };
+        faults.set(FaultClass::CrashAfterPromise, promise);
+        for class in
+            [FaultClass::CrashInInstall, FaultClass::CrashInRecovery, FaultClass::CrashAfterReadIndex]
+        {
+            faults.set(class, draw(class, random));
+        }
+        faults.down_us = match (amnesia, storm) {
+            (true, _) => 4_000,
+            (_, true) => one_of(random, &[5_000, 20_000, timeout_us]),
+            _ => one_of(random, &[20_000, timeout_us, 4 * timeout_us, 2_000_000]),
+        };
+        faults.set(FaultClass::Power, one_of(random, &[0, 50, 100, 100]));
+        faults.set(FaultClass::Answers, draw(FaultClass::Answers, random));
+        for class in FaultClass::RATES.iter().filter(|class| !DRAWN.contains(class)) {
+            faults.set(*class, draw(*class, random));
+        }
+        faults
+    }
+
+    fn draw_actions(&mut self, random: &mut Random, leases: bool) {
+        let basic = random.percent(50);
+        for class in FaultClass::ACTIONS {
+            let level = draw(*class, random);
+            let excluded = leases && UNBOUNDED_CLOCKS.contains(class) || basic && !BASIC.contains(class);
+            if !excluded {
+                self.set(*class, level);
+            }
+        }
+        self.set(FaultClass::Depose, 0);
+        if leases {
+            // Leases are at risk when a leader is cut off without noticing, or transfers its leadership.
+            self.set(FaultClass::Isolate, self.level(FaultClass::Isolate) + 6);
+            self.set(FaultClass::Depose, random.between(1, 8));
+            self.set(FaultClass::Transfer, self.level(FaultClass::Transfer) + 2);
+        }
+    }
+
+    /// Returns the level of a class: the weight of an action, the probability of a rate; 0 if the run does
+    /// not have it.
+    pub fn level(&self, class: FaultClass) -> u64 {
+        self.levels[class as usize]
+    }
+
+    pub fn set(&mut self, class: FaultClass, level: u64) {
+        self.levels[class as usize] = level;
+    }
+
+    /// Returns true if clocks may differ by more than their rates.
+    pub fn has_clock_jumps(&self) -> bool {
+        self.level(FaultClass::Jump) + self.level(FaultClass::Freeze) > 0
+    }
+
+    /// Chooses an action by weight. `below` draws a number below its argument.
+    pub fn choose(&self, below: impl FnOnce(u64) -> u64) -> Option<FaultClass> {
+        let total: u64 = FaultClass::ACTIONS.iter().map(|class| self.level(*class)).sum();
+        if total == 0 {
+            return None;
+        }
+        let mut drawn = below(total);
+        FaultClass::ACTIONS.iter().copied().find(|class| {
+            let level = self.level(*class);
+            let chosen = drawn < level;
+            drawn = drawn.saturating_sub(level);
+            chosen
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actions_are_chosen_by_weight() {
+        let mut faults = Faults::default();
+        faults.set(FaultClass::Pause, 2);
+        faults.set(FaultClass::Reset, 1);
+        let chosen: Vec<FaultClass> = (0..3).filter_map(|drawn| faults.choose(|_| drawn)).collect();
+        assert_eq!(chosen, [FaultClass::Pause, FaultClass::Pause, FaultClass::Reset]);
+        assert!(Faults::default().choose(|_| 0).is_none());
+    }
+
+    #[test]
+    fn clocks_keep_to_their_bound_where_leases_rely_on_it() {
+        for seed in 0..100 {
+            let faults = Faults::draw(&mut Random::new(seed), 100_000, 1_000, true);
+            assert!(UNBOUNDED_CLOCKS.iter().all(|class| faults.level(*class) == 0));
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The foundation of the simulator: everything that does not depend on the kind of node. `quorate-sim` states
+//! the purpose and the invariants.
+//!
+//! Each module may only use the ones below it in this table:
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`base`] | event loop, environment, network, nemesis |
+//! | [`story`] | trace hash, transcripts, trace files, diagrams |
+//! | [`verdict`] | properties, statistics, failures |
+//! | [`settings`] | what a seed draws, and what flags change |
+//! | [`plant`] | the table of planted bugs |
+//! | [`faults`] | the table of fault classes |
+#![forbid(unsafe_code)]
+
+pub mod base;
+pub mod draw;
+pub mod faults;
+pub mod panics;
+pub mod plant;
+pub mod protocol;
+pub mod settings;
+pub mod story;
+pub mod verdict;

@@ -1,0 +1,124 @@
+//! Planted bugs: the proof that the checks find violations.
+//!
+//! A check that has never failed proves nothing. Each [`Plant`] is a mistake known from textbooks, errata or
+//! public issue trackers. A test demands that each is found within a bounded number of seeds.
+//!
+//! Bugs in the rules of a protocol are types that implement the `Rules` of a core with one method broken. So
+//! they exist only in this crate and, unlike switches in the core, cannot be enabled in a product. Unlike
+//! patches, which would soon stop applying, they are compiled with the core. Bugs in the host (disk,
+//! recovery, watches) are implemented by the simulated host, for all protocols.
+//!
+//! | bugs in | file |
+//! |---|---|
+//! | checkpoints and snapshots of the state | `store` |
+//! | watches | `watch` |
+//! | leases, locks, permissions, quiescence | `keyspace` |
+//! | the rules of Raft, Paxos, Zab, atomic commit, Chord | `raft`, `paxos`, `zab`, `commit`, `chord` |
+//! | the object store | the host in `quorate-sim-files` |
+//!
+//! # Mistakes that are not planted
+//!
+//! No run is known in which one of these violates a property:
+//!
+//! * A follower of Zab that keeps an orphaned entry. The entry that the leader names leaves it nothing to
+//!   keep; a script constructs a history that no run has (`protocols/zab/tests/scripts/orphan.txt`).
+//! * A membership of Paxos that is proposed while earlier slots are not chosen. It would have to be forgotten
+//!   and to return after many other changes. A script shows that the core waits
+//!   (`protocols/paxos/tests/scripts/far_membership.txt`).
+//! * A membership change that begins before an entry of the leader's own term is committed (Ongaro's erratum
+//!   to single-server changes), or before the last change is. Every change of voters is joint, and each joint
+//!   membership needs a majority of the one before; we know of no schedule that does harm. For Zab a script
+//!   shows the difference (`protocols/zab/tests/scripts/change_waits.txt`).
+//! * A younger transaction that waits for an older one, too. Coordinators resolve the deadlocks by timeouts,
+//!   so this only costs time.
+//! * A site that accepts transactions of forgotten epochs. No message in these worlds is late enough.
+//! * A member that confirms blocks of a volume while it hands that over. Four members with two opposite views
+//!   of the directory would have to remove the same block at once. A script checks that rule
+//!   (`services/s3/files/tests/it/member.rs`).
+
+use std::cell::Cell;
+
+use quorate_protocol::codec::{Decode, Encode};
+use quorate_protocol::{Ballot, Index, Recovered};
+
+/// Implements the rules of a consensus core. Each rule is given with the bug that breaks it and with its
+/// broken result.
+macro_rules! broken_rules {
+    ($core:ident: $(fn $rule:ident($($argument:ident: $type:ty),*) -> $result:ty { $bug:ident => $broken:expr })*) => {
+        /// The published rules, except for the one that the planted bug breaks.
+        #[derive(Debug)]
+        pub struct Broken;
+
+        impl Rules for Broken {
+            $(
+                fn $rule($($argument: $type),*) -> $result {
+                    match super::is_planted(super::Plant::$bug) {
+                        true => $broken,
+                        false => Paper::$rule($($argument),*),
+                    }
+                }
+            )*
+        }
+
+        /// The core as published.
+        pub type Correct = $core;
+
+        /// The core with the planted bug.
+        pub type Planted = $core<Broken>;
+    };
+}
+
+thread_local! {
+    /// The bug in the run on this thread. Rules are functions and cannot hold it.
+    static PLANTED: Cell<Option<Plant>> = const { Cell::new(None) };
+}
+
+fn is_planted(plant: Plant) -> bool {
+    PLANTED.get() == Some(plant)
+}
+
+/// Calls `run` with a bug planted.
+pub fn with<T>(plant: Plant, run: impl FnOnce() -> T) -> T {
+    let before = PLANTED.replace(Some(plant));
+    let result = run();
+    PLANTED.set(before);
+    result
+}
+
+pub mod chord;
+mod commit;
+mod keyspace;
+pub mod paxos;
+pub mod raft;
+mod store;
+mod table;
+mod watch;
+pub mod zab;
+
+pub use commit::Broken as CommitRules;
+pub use keyspace::{alter_command, ignores_reset, overtake_locks, shorten_leases};
+pub use store::{begin_checkpoint, outdated_image, persists_image};
+pub use table::Plant;
+pub use watch::{resume_from, serve_from};
+
+/// Returns what a node recovers from its log under the planted bug.
+pub fn recovered(plant: Option<Plant>, found: Recovered) -> Recovered {
+    match plant {
+        Some(Plant::ForgetVoteOnRestart) => raft::without_vote(found),
+        Some(Plant::ForgetPromiseOnRestart) => Recovered { promised: Ballot::default(), ..found },
+        _ => found,
+    }
+}
+
+/// Returns the message that a node sends instead of this one, if any.
+pub fn altered_message<M: Encode + Decode>(
+    plant: Option<Plant>,
+    message: &M,
+    commit: impl FnOnce() -> Index,
+) -> Option<M> {
+    match plant {
+        Some(Plant::ApplyUnmatched) => raft::with_commit(message, commit()),
+        Some(Plant::ForwardRenamed) => raft::renamed_forward(message, commit()),
+        _ => None,
+    }
+}

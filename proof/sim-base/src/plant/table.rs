@@ -1,0 +1,444 @@
+//! The table of all planted bugs.
+
+use crate::protocol::Protocol;
+
+/// Defines the enum of all bugs. Each has a name for `--plant`, the protocols that can have it, the source of
+/// the rule that it breaks, and its effect.
+macro_rules! bugs {
+    ($($(#[$doc:meta])* $bug:ident: $name:literal, $protocols:expr, $origin:literal, $breaks:literal;)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Plant {
+            $($(#[$doc])* $bug,)*
+        }
+
+        impl Plant {
+            pub const ALL: &[Plant] = &[$(Plant::$bug),*];
+
+            fn row(self) -> (&'static str, &'static [Protocol], &'static str, &'static str) {
+                match self {
+                    $(Plant::$bug => ($name, $protocols, $origin, $breaks),)*
+                }
+            }
+        }
+    };
+}
+
+const ANY: &[Protocol] = &Protocol::CONSENSUS;
+const ATOMIC: &[Protocol] = &Protocol::ATOMIC;
+const TWO_PHASE: &[Protocol] = &[Protocol::TwoPhase];
+const THREE_PHASE: &[Protocol] = &[Protocol::ThreePhase];
+const RAFT: &[Protocol] = &[Protocol::Raft];
+const PAXOS: &[Protocol] = &[Protocol::Paxos];
+const ZAB: &[Protocol] = &[Protocol::Zab];
+const CHORD: &[Protocol] = &[Protocol::Chord];
+const FILES: &[Protocol] = &[Protocol::Files];
+/// The protocols that store promises separately from accepted entries.
+const PROMISING: &[Protocol] = &[Protocol::Paxos, Protocol::Zab];
+
+bugs! {
+    /// A restarted node has forgotten its vote.
+    ForgetVoteOnRestart: "forget-vote-on-restart", RAFT,
+        "Raft fig. 2: votedFor is persistent state",
+        "two leaders in one term";
+    /// A node votes without comparing logs.
+    VoteWithoutLogCheck: "vote-without-log-check", RAFT,
+        "Raft §5.4.1, election restriction",
+        "a leader without committed entries";
+    /// A node votes for every candidate as long as it knows no leader.
+    VoteWithoutLeader: "vote-without-leader", RAFT,
+        "a textbook version of Raft §5.2",
+        "two leaders in one term";
+    /// An entry of an earlier term is committed by counting its replicas.
+    CommitOldTermByCounting: "commit-old-term-by-counting", RAFT,
+        "Raft §5.4.2 and fig. 8",
+        "a committed entry is overwritten";
+    /// A follower appends entries without checking the preceding one.
+    AppendWithoutCheck: "append-without-check", RAFT,
+        "a textbook version of Raft §5.3",
+        "logs that differ before an equal entry";
+    /// A follower applies everything that the leader has committed, even entries that may differ from the
+    /// leader's.
+    ApplyUnmatched: "apply-unmatched", ANY,
+        "Raft fig. 2: the index of the last new entry",
+        "an uncommitted entry is applied";
+    /// A restarted node has forgotten its promise.
+    ForgetPromiseOnRestart: "forget-promise-on-restart", PROMISING,
+        "Lamport 2001 §2.5; Zab §V: acceptedEpoch is persistent",
+        "two leaders with a common acceptor";
+    /// An acceptor promises any ballot.
+    PromiseAnyBallot: "promise-any-ballot", PAXOS,
+        "a textbook version of Lamport 2001 §2.2, phase 1b",
+        "two values chosen in one slot";
+    /// An acceptor accepts under any ballot.
+    AcceptAnyBallot: "accept-any-ballot", PAXOS,
+        "a textbook version of Lamport 2001 §2.2, phase 2b",
+        "two values chosen in one slot";
+    /// A promise does not report accepted values.
+    PromiseWithoutReport: "promise-without-report", PAXOS,
+        "Lamport 2001 §2.2, phase 1b",
+        "a chosen value is overwritten";
+    /// The leader proposes the largest reported value instead of the one with the highest ballot.
+    LargestValue: "largest-value", PAXOS,
+        "a textbook version of Lamport 2001 §2.2, phase 2a",
+        "a chosen value is overwritten";
+    /// A slot without a reported value gets the value of the next slot.
+    GapsClosed: "gaps-closed", PAXOS,
+        "Lamport 2001 §3: gaps are filled with no-ops",
+        "a chosen value in another slot";
+    /// A proposer reuses a round.
+    RoundReused: "round-reused", PAXOS,
+        "Lamport 2001 §2.5: a proposer remembers its highest number and uses a higher one",
+        "a proposer that gets no promises";
+    /// An election needs only as many promises as a write needs acceptances.
+    QuorumsDisjoint: "quorums-disjoint", PAXOS,
+        "Howard, Malkhi and Spiegelman 2016: election quorums and write quorums intersect",
+        "a leader without chosen values";
+    /// A server leads followers that have a longer history.
+    LeadWithoutHistory: "lead-without-history", ZAB,
+        "Zab §V, phase 1: the leader has the latest history of its quorum",
+        "a leader without committed entries";
+    /// An epoch is acknowledged before its acceptance is durable.
+    EpochAckedEarly: "epoch-acked-early", ZAB,
+        "Zab §V, phase 1: acceptedEpoch is persistent",
+        "a leader without committed entries";
+    /// currentEpoch is durable before the history of that epoch.
+    EpochBeforeHistory: "epoch-before-history", ZAB,
+        "ZOOKEEPER-4643",
+        "a leader without committed entries";
+    /// A history is acknowledged before it is durable.
+    NewLeaderAckedEarly: "new-leader-acked-early", ZAB,
+        "ZOOKEEPER-4646 and 4785",
+        "an acknowledged write is lost";
+    /// A leader proposes before a quorum has its history.
+    EstablishedEarly: "established-early", ZAB,
+        "Zab §V, phase 2: a quorum acknowledges NEWLEADER",
+        "a delivered history is lost";
+    /// A follower appends a proposal although earlier ones are missing.
+    HoleClosed: "hole-closed", ZAB,
+        "ZOOKEEPER-4925; Zab §III: channels are prefix-preserving",
+        "histories that differ";
+    /// A leader commits what is in its own log.
+    CommitWithoutQuorum: "commit-without-quorum", ZAB,
+        "Zab §V, phase 3: a quorum acknowledges a proposal",
+        "an acknowledged write is lost";
+    /// A write counts as durable before its fsync.
+    AckBeforeFsync: "ack-before-fsync", ANY,
+        "Raft fig. 2: updated on stable storage before responding",
+        "an acknowledged write is lost";
+    /// An fsync also covers writes that were appended while it was in progress.
+    SyncCoversLater: "sync-covers-later-writes", ANY,
+        "a common mistake in group commit",
+        "an entry is acknowledged before it is durable";
+    /// A leader serves reads without confirming its leadership.
+    ReadWithoutQuorumRound: "read-without-quorum-round", ANY,
+        "Raft §8; dissertation §6.4",
+        "a stale read";
+    /// A restarted node reuses the read tokens of its previous incarnation.
+    ReadTokensReused: "read-tokens-reused", ANY,
+        "etcd issue 20418",
+        "a stale read";
+    /// A new leader serves reads before an entry of its term is committed.
+    ReadBeforeNoop: "read-before-noop", ANY,
+        "Raft §8; etcd issue 7331",
+        "a stale read";
+    /// A leader's lease does not take clock drift into account.
+    LeaseWithoutBound: "lease-without-drift-bound", ANY,
+        "Raft dissertation §6.4.1",
+        "a stale read";
+    /// A leader keeps its lease when it transfers the leadership.
+    LeaseKeptOnTransfer: "lease-kept-on-transfer", ANY,
+        "Raft dissertation §6.4.1",
+        "a stale read";
+    /// A restarted voter votes although the leader's lease relies on its promise.
+    VoteUnderLease: "vote-after-restart-under-lease", ANY,
+        "Raft dissertation §6.4.1",
+        "a stale read";
+    /// A change of voters skips the joint membership.
+    JointSkipped: "joint-skipped", ANY,
+        "Raft §6",
+        "two disjoint majorities";
+    /// A node that has lost entries to damage votes as if it had never had them.
+    DamageForgotten: "damage-forgotten", ANY,
+        "Alagappan and others, FAST 2018",
+        "a leader without committed entries";
+    /// A snapshot is acknowledged before it is durable.
+    SnapshotAckedEarly: "snapshot-acked-early", ANY,
+        "Raft §7: stored before it is answered",
+        "a state machine behind its log";
+    /// A snapshot is older than the index that it is labelled with.
+    ImageOlderThanLabel: "image-older-than-label", ANY,
+        "data inconsistencies of etcd after a snapshot",
+        "a follower with another state";
+    /// The applied index is durable before the data.
+    AppliedIndexFirst: "applied-index-saved-first", ANY,
+        "etcd issue 13766 (v3.5.0 to v3.5.2)",
+        "an entry is never applied";
+    /// The data is durable before the applied index.
+    DataSavedFirst: "data-saved-before-index", ANY,
+        "the reverse of etcd issue 13766",
+        "an entry is applied twice";
+    /// A node proposes unanswered requests again to a new leader.
+    RetriedProposal: "proposal-retried", ANY,
+        "Raft §8: a command may be executed twice",
+        "a write is executed twice";
+    /// The level is raised before all nodes support the next one.
+    LevelNotAsked: "level-not-asked", ANY,
+        "docs/operate/upgrading.md: a command waits for its level",
+        "a member cannot read a committed command";
+    /// A forwarded message gets another name when it is sent again.
+    ForwardRenamed: "forward-renamed", RAFT,
+        "docs/learn/raft.md: a forwarded message counts once",
+        "a write is executed twice";
+    /// One member keeps the keys of a revoked lease.
+    RevokeOnOneNode: "revoke-keeps-keys", ANY,
+        "etcd's lease guarantee",
+        "members that differ";
+    /// A new leader does not extend leases.
+    LeaseCutShort: "lease-cut-short", ANY,
+        "etcd's lease guarantee",
+        "a lease that expires early";
+    /// A watch resumes one revision too late.
+    WatchResumesOneLate: "watch-resumes-one-late", ANY,
+        "etcd API guarantees: a watch is resumable",
+        "a watcher misses an event";
+    /// A watch resumes one revision too early.
+    WatchRepeats: "watch-repeats", ANY,
+        "etcd API guarantees: a watch is unique",
+        "a watcher receives an event twice";
+    /// A fragment of a large response is not marked as one.
+    FragmentUnmarked: "fragment-unmarked", ANY,
+        "etcd API guarantees: a watch is atomic",
+        "a revision in two parts";
+    /// A watch whose history was compacted continues with what is left.
+    CancelLost: "compaction-cancel-lost", ANY,
+        "etcd API guarantees: a watch is reliable",
+        "a watcher misses events without notice";
+    /// A node serves a watch from the present revision, whichever revision the watch asks for.
+    WatchPositionLost: "watch-position-lost", ANY,
+        "etcd API guarantees: a watch is resumable",
+        "a watcher that changes members misses events";
+    /// A leader removes itself without a transfer of its leadership.
+    RemovalWithoutTransfer: "removal-without-transfer", ANY,
+        "Raft dissertation §4.2.2",
+        "no leader for an election timeout";
+    /// A put does not wait for the locks of a prepared transaction.
+    LockOvertaken: "lock-overtaken", ANY,
+        "BHG §7.1: strict two-phase locking",
+        "a transaction commits on a comparison that no longer holds";
+    /// A read does not wait for the locks of a prepared transaction.
+    LockedKeyRead: "locked-key-read", ANY,
+        "BHG §7.1: strict two-phase locking",
+        "a read misses an acknowledged transaction";
+    /// Some keyspaces take the other branch of a transaction than the one that was decided.
+    BranchChosenAlone: "branch-chosen-alone", ANY,
+        "docs/etcd/transactions.md: nobody sees a part of a transaction",
+        "a transaction writes in some of its keyspaces only";
+    /// The permission to delete is not checked.
+    RightUnchecked: "right-unchecked", ANY,
+        "docs/etcd/reference.md: users and roles",
+        "a user deletes keys of others";
+    /// The quota is not told that the store grows.
+    QuotaOutdated: "quota-outdated", ANY,
+        "docs/etcd/reference.md: maintenance",
+        "a write beyond the quota";
+    /// A move is reported as complete before the group has its new members.
+    MoveSettledEarly: "move-settled-early", ANY,
+        "docs/etcd/keyspaces.md: a replica leaves when the others are complete",
+        "a voter removes its data";
+    /// A report that a move is complete names only the members, as below level 5.
+    MoveWithoutGeneration: "move-without-generation", ANY,
+        "docs/etcd/keyspaces.md: a report settles one move",
+        "a voter removes its data";
+    /// A node removes a replica as soon as its own copy of the directory does not name it.
+    OldDirectoryFollowed: "old-directory-followed", ANY,
+        "docs/etcd/keyspaces.md: a replica leaves when the others are complete",
+        "a voter removes its data";
+    /// A keyspace begins with the data of a deleted one.
+    DeletedDataRevived: "deleted-data-revived", ANY,
+        "docs/etcd/keyspaces.md: a keyspace is deleted with all its data",
+        "members that differ";
+    /// A quiescent group does not notice that a connection has ended.
+    RestsThroughReset: "rests-through-reset", ANY,
+        "docs/etcd/keyspaces.md: quiescence",
+        "a dead leader is not replaced";
+    /// A quiescent group does not wake for a member that campaigns.
+    RestsThroughCampaign: "rests-through-campaign", ANY,
+        "docs/etcd/keyspaces.md: quiescence",
+        "a member stays without a leader";
+    /// A participant sends its Yes before it is durable.
+    YesForgotten: "yes-forgotten", ATOMIC,
+        "Bernstein, Hadzilacos and Goodman 1987 §7.4, DT log rule 2",
+        "a site commits, another has forgotten its Yes";
+    /// An inquiry about an unknown transaction is answered with Abort before the abort is durable.
+    EnquiryUnfenced: "enquiry-unfenced", TWO_PHASE,
+        "Mohan, Lindsay and Obermarck 1986 §3.1, where a site has several replicas",
+        "one site aborts, another commits";
+    /// The decision is sent before it is durable.
+    CommitBeforeRecord: "commit-before-record", TWO_PHASE,
+        "Gray 1978 §5.8.3.3; BHG §7.4, DT log rule 3",
+        "a client is told of a commit that is lost";
+    /// A coordinator commits without all votes.
+    VotesMissing: "votes-missing", ATOMIC,
+        "BHG §7.3, AC3",
+        "a commit without a Yes";
+    /// A site that has decided replaces its decision by another.
+    DecisionReversed: "decision-reversed", ATOMIC,
+        "BHG §7.3, AC2",
+        "a decision is reversed";
+    /// A participant in doubt aborts on its own.
+    AbortInDoubt: "abort-in-doubt", TWO_PHASE,
+        "BHG §7.3: after Yes it may not decide alone",
+        "one site aborts, another commits";
+    /// Range reads take no locks.
+    RangeUnlocked: "range-unlocked", ATOMIC,
+        "Gray 1978 §5.7.2: phantoms",
+        "write skew";
+    /// Locks are released with the Yes.
+    LocksReleasedEarly: "locks-released-early", ATOMIC,
+        "BHG §7.1: strict two-phase locking",
+        "two conflicting transactions commit";
+    /// A transaction prepares at or below the closed timestamp.
+    BelowClosed: "below-closed", ATOMIC,
+        "docs/learn/commit.md: closed timestamps",
+        "a snapshot with half of a transaction";
+    /// A transaction commits at a timestamp below that of one of its participants.
+    CommitsEarlier: "commits-earlier", ATOMIC,
+        "docs/learn/commit.md: the commit timestamp is the latest prepare timestamp",
+        "a snapshot with half of a transaction";
+    /// Three-phase commit terminates by timeouts alone.
+    ClassicalTermination: "classical-termination", THREE_PHASE,
+        "Skeen 1981 §5, in a network that loses messages",
+        "the sides of a partition decide differently";
+    /// Three-phase commit terminates with the participants that reply.
+    SkeenTermination: "skeen-termination", THREE_PHASE,
+        "Skeen 1981 §6, in a network that loses messages",
+        "the sides of a partition decide differently";
+    /// A precommitted transaction may be rolled back.
+    ThirdRoundRollsBack: "third-round-rolls-back", THREE_PHASE,
+        "a textbook version of Skeen 1981 §5",
+        "a transaction that others committed is aborted";
+    /// A participant joins an earlier termination attempt after a later one.
+    AttemptJoinedLate: "attempt-joined-late", THREE_PHASE,
+        "Keidar and Dolev 1998 §4",
+        "two attempts decide differently";
+    /// A termination attempt ignores the results of earlier ones.
+    AttemptForgets: "attempt-forgets", THREE_PHASE,
+        "Keidar and Dolev 1998 §4, the decision rule",
+        "two attempts decide differently";
+    /// A node adopts a closer successor that it has not contacted.
+    UnheardPointer: "unheard-pointer", CHORD,
+        "Stoica and others 2001, fig. 7, stabilize; Zave 2017",
+        "a member without a live successor";
+    /// A node joins with a single successor.
+    OriginalJoin: "original-join", CHORD,
+        "Stoica and others 2001, fig. 7, join; Zave 2017",
+        "a member without a live successor";
+    /// A lookup returns the predecessor of the key.
+    PredecessorOwns: "predecessor-owns", CHORD,
+        "a textbook version of Stoica and others 2001, fig. 4",
+        "a lookup returns the wrong node";
+    /// A node deletes transferred keys without waiting for the acknowledgement.
+    KeysUnanswered: "keys-unanswered", CHORD,
+        "docs/learn/chord.md: a host keeps keys until they are acknowledged",
+        "a key is lost";
+    AckBeforeSync: "ack-before-sync", FILES, "the property Durable",
+        "a replica acknowledges a block before its sync";
+    OneAckSuffices: "one-ack-suffices", FILES, "the property Durable",
+        "a block counts as stored once any replica has it";
+    SweptTooEarly: "swept-too-early", FILES, "the property Durable",
+        "a blob is garbage after one sweep, while it can still be committed";
+    CommitWithoutFence: "commit-without-fence", FILES, "the property Durable",
+        "a bucket takes a blob however many sweeps its upload has missed";
+    ReservationIgnored: "reservation-ignored", FILES, "the property Available",
+        "a slow upload does not keep its blob from being swept";
+    GarbageKept: "garbage-kept", FILES, "the property NoGarbage",
+        "a bucket reports no blob as unlisted";
+    RemovedTooSoon: "removed-too-soon", FILES, "the property CopiesKept",
+        "an old replica removes its blocks without the new ones' confirmation";
+    SettledEarly: "settled-early", FILES, "the property MoveComplete",
+        "a move settles before the new replicas have their blocks";
+    ChecksumNotChecked: "checksum-not-checked", FILES, "the property ReadWhole",
+        "blocks are read without their checksums";
+    StaleRead: "stale-read", FILES, "the property Linearizability",
+        "a replica of a bucket answers listings before it has applied the last command";
+    StaleDirectory: "stale-directory", FILES, "the property BucketFound",
+        "a member takes its copy of the directory for current";
+    ConditionNotChecked: "condition-not-checked", FILES, "the property Linearizability",
+        "a put ignores its condition";
+    PagesOfThePresent: "pages-of-the-present", FILES, "the property Linearizability",
+        "each page of a listing is read at the newest revision";
+    RenameInSteps: "rename-in-steps", FILES, "the property Linearizability",
+        "a folder is renamed object by object";
+    CommandRepeated: "command-repeated", FILES, "the property AppliedOnce",
+        "a command whose answer was lost is sent again";
+    ReadErrorDropsBlock: "read-error-drops-block", FILES, "the property CopiesKept",
+        "a block is removed when a read of it fails";
+    StartDropsPacks: "start-drops-packs", FILES, "the property CopiesKept",
+        "a start deletes the packs that it cannot read";
+    RemovalUnconfirmed: "removal-unconfirmed", FILES, "the property RemovalSafe",
+        "a member agrees to its removal without the others' confirmation of its blocks";
+    RankNotChecked: "rank-not-checked", FILES, "the property ExpiryDue",
+        "a version expires by the rank that it had when it was listed";
+    ForeignFolderTaken: "foreign-folder-taken", FILES, "the property ForeignKept",
+        "a member starts on any folder that has its cluster's id";
+    OwnClockTrusted: "own-clock-trusted", FILES, "the property ExpiryDue",
+        "a member takes its own clock for the cluster's time";
+    HangUnnoticed: "hang-unnoticed", FILES, "the property Prompt",
+        "a member that is connected is taken to answer";
+    UnknownTakenForNone: "unknown-taken-for-none", FILES, "the property StatusTrue",
+        "a member that has not counted its missing blocks reports none";
+}
+
+impl Plant {
+    /// Returns true if the invariants of the core would find the bug at once. They are not checked then, so
+    /// that the other checks must find it.
+    pub fn violates_core_invariant(self) -> bool {
+        matches!(
+            self,
+            Plant::RangeUnlocked | Plant::LocksReleasedEarly | Plant::BelowClosed | Plant::AttemptJoinedLate
+        )
+    }
+
+    /// Returns true if only a world with keyspaces can have the bug. These bugs are adjacent in the table.
+    pub fn needs_keyspaces(self) -> bool {
+        (Plant::LockOvertaken..=Plant::RestsThroughCampaign).contains(&self)
+    }
+
+    /// Returns the bug's name in `--plant`.
+    pub fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    /// Returns the protocols that can have the bug.
+    pub fn protocols(self) -> &'static [Protocol] {
+        self.row().1
+    }
+
+    /// Returns the source of the rule that the bug breaks.
+    pub fn origin(self) -> &'static str {
+        self.row().2
+    }
+
+    /// Returns a description of the bug's effect.
+    pub fn breaks(self) -> &'static str {
+        self.row().3
+    }
+
+    pub fn named(name: &str) -> Option<Plant> {
+        Plant::ALL.iter().copied().find(|plant| plant.name() == name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_unique() {
+        for (at, plant) in Plant::ALL.iter().enumerate() {
+            assert_eq!(*plant as usize, at);
+            assert_eq!(Plant::named(plant.name()), Some(*plant));
+            assert!(!plant.protocols().is_empty(), "{}", plant.name());
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The protocols that can be simulated.
+
+use quorate_protocol::Random;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Protocol {
+    /// Consensus: Ongaro and Ousterhout 2014.
+    #[default]
+    Raft,
+    /// Consensus: Lamport 2001, one instance per slot.
+    Paxos,
+    /// Consensus: Junqueira, Reed and Serafini 2011.
+    Zab,
+    /// Atomic commit: Gray 1978, with presumed abort.
+    TwoPhase,
+    /// Atomic commit: Skeen 1981, with quorum termination.
+    ThreePhase,
+    /// A ring: Stoica and others 2001, as corrected by Zave 2017.
+    Chord,
+    /// The object store, whose buckets use one of the consensus protocols.
+    Files,
+}
+
+impl Protocol {
+    pub const ALL: [Protocol; 7] = [
+        Protocol::Raft,
+        Protocol::Paxos,
+        Protocol::Zab,
+        Protocol::TwoPhase,
+        Protocol::ThreePhase,
+        Protocol::Chord,
+        Protocol::Files,
+    ];
+
+    pub const CONSENSUS: [Protocol; 3] = [Protocol::Raft, Protocol::Paxos, Protocol::Zab];
+
+    pub const ATOMIC: [Protocol; 2] = [Protocol::TwoPhase, Protocol::ThreePhase];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Protocol::Raft => "raft",
+            Protocol::Paxos => "paxos",
+            Protocol::Zab => "zab",
+            Protocol::TwoPhase => "two-phase",
+            Protocol::ThreePhase => "three-phase",
+            Protocol::Chord => "chord",
+            Protocol::Files => "files",
+        }
+    }
+
+    /// Returns true for protocols of atomic commit.
+    pub fn is_atomic(self) -> bool {
+        Protocol::ATOMIC.contains(&self)
+    }
+
+    /// Returns true if the size of write quorums can be configured.
+    pub fn has_flexible_quorums(self) -> bool {
+        self == Protocol::Paxos
+    }
+
+    pub fn named(name: &str) -> Option<Protocol> {
+        Protocol::ALL.into_iter().find(|protocol| protocol.name() == name)
+    }
+}
+
+/// The kind of sites in a world of atomic commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sites {
+    /// Single processes, each with its own disk.
+    Processes,
+    /// Groups of three replicas that use this consensus protocol.
+    Groups(Protocol),
+}
+
+impl Sites {
+    pub const ALL: [Sites; 4] = [
+        Sites::Processes,
+        Sites::Groups(Protocol::Raft),
+        Sites::Groups(Protocol::Paxos),
+        Sites::Groups(Protocol::Zab),
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Sites::Processes => "none",
+            Sites::Groups(protocol) => protocol.name(),
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Sites> {
+        Sites::ALL.into_iter().find(|sites| sites.name() == name)
+    }
+
+    /// Draws the kind of sites. Half of the worlds have processes as sites.
+    pub fn draw(random: &mut Random) -> Self {
+        let group = random.between(1, 4) as usize;
+        if random.percent(50) { Sites::Processes } else { Sites::ALL[group] }
+    }
+
+    /// Returns the protocol between the replicas of a site. A process is a group with one member.
+    pub fn consensus(self) -> Protocol {
+        match self {
+            Sites::Processes => Protocol::Raft,
+            Sites::Groups(protocol) => protocol,
+        }
+    }
+
+    pub fn members(self) -> usize {
+        match self {
+            Sites::Processes => 1,
+            Sites::Groups(_) => 3,
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! The settings of a run: what its seed draws, and what flags change.
+//!
+//! | settings | file |
+//! |---|---|
+//! | everything that identifies a run | `options` |
+//! | what the seed draws: sizes, speeds, load, faults | `swarm`; for atomic commit also `commit`, for keyspaces `keyspaces`, for Chord `chord` |
+//! | `--faults`, `--set`, `--actions`: changes to what the seed draws | `plan`, with `allowed` and `knobs` |
+
+pub mod allowed;
+pub mod chord;
+pub mod commit;
+pub mod files;
+mod keyspaces;
+pub mod knobs;
+pub mod options;
+pub mod plan;
+pub mod swarm;

@@ -1,0 +1,176 @@
+//! Runs of the object store: `--protocol files`.
+//!
+//! Objects have a few dozen bytes and sweeps come every second or so, so that a short run has many of both.
+//! Ticks are longer than in other runs, since the object store needs many seconds to recover.
+
+use quorate_protocol::Random;
+
+use super::swarm::{QueueLimits, Swarm, Timing};
+use crate::draw::one_of;
+use crate::faults::{FaultClass, Faults, Group};
+
+/// The longest delay of anything that is late.
+pub const LATE_MS: u64 = 4_000;
+
+/// The classes that the world of files cannot have. Damage to a log and changes of the membership could cost
+/// a member at a moment when its blocks cannot be spared, so the object store's own operator changes the
+/// members. Buckets need the newest level, which rules out older releases.
+const EXCLUDED: [FaultClass; 5] = [
+    FaultClass::LostWrite,
+    FaultClass::Misdirected,
+    FaultClass::BitFlip,
+    FaultClass::StateLoss,
+    FaultClass::Change,
+];
+
+/// The classes of other worlds that are as frequent as those of the group `files`.
+const COMMON: [FaultClass; 5] =
+    [FaultClass::Crash, FaultClass::Blackout, FaultClass::Pause, FaultClass::Partition, FaultClass::Wipe];
+
+/// The settings of the object store. Those without a comment are fields of `quorate_files::Options`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Store {
+    pub buckets: usize,
+    pub block_bytes: u32,
+    pub volumes: u32,
+    pub sweep_ms: u64,
+    pub repair_ms: u64,
+    pub expiry_ms: u64,
+    /// The longest usual duration of a sync of blocks.
+    pub sync_ms: u64,
+    /// The timeout of a call or a command.
+    pub timeout_ms: u64,
+    /// The time after which the replicas of a member that is down are replaced.
+    pub dead_ms: u64,
+    pub has_versions: bool,
+    /// Whether buckets have lifecycle rules, and days pass.
+    pub has_lifecycle: bool,
+    /// Whether an operator scrubs and sweeps at the end. Otherwise the members' periodic work must suffice.
+    pub is_attended: bool,
+    /// Whether the faults of the group `files` hit only the first member.
+    pub has_one_victim: bool,
+}
+
+impl Store {
+    fn draw(random: &mut Random, has_one_victim: bool) -> Self {
+        let is_attended = random.percent(60);
+        let has_lifecycle = random.percent(25);
+        Store {
+            buckets: one_of(random, &[1, 1, 2]),
+            block_bytes: one_of(random, &[8, 16, 32]),
+            volumes: one_of(random, &[1, 2, 4]),
+            sweep_ms: one_of(random, &[900, 1_500, 3_000]),
+            repair_ms: one_of(random, if is_attended { &[500, 2_000, 15_000] } else { &[500, 1_000, 2_000] }),
+            expiry_ms: if has_lifecycle { one_of(random, &[300, 1_000]) } else { 20_000 },
+            sync_ms: one_of(random, &[1, 8, 40]),
+            timeout_ms: one_of(random, &[2_000, 2_000, 5_000]),
+            dead_ms: one_of(random, &[500, 3_000, 60_000]),
+            has_versions: random.percent(if has_lifecycle { 75 } else { 20 }),
+            has_lifecycle,
+            is_attended,
+            has_one_victim,
+        }
+    }
+}
+
+impl Swarm {
+    /// Draws the settings of a run of the object store. `nodes` overrides the number of founders.
+    pub fn with_files(mut random: Random, nodes: Option<usize>) -> Self {
+        let random = &mut random;
+        let is_restless = random.percent(30);
+        let founders =
+            one_of(random, if is_restless { &[4, 5, 6, 6] } else { &[1, 2, 3, 3, 3, 3, 4, 4, 5, 6] });
+        // The effect of one member's fault could not be isolated among other faults.
+        let has_one_victim = !is_restless && founders == 3 && random.percent(25);
+        let files = Store::draw(random, has_one_victim);
+        let mut swarm = Swarm {
+            chaos_us: 1_000_000 * if has_one_victim { 10 } else { one_of(random, &[2, 5, 10]) },
+            tick_us: 40_000,
+            election_ticks: 8,
+            heartbeat_ticks: 3,
+            lease_drift: None,
+            max_message_bytes: one_of(random, &[256, 1 << 20]),
+            max_inflight: one_of(random, &[8, 64]),
+            limits: QueueLimits::ample(),
+            timing: Timing {
+                network_us: (100, one_of(random, &[1_000, 4_000, 15_000])),
+                tail_us: LATE_MS * 1_000,
+                disk_us: (100, one_of(random, &[1_000, 8_000])),
+                apply_us: one_of(random, &[200, 3_000, 20_000]),
+                ..Timing::quick()
+            },
+            faults: Faults::default(),
+            files,
+            ..Swarm::draw(random.fork(), Some(nodes.unwrap_or(founders)))
+        };
+        swarm.load.clients = random.between(2, 5) as usize;
+        if has_one_victim {
+            use FaultClass::{BlocksFull, BlocksReadOnly, BlocksUnreadable, Hang};
+            swarm.faults.set(one_of(random, &[Hang, Hang, BlocksUnreadable, BlocksReadOnly, BlocksFull]), 1);
+        } else {
+            swarm.draw_files_faults(random, is_restless);
+        }
+        if files.has_lifecycle && random.percent(50) {
+            swarm.faults.set(FaultClass::WrongClock, 2);
+        }
+        swarm.faults.every_us = one_of(random, &[100_000, 350_000, 1_000_000]);
+        swarm.faults.down_us = one_of(random, &[30_000, 500_000, 500_000, LATE_MS * 1_000]);
+        swarm.restrict_to_files();
+        swarm
+    }
+
+    fn draw_files_faults(&mut self, random: &mut Random, is_restless: bool) {
+        let percent = one_of(random, &[0, 15, 15, 30, 30, 30, 50, 50, 50, 70, 70, 100]);
+        let mishap_percent = one_of(random, &[1, 3, 10]);
+        // Some runs also have the faults that are aimed at consensus, as the other worlds draw them.
+        if random.percent(percent / 2) {
+            self.faults = Faults::draw(random, self.election_us() / 2, self.timing.network_us.1, false);
+            self.timing.fifo = random.percent(50);
+        }
+        let mut weights = 0;
+        for &class in FaultClass::ACTIONS {
+            if (class.group() == Group::Files || COMMON.contains(&class)) && random.percent(percent) {
+                self.faults.set(class, 2);
+            }
+            weights += self.faults.level(class);
+        }
+        for (class, level) in [(FaultClass::Loss, 10), (FaultClass::Duplicates, 10), (FaultClass::Stall, 2)] {
+            self.faults.set(class, if random.percent(percent) { level * mishap_percent } else { 0 });
+        }
+        if random.percent(percent) {
+            self.timing.tail_percent = mishap_percent;
+            self.timing.fifo = false;
+        }
+        self.faults.set(FaultClass::Power, 70);
+        if is_restless {
+            self.faults.set(FaultClass::Move, weights + 4);
+            if random.percent(50) {
+                self.faults.set(FaultClass::BlocksSlow, 2);
+            }
+        }
+    }
+
+    /// Switches off what the world of files cannot have.
+    pub(super) fn restrict_to_files(&mut self) {
+        EXCLUDED.into_iter().for_each(|class| self.faults.set(class, 0));
+        self.mixed = false;
+        self.keyspaces = 0;
+        self.write_quorum = 0;
+        self.files.buckets = self.files.buckets.max(1);
+        self.load.watchers = 0;
+        self.load.leases = false;
+        self.load.compact = false;
+    }
+
+    /// Returns true in the world of files, which the lab in the browser does not have.
+    #[inline]
+    pub fn has_files(&self) -> bool {
+        cfg!(not(target_arch = "wasm32")) && self.files.buckets > 0
+    }
+
+    /// Returns true if nodes have groups besides the first.
+    #[inline]
+    pub fn has_directory(&self) -> bool {
+        self.keyspaces > 0 || self.has_files()
+    }
+}

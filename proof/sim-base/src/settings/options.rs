@@ -1,0 +1,96 @@
+//! The options that identify a run: the seed, and the flags that change what the seed draws.
+
+use quorate_protocol::Random;
+
+use super::files::Store;
+use super::plan::Plan;
+use super::swarm::Swarm;
+use crate::draw::one_of;
+use crate::plant::Plant;
+use crate::protocol::{Protocol, Sites};
+
+/// The options of a run. Equal options give equal runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    pub protocol: Protocol,
+    /// Decides everything that the other options leave open.
+    pub seed: u64,
+    /// The number of replicas, or of sites of atomic commit; by default drawn from the seed.
+    pub nodes: Option<usize>,
+    /// The kind of sites of atomic commit, or the consensus protocol of buckets; by default drawn from the
+    /// seed.
+    pub sites: Option<Sites>,
+    /// The planted bug, if any.
+    pub plant: Option<Plant>,
+    /// Changes to what the seed draws.
+    pub plan: Plan,
+}
+
+impl Options {
+    /// Returns the command that repeats this run.
+    pub fn command(&self) -> String {
+        let nodes = self.nodes.map_or(String::new(), |nodes| format!(" --nodes {nodes}"));
+        let plant = self.plant.map_or(String::new(), |plant| format!(" --plant {}", plant.name()));
+        let protocol = match self.protocol == Protocol::default() {
+            true => String::new(),
+            false => format!(" --protocol {}", self.protocol.name()),
+        };
+        let sites = self.sites.map_or(String::new(), |sites| format!(" --groups {}", sites.name()));
+        let flags = format!("--seed {}{protocol}{sites}{nodes}{plant}{}", self.seed, self.plan);
+        format!("cargo lab sim {flags}")
+    }
+
+    pub fn swarm(&self) -> Swarm {
+        if self.protocol == Protocol::Files {
+            let mut swarm = Swarm::with_files(Random::new(self.seed).fork(), self.nodes);
+            self.plan.apply(&mut swarm);
+            swarm.restrict_to_files();
+            return swarm;
+        }
+        let mut swarm = Swarm::draw(Random::new(self.seed).fork(), self.nodes);
+        if self.protocol == Protocol::Chord {
+            super::chord::adapt(&mut swarm, Random::new(!self.seed), self.nodes);
+        }
+        if let Some(sites) = self.sites() {
+            swarm = swarm.with_sites(&mut Random::new(!self.seed).fork(), sites, self.nodes);
+        }
+        swarm.keyspaces = if self.plant.is_some_and(Plant::needs_keyspaces) { 3 } else { 0 };
+        self.plan.apply(&mut swarm);
+        if !Protocol::CONSENSUS.contains(&self.protocol) {
+            swarm.keyspaces = 0;
+        } else if swarm.keyspaces > 0 {
+            swarm = Swarm::with_keyspaces(Random::new(!self.seed), swarm.keyspaces, self.nodes);
+            self.plan.apply(&mut swarm);
+        }
+        if !self.consensus().has_flexible_quorums() || self.sites() == Some(Sites::Processes) {
+            swarm.write_quorum = 0;
+        }
+        swarm.files = Store::default();
+        swarm
+    }
+
+    /// Returns the kind of sites, if the protocol is one of atomic commit.
+    pub fn sites(&self) -> Option<Sites> {
+        let drawn = || Sites::draw(&mut Random::new(!self.seed));
+        self.protocol.is_atomic().then(|| self.sites.unwrap_or_else(drawn))
+    }
+
+    /// Returns the protocol between the replicas of a group.
+    pub fn consensus(&self) -> Protocol {
+        match self.protocol {
+            Protocol::Files => {
+                let drawn = || one_of(&mut Random::new(!self.seed), &Protocol::CONSENSUS);
+                self.sites.map_or_else(drawn, Sites::consensus)
+            }
+            protocol => self.sites().map_or(protocol, Sites::consensus),
+        }
+    }
+
+    /// Returns the source of randomness for everything that happens during the run.
+    pub fn random(&self) -> Random {
+        let mut random = Random::new(self.plan.random_seed(self.seed));
+        // The first fork draws the settings.
+        random.fork();
+        random
+    }
+}

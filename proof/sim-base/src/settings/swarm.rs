@@ -1,0 +1,355 @@
+//! The settings that a seed draws: the size of the cluster, its speeds, its load and its faults.
+//!
+//! All of it is drawn once, before the run begins. Each fault class is on or off and, when on, mild or
+//! severe: swarm testing (Groce and others, ISSTA 2012). A run in which everything fails at once rarely gets
+//! far enough to meet a subtle bug; most bugs need two or three kinds of faults and the absence of the
+//! others.
+//!
+//! Most runs are *storms*: a few seconds of dense faults. Some last a virtual hour or a day, with longer
+//! ticks and with load and faults spread over the time: there clocks drift, segments are recycled again and
+//! again, leases and leaderships live long, and faults are far apart. Idle time costs only ticks, so a day
+//! takes about a second.
+//!
+//! Lease reads rely on clocks. In runs with them clocks differ by as much as the configured bound and no
+//! more: they neither jump nor freeze, and a node that was paused processes the ticks that it missed before
+//! anything else. In runs where clocks jump, leases of keys may expire early, and this is not checked.
+//!
+//! Times are microseconds of virtual time.
+
+use quorate_protocol::Random;
+
+use super::files::Store;
+use crate::draw::one_of;
+use crate::faults::Faults;
+
+/// See the [module](self).
+#[derive(Clone, Debug)]
+pub struct Swarm {
+    /// The number of replicas, in all groups together.
+    pub nodes: usize,
+    /// The number of groups of replicas, each with its own log.
+    pub groups: usize,
+    /// The number of keyspaces besides the default one. Their replicas are on the same nodes.
+    pub keyspaces: usize,
+    /// How long the faults last.
+    pub chaos_us: u64,
+    /// The length of a tick of an accurate clock.
+    pub tick_us: u64,
+    /// Whether clocks run at different rates.
+    pub skew: bool,
+    /// Whether a node processes the ticks that it missed during a pause.
+    pub catch_up: bool,
+    /// Whether nodes have different limits and timeouts, as during an upgrade.
+    pub mixed: bool,
+    /// See `quorate_protocol::Config`.
+    pub lease_drift: Option<u8>,
+    /// Whether nodes have different priorities.
+    pub priorities: bool,
+    /// See `quorate_protocol::Config`.
+    pub election_ticks: u32,
+    /// See `quorate_protocol::Config`.
+    pub heartbeat_ticks: u32,
+    /// See `quorate_protocol::Config`.
+    pub max_message_bytes: usize,
+    /// See `quorate_protocol::Config`.
+    pub max_inflight: usize,
+    /// Applied entries that stay in the log for followers.
+    pub retain_entries: usize,
+    /// Entries applied between two checkpoints.
+    pub checkpoint_every: u64,
+    pub segment_bytes: u64,
+    /// How many voters must accept a value, if the protocol leaves this open and there are that many voters;
+    /// 0 for a majority.
+    pub write_quorum: u32,
+    pub limits: QueueLimits,
+    pub timing: Timing,
+    pub faults: Faults,
+    pub load: Load,
+    /// The settings of the ring, which are drawn only for Chord.
+    pub ring: Ring,
+    /// The settings of atomic commit, which are drawn only for such runs and are otherwise 0.
+    pub commit: Commit,
+    /// The settings of the object store, which are drawn only for the world of files and are otherwise 0.
+    pub files: Store,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Ring {
+    /// The length of a successor list.
+    pub successors: usize,
+    /// Whether the run keeps to the assumptions of Zave's theorem.
+    pub gentle: bool,
+}
+
+/// The timeouts of atomic commit, in ticks: see `quorate_commit::Config`.
+#[derive(Clone, Debug, Default)]
+pub struct Commit {
+    pub vote_ticks: u64,
+    pub retry_ticks: u64,
+    pub doubt_ticks: u64,
+    pub close_ticks: u64,
+    /// The maximum number of records that are proposed and not yet committed. Not a number of ticks.
+    pub max_proposed: usize,
+}
+
+/// How much a node queues before it refuses more, and for how long. In some runs so little that nodes are
+/// overloaded.
+#[derive(Clone, Debug)]
+pub struct QueueLimits {
+    /// See `quorate_protocol::Config`.
+    pub uncommitted_bytes: usize,
+    /// See `quorate_group::orderer::Limits`.
+    pub proposals: usize,
+    /// See `quorate_group::orderer::Limits`.
+    pub reads: usize,
+    /// How long a request waits for a leader, in tenths of the election timeout.
+    pub patience_tenths: u64,
+}
+
+/// How long things take.
+#[derive(Clone, Debug)]
+pub struct Timing {
+    /// The minimum and maximum latency of a message.
+    pub network_us: (u64, u64),
+    /// The percentage of messages that take up to [`Self::tail_us`] longer.
+    pub tail_percent: u64,
+    pub tail_us: u64,
+    /// Whether each link keeps the order of its messages.
+    pub fifo: bool,
+    /// The minimum and maximum duration of an fsync.
+    pub disk_us: (u64, u64),
+    /// The longest time between the commit of an entry and its application.
+    pub apply_us: u64,
+    /// The time between two chunks of a snapshot, whose rate is limited.
+    pub chunk_us: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Load {
+    /// The number of clients, each with one request at a time.
+    pub clients: usize,
+    pub keys: u64,
+    /// The longest time between a reply and the next request.
+    pub think_us: u64,
+    /// The timeout of a request.
+    pub patience_us: u64,
+    /// The percentage of requests that are reads.
+    pub read_percent: u64,
+    pub watchers: usize,
+    /// Whether clients compact the history.
+    pub compact: bool,
+    /// Whether clients use leases.
+    pub leases: bool,
+    /// The usual maximum of sites that take part in one transaction.
+    pub participants: usize,
+    /// The percentage of opportunities to move a keyspace that its operator takes.
+    pub move_percent: u64,
+}
+
+/// The length of a run, which also decides the length of its ticks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Length {
+    Storm,
+    Hour,
+    Day,
+}
+
+impl Length {
+    fn draw(random: &mut Random) -> Self {
+        match random.below(1000) {
+            0..20 => Length::Day,
+            20..140 => Length::Hour,
+            _ => Length::Storm,
+        }
+    }
+
+    fn tick_us(self) -> u64 {
+        match self {
+            Length::Storm => TICK_US,
+            Length::Hour => 30 * TICK_US,
+            Length::Day => 200 * TICK_US,
+        }
+    }
+
+    fn chaos_us(self, random: &mut Random) -> u64 {
+        match self {
+            Length::Storm => random.between(6_000_000, 20_000_000),
+            Length::Hour => random.between(2_400, 4_800) * 1_000_000,
+            Length::Day => random.between(60_000, 110_000) * 1_000_000,
+        }
+    }
+}
+
+impl Swarm {
+    /// Draws the settings of a run; `nodes` overrides the number of replicas.
+    pub fn draw(mut random: Random, nodes: Option<usize>) -> Self {
+        let random = &mut random;
+        let nodes = nodes.unwrap_or(if random.percent(65) { 3 } else { 5 });
+        let length = Length::draw(random);
+        let (tick_us, chaos_us) = (length.tick_us(), length.chaos_us(random));
+        let lease_drift = random.percent(25).then(|| one_of(random, &[5, 20, 35]));
+        let ticks: &[u32] = if lease_drift.is_some() { &[10, 20, 30] } else { &[4, 6, 10, 20, 30] };
+        let election_ticks = one_of(random, ticks);
+        let timeout_us = election_ticks as u64 * tick_us;
+        let mut timing = Timing::draw(random, timeout_us);
+        let mut load = Load::draw(random, timeout_us);
+        if lease_drift.is_some() {
+            // A stale lease read is possible only for milliseconds, between two close elections.
+            (load.think_us, load.read_percent) = (3_000, 85);
+            if random.percent(75) {
+                timing = Timing { disk_us: (100, 1_000), apply_us: 200, ..timing };
+                (timing.network_us, timing.tail_percent) = ((50, 1_000), 0);
+            }
+        }
+        let faultless = random.percent(6);
+        let mut faults = Faults::draw(random, timeout_us, timing.network_us.1, lease_drift.is_some());
+        if length != Length::Storm {
+            // Spread as many faults and requests as a few storms have over the whole run.
+            faults.every_us = faults.every_us.max(chaos_us / random.between(30, 250));
+            load.think_us = chaos_us / random.between(60, 300);
+        }
+        let mut swarm = Swarm {
+            nodes,
+            groups: 1,
+            keyspaces: 0,
+            chaos_us,
+            tick_us,
+            skew: random.percent(40) || lease_drift.is_some() && random.percent(60),
+            catch_up: random.percent(50) || lease_drift.is_some(),
+            mixed: random.percent(15),
+            lease_drift,
+            priorities: random.percent(25),
+            election_ticks,
+            heartbeat_ticks: (election_ticks / one_of(random, &[3, 4, 8])).max(1),
+            max_message_bytes: one_of(random, &[32, 32, 64, 64, 256, 1 << 20]),
+            max_inflight: one_of(random, &[1, 2, 8, 64]),
+            retain_entries: one_of(random, &[1, 5, 20, 60, 300]),
+            checkpoint_every: one_of(random, &[3, 10, 40, 150]),
+            segment_bytes: one_of(random, &[8, 16, 32, 64]) * 1024,
+            write_quorum: 0,
+            limits: QueueLimits::ample(),
+            timing,
+            faults: if faultless { Faults::default() } else { faults },
+            load,
+            commit: Commit::default(),
+            ring: Ring::default(),
+            files: Store::default(),
+        };
+        swarm.write_quorum = if random.percent(40) { random.between(1, 5) as u32 } else { 0 };
+        if random.percent(20) {
+            swarm.limits = QueueLimits::tight(random);
+        }
+        swarm
+    }
+
+    /// Returns the longest time that a follower with an accurate clock waits before it campaigns.
+    pub fn election_us(&self) -> u64 {
+        let slowest = if self.mixed { 3 } else { 2 };
+        slowest * u64::from(self.election_ticks) * self.tick_us
+    }
+
+    /// Returns how many times longer the ticks of this run are than those of a storm.
+    pub fn stretch(&self) -> u64 {
+        self.tick_us / TICK_US
+    }
+
+    /// Returns a limit on events, far above what a run has if each message causes a bounded number of
+    /// messages.
+    pub fn max_events(&self) -> u64 {
+        500_000 + 40 * self.nodes as u64 * (self.chaos_us / self.tick_us)
+    }
+
+    /// Draws the rate of a clock: the length of its ticks in thousandths of an accurate tick. Where leases
+    /// rely on a bound, clocks are at one end of it.
+    pub fn draw_rate(&self, random: &mut Random) -> u64 {
+        let (low, high) = self.rates();
+        match self.lease_drift {
+            Some(_) => one_of(random, &[low, high]),
+            None => random.between(low, high + 1),
+        }
+    }
+
+    /// Returns the least and the greatest length of a tick, in thousandths of an accurate tick.
+    fn rates(&self) -> (u64, u64) {
+        match self.lease_drift {
+            // Two clocks differ by no more than the bound that leases are configured with.
+            Some(percent) => (1000, 1000 + 10 * u64::from(percent)),
+            // Up to 15 % too fast or too slow: far more than a quartz clock ever is.
+            None => (FASTEST_PERMILLE, 1150),
+        }
+    }
+}
+
+/// A tick of 10 ms, as in production.
+const TICK_US: u64 = 10_000;
+
+/// A tick of the fastest clock, in thousandths of an accurate tick.
+pub const FASTEST_PERMILLE: u64 = 850;
+
+impl QueueLimits {
+    /// Returns limits that clients with one request at a time cannot reach.
+    pub(super) fn ample() -> Self {
+        QueueLimits { uncommitted_bytes: 1 << 20, proposals: 100, reads: 100, patience_tenths: 40 }
+    }
+
+    /// Returns true if proposals that arrive together may be refused.
+    pub fn are_tight(&self) -> bool {
+        let QueueLimits { uncommitted_bytes, proposals, .. } = QueueLimits::ample();
+        self.uncommitted_bytes < uncommitted_bytes || self.proposals < proposals
+    }
+
+    fn tight(random: &mut Random) -> Self {
+        QueueLimits {
+            uncommitted_bytes: one_of(random, &[0, 40, 200, 1 << 20]),
+            proposals: one_of(random, &[0, 1, 2, 100]),
+            reads: one_of(random, &[1, 2, 100]),
+            patience_tenths: one_of(random, &[1, 5, 40]),
+        }
+    }
+}
+
+impl Timing {
+    pub fn draw(random: &mut Random, timeout_us: u64) -> Self {
+        let slowest = one_of(random, &[500, 2_000, 10_000, timeout_us / 4, timeout_us / 2]);
+        let tail_percent = if random.percent(50) { random.between(1, 15) } else { 0 };
+        Timing {
+            network_us: (random.between(50, 500), 500 + slowest),
+            tail_percent,
+            tail_us: one_of(random, &[timeout_us / 2, timeout_us, 3 * timeout_us]),
+            fifo: random.percent(40),
+            disk_us: (100, one_of(random, &[200, 1_000, 8_000, 40_000])),
+            apply_us: one_of(random, &[1, 200, 3_000, 20_000]),
+            chunk_us: one_of(random, &[20, 200, 2_000, 10_000]),
+        }
+    }
+
+    /// Returns the timing of the recovery phase: everything is quick and in order.
+    pub fn quick() -> Self {
+        Timing {
+            network_us: (100, 300),
+            tail_percent: 0,
+            tail_us: 0,
+            fifo: true,
+            disk_us: (100, 300),
+            apply_us: 50,
+            chunk_us: 20,
+        }
+    }
+}
+
+impl Load {
+    fn draw(random: &mut Random, timeout_us: u64) -> Self {
+        Load {
+            clients: random.between(2, 7) as usize,
+            keys: random.between(1, 6),
+            think_us: one_of(random, &[5_000, 30_000, 100_000]),
+            patience_us: one_of(random, &[2 * timeout_us, 6 * timeout_us, 1_500_000]),
+            read_percent: one_of(random, &[10, 40, 70]),
+            watchers: random.below(5) as usize,
+            compact: random.percent(40),
+            leases: random.percent(25),
+            participants: 0,
+            move_percent: 0,
+        }
+    }
+}

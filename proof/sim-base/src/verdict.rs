@@ -1,0 +1,36 @@
+//! The checks during a run and at its end, and the report.
+//!
+//! | subject | file |
+//! |---|---|
+//! | consensus | `checks` |
+//! | keyspaces | `store`, `rights` |
+//! | nothing is committed that was not chosen | `chosen_first` |
+//! | what a log must have after a restart | `log_recovery` |
+//! | atomic commit, and how long sites are in doubt | `commit`, `doubts` |
+//! | statistics, failures | `report` |
+//!
+//! Most properties are defined in `quorate-checker`, one in each file. These need what only a simulator sees:
+//!
+//! | property | checked |
+//! |---|---|
+//! | CoreInvariant: the invariants in the documentation of the core | after every step |
+//! | AppliedInOrder: no entry is skipped | at every applied entry |
+//! | KnownCommands: a member can read every committed command ([`Releases`](crate::base::releases::Releases)) | at every applied entry |
+//! | ChosenFirst, [`chosen_first`] | at every write, sync and commit |
+//! | LogRecovery, [`log_recovery`]; StateRecovery: the log still has every entry that the state lacks, unless a checkpoint was lost | at every start |
+//! | TransferBeforeRemoval: a leader that has a successor does not propose its own removal | at every change of the membership |
+//! | ReplicaKept: no node removes a replica that is a voter | at every removal |
+//! | LogWorks: the log accepts every write unless its disk has failed | at every write |
+//! | SnapshotImage, Wire: everything that arrives decodes to what was sent | at every message |
+//! | KeysFollow, LookupCorrect, LookupAnswered: `quorate_sim_nodes::chord`; LookupOnce: no lookup has two results | during recovery; always |
+//! | Liveness: the cluster recovers within a bounded time | during recovery |
+//! | NoPanic: no assertion fails. BoundedWork: messages do not cause ever more messages | always |
+
+pub mod checks;
+pub mod chosen_first;
+pub mod commit;
+pub mod doubts;
+pub mod log_recovery;
+pub mod report;
+pub mod rights;
+pub mod store;

@@ -1,0 +1,129 @@
+//! The copies of blocks: how many there are and must be, and which of them a fault may destroy.
+//!
+//! Copies are counted on the disks themselves, also of members that are down. The blocks that must exist are
+//! taken from the records of objects and parts, not from the bucket's list of blobs, which is checked against
+//! them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_files::bucket::query;
+use quorate_files::{Answer, BlockId, Query};
+use quorate_kv::{DirectoryEntry, GroupKind};
+
+use super::world::{Moment, World, note};
+
+/// The maximum number of copies of one block that faults destroy in a run.
+const MAX_LOSSES: usize = 2;
+
+impl World {
+    pub fn volumes(&self) -> impl Iterator<Item = &DirectoryEntry> {
+        self.view().directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume)
+    }
+
+    /// Returns the blocks that records name, each with the moment since which it is named.
+    pub fn named(&self) -> impl Iterator<Item = (BlockId, Moment)> {
+        self.buckets.values().flat_map(|bucket| bucket.named.iter().map(|(block, since)| (*block, *since)))
+    }
+
+    pub fn is_named(&self, block: BlockId) -> bool {
+        self.buckets.get(&block.bucket).is_some_and(|bucket| bucket.named.contains_key(&block))
+    }
+
+    /// Returns true if the bucket lists the block's blob, or has a reservation for it.
+    pub fn is_listed(&self, block: BlockId) -> bool {
+        let answer = query(&self.buckets[&block.bucket].state, &Query::Unlisted(vec![block.blob()]));
+        matches!(answer, Ok(Answer::Unlisted { blobs, .. }) if blobs.is_empty())
+    }
+
+    fn holders(&self, block: BlockId) -> Vec<u64> {
+        self.members.iter().filter(|(_, member)| member.has_sound(block)).map(|(id, _)| *id).collect()
+    }
+
+    fn losses_of(&self, block: BlockId) -> usize {
+        self.losses.get(&block).copied().unwrap_or(0)
+    }
+
+    /// Returns the smallest majority that the block's volume has had. No volume has more than three replicas.
+    fn majority(&self, block: BlockId) -> usize {
+        self.fewest_replicas.get(&block.volume).map_or(1, |replicas| 2.min(*replicas))
+    }
+
+    /// Checks blocks that may have lost a copy. Blocks that no record names are skipped.
+    pub fn check_copies(&mut self, property: &'static str, blocks: impl IntoIterator<Item = BlockId>) {
+        for block in blocks {
+            let (holders, losses, majority) =
+                (self.holders(block), self.losses_of(block), self.majority(block));
+            if self.is_named(block) && (holders.is_empty() || holders.len() + losses < majority) {
+                let detail = format!(
+                    "{block:?} is on the disks of {holders:?}; faults have destroyed {losses} copies"
+                );
+                self.fail(property, detail);
+            }
+        }
+    }
+
+    /// Checks a bucket's records after it has applied a command.
+    pub fn check_records(&mut self, id: u32) {
+        let now = Moment { stamp: self.stamp(), ms: self.runtime.now() };
+        let volumes: BTreeSet<_> = self.volumes().map(|volume| volume.id).collect();
+        let Some(bucket) = self.buckets.get_mut(&id) else { return };
+        let blobs = bucket.records.blobs.iter().filter(|blob| blob.size > 0);
+        let blobs: BTreeMap<_, _> = blobs.map(|blob| (blob.id, blob.block_count())).collect();
+        let blocks = blobs.iter().flat_map(|(blob, count)| (0..*count).map(|index| blob.block(id, index)));
+        bucket.named = blocks.map(|block| (block, *bucket.named.get(&block).unwrap_or(&now))).collect();
+        let new: Vec<_> =
+            bucket.named.iter().filter(|(_, since)| **since == now).map(|(block, _)| *block).collect();
+        let listed =
+            query(&bucket.state, &Query::Blobs { volumes: volumes.into_iter().collect(), after: None });
+        if bucket.open_since.is_some() && listed != Ok(Answer::Blobs(blobs.clone().into_iter().collect())) {
+            self.fail("BlobsListed", format!("bucket {id} lists {listed:?}, but its records name {blobs:?}"));
+        }
+        self.check_copies("Durable", new);
+    }
+
+    /// Checks the move of a volume after the directory has changed the volume.
+    pub fn check_move(&mut self, before: &DirectoryEntry, after: &DirectoryEntry) {
+        let stamp = self.stamp();
+        if before.replicas != after.replicas {
+            let new = after.replicas.iter().filter(|member| !before.replicas.contains(member));
+            return self.joined.extend(new.map(|member| ((after.id, *member), stamp)));
+        }
+        if before.is_settled() || !after.is_settled() {
+            return;
+        }
+        self.count("moves settled");
+        for id in &before.joining {
+            let (Some(member), joined) = (self.members.get(id), self.joined[&(after.id, *id)]) else {
+                continue;
+            };
+            let is_due =
+                |(block, since): &(BlockId, Moment)| block.volume == after.id && since.stamp < joined;
+            let is_missing = |block: &BlockId| !member.has_sound(*block) && !member.flipped.contains(block);
+            let missing = self.named().filter(is_due).map(|(block, _)| block).find(is_missing);
+            if let Some(block) = missing {
+                self.fail("MoveComplete", format!("{before:?} has settled, but member {id} lacks {block:?}"));
+            }
+        }
+    }
+
+    /// Ends a member's object store permanently, and returns its blocks.
+    /// The blocks in `lost` count as destroyed by a fault.
+    pub fn discard(&mut self, id: u64, lost: &[BlockId]) -> Option<Vec<BlockId>> {
+        let blocks = self.members.remove(&id)?.block_ids();
+        note!(self, "member {id} is gone with {blocks:?}, of which {} count as lost", lost.len());
+        self.runtime.kill(id);
+        self.gone.insert(id);
+        self.crashed_at = self.stamp();
+        lost.iter().for_each(|block| *self.losses.entry(*block).or_default() += 1);
+        Some(blocks)
+    }
+
+    /// Returns true if three replicas are required to tolerate the loss of one more copy of the block.
+    pub fn can_lose_copy(&self, block: BlockId) -> bool {
+        let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
+        let has_spare = self.holders(block).len() >= 2
+            && self.losses_of(block) < MAX_LOSSES
+            && !self.members.values().any(|member| member.has_damaged(block));
+        self.settings.founders >= 3 && self.majority(block) == 2 && (is_first_of_upload || has_spare)
+    }
+}

@@ -1,0 +1,124 @@
+//! The folder of a member's blocks, used as the server uses it: validated at startup, labelled before the
+//! first write, and checked once a second while it has failed or packs are left out.
+
+use quorate_blocks::BlockError;
+use quorate_files::Request;
+use quorate_files::folder::{Consent, Facts, Label, Origin, Verdict, judge};
+use quorate_kv::GroupKind;
+use quorate_wal::Disk;
+
+use super::member::open_blocks;
+use super::world::{Sim, World, note};
+use crate::plant::Plant;
+
+pub const CHECK_MS: u64 = 1_000;
+
+#[derive(Clone, Debug, Default)]
+pub struct Folder {
+    pub label: Option<Label>,
+    /// The data directory's copy of the label.
+    pub remembered: Option<Label>,
+    /// The origin that the data directory records until its first start.
+    pub origin: Option<Origin>,
+    /// The label that the process has yet to write.
+    pub unrecorded: Option<Label>,
+    /// The reason why the process accepts no blocks.
+    pub failure: Option<String>,
+}
+
+impl Folder {
+    /// Begins a new generation of the label, unless this process has already begun one.
+    pub fn begin_write(&mut self, store: Option<u64>) {
+        if let Some(label) = self.unrecorded.take() {
+            let label = Label { generation: label.generation + 1, store: label.store.or(store), ..label };
+            (self.label, self.remembered) = (Some(label), Some(label));
+        }
+    }
+
+    /// Records that a write or a removal has failed.
+    pub fn report(&mut self, error: &BlockError) {
+        if matches!(error, BlockError::Io { .. }) {
+            self.failure.get_or_insert_with(|| error.to_string());
+        }
+    }
+}
+
+impl World {
+    fn judge_folder(&mut self, id: u64) -> Verdict {
+        let (nonce, view) = (self.random.next_u64(), self.view_of(id).clone());
+        let has_volumes = view.directory.of_kind(GroupKind::Volume).next().is_some();
+        let member = self.member(id);
+        judge(&Facts {
+            member: id,
+            origin: member.folder.origin.take().unwrap_or(Origin::Restarted { has_volumes }),
+            consent: Consent::default(),
+            remembered: member.folder.remembered,
+            label: member.folder.label,
+            has_packs: !member.disk.sizes().is_empty(),
+            store: view.directory.store_id(),
+            removed: view.members.removed(),
+            is_confirmed: true,
+            nonce,
+        })
+    }
+
+    /// Loads the packs that are left out. Returns true if none remains.
+    fn load(&mut self, id: u64) -> bool {
+        let member = self.member(id);
+        let held = member.block_ids();
+        let (left_out, notices) = (member.open().load(), member.open().take_notices());
+        member.survey(&held);
+        notices.iter().for_each(|notice| note!(self, "member {id} logs: {notice}"));
+        self.check_copies("CopiesKept", held);
+        matches!(left_out, Ok(0))
+    }
+}
+
+impl Sim {
+    /// Performs the part of startup that concerns the disk, with the planted bug if there is one.
+    ///
+    /// # Errors
+    /// Returns the reason why the member does not start.
+    pub fn open_folder(&self, world: &mut World, id: u64) -> Result<(), String> {
+        let label = match world.judge_folder(id) {
+            Verdict::Own(label) | Verdict::Unused(label) => label,
+            _ if self.has(Plant::ForeignFolderTaken) => Label::default(),
+            verdict => return Err(format!("{verdict:?}")),
+        };
+        let member = world.member(id);
+        let held = member.block_ids();
+        let blocks = open_blocks(&member.disk).map_err(|error| error.to_string())?;
+        let notices = blocks.take_notices();
+        if self.has(Plant::StartDropsPacks) && member.has_io_errors {
+            let failed = notices.iter().filter(|notice| notice.is_warning());
+            failed.for_each(|notice| _ = member.disk.remove(notice.path.trim_start_matches("memory/")));
+        }
+        (member.blocks, member.folder.unrecorded, member.folder.failure) = (Some(blocks), Some(label), None);
+        member.survey(&held);
+        if member.has_dormant() {
+            world.count("starts without all blocks");
+        }
+        notices.iter().for_each(|notice| note!(world, "member {id} logs: {notice}"));
+        world.check_copies("CopiesKept", held);
+        Ok(())
+    }
+
+    /// Checks the folder periodically, until the member's process ends.
+    pub async fn watch_folder(self, id: u64) {
+        let mut is_loaded = self.with(|world| world.load(id));
+        loop {
+            self.runtime.sleep(CHECK_MS).await;
+            let (has_recovered, files) = self.with(|world| {
+                let was_loaded = is_loaded;
+                is_loaded = is_loaded || world.load(id);
+                let member = world.member(id);
+                let failure = member.is_read_only.then(|| String::from("the file system is read-only"));
+                let had_failed = std::mem::replace(&mut member.folder.failure, failure).is_some();
+                ((had_failed && !member.is_read_only) || is_loaded != was_loaded, world.files(id))
+            });
+            if let Some(files) = files.filter(|_| has_recovered) {
+                _ = files.serve(Request::Repair).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! Requests to a member's replicas, and the checks of what the groups commit.
+//!
+//! A command counts as committed when the first replica applies it. That is before any client is told.
+
+use quorate_checker::objects::{self, Change, Step};
+use quorate_files::{
+    Answer, Candidate, Command, Condition, Delete, Error, List, Operation, Outcome, Proposal, Query,
+    VersionId, bucket,
+};
+use quorate_kv::{self as kv, GroupKind, MemoryStorage, State};
+
+use super::executor::channel;
+use super::expiry::Lifecycle;
+use super::records::Records;
+use super::world::{BucketGroup, Order, Sim, World, note};
+use crate::base::event::{Reply, Request};
+use crate::base::notice::View;
+use crate::plant::Plant;
+
+/// Returns an operation without effect that distinguishes a change from all others.
+pub fn tag(request: u64) -> Operation {
+    Operation::Check { key: request.to_string(), condition: Condition::Always }
+}
+
+/// Returns a deletion without effect that distinguishes a client's deletions of versions from expiry.
+pub fn tag_of_deletes() -> Delete {
+    Delete { key: "client".into(), version: Some(VersionId::Null), condition: Condition::Always }
+}
+
+/// Returns the number of the request that wrote a version.
+pub fn version_of(etag: &str) -> u64 {
+    etag.parse().expect("an ETag is the number of a request")
+}
+
+fn request_of(command: &Command) -> Option<u64> {
+    match command {
+        Command::Change(operations) => match operations.last()? {
+            Operation::Check { key, .. } => key.parse().ok(),
+            _ => None,
+        },
+        Command::Complete(completion) => completion.etag.parse().ok(),
+        _ => None,
+    }
+}
+
+impl World {
+    /// Records that a member has applied the first group's log up to an index.
+    pub fn catch_up(&mut self, id: u64, index: u64) {
+        let view = self.views.partition_point(|view| view.index <= index) - 1;
+        if self.member(id).applied != view {
+            note!(self, "member {id} has directory {view}");
+            self.member(id).applied = view;
+            self.member(id).applied_ms = self.runtime.now();
+            self.files(id).inspect(|files| files.on_directory());
+        }
+    }
+
+    /// Records and checks a state of the first group, if it is a new one.
+    pub fn observe_view(&mut self, view: &View) {
+        let Some(before) = self.views.last() else { return self.views.push(view.clone()) };
+        if view.index <= before.index
+            || (view.members == before.members && view.directory == before.directory)
+        {
+            return;
+        }
+        let before = before.clone();
+        note!(self, "directory {}: {:?}", self.views.len(), view.groups().collect::<Vec<_>>());
+        self.views.push(view.clone());
+        for (name, group) in view.directory.of_kind(GroupKind::Bucket) {
+            let stamp = self.stamp();
+            let bucket = self.buckets.entry(group.id).or_insert_with(|| BucketGroup {
+                name: name.into(),
+                state: State::restore(MemoryStorage::new()),
+                open_since: Some(stamp),
+                moved_at: 0,
+                records: Records::default(),
+                rules: Vec::new(),
+                named: Default::default(),
+                hidden_sweeps: 0,
+            });
+            if !group.is_settled() {
+                bucket.moved_at = u64::MAX;
+            } else {
+                bucket.moved_at = bucket.moved_at.min(stamp);
+            }
+        }
+        for (_, after) in view.directory.of_kind(GroupKind::Volume) {
+            let fewest = self.fewest_replicas.entry(after.id).or_insert(usize::MAX);
+            *fewest = after.replicas.iter().filter(|id| !self.gone.contains(id)).count().min(*fewest);
+            before.group(after.id).inspect(|before| self.check_move(before, after));
+        }
+    }
+
+    /// Records and checks a command that a bucket has committed, and the state after it.
+    pub fn observe_command(&mut self, id: u32, proposal: Proposal, is_ok: bool, state: MemoryStorage) {
+        let Proposal { request, command, .. } = proposal;
+        let stamp = self.stamp();
+        let group = self.buckets.get_mut(&id).expect("a bucket is in the directory before it has replicas");
+        group.state = State::restore(state);
+        let after = group.records.after(&group.state, self.proposed_ms[&request]);
+        let before = std::mem::replace(&mut group.records, after);
+        if let (Command::SetLifecycle(rules), true) = (&command, is_ok) {
+            group.rules.clone_from(rules);
+        }
+        if is_ok && command == Command::Close {
+            group.open_since = None;
+            self.count("buckets deleted");
+        }
+        note!(self, "bucket {id}: {command:?} {}", if is_ok { "succeeds" } else { "fails" });
+        if let Some(request) = request_of(&command).filter(|_| is_ok)
+            && self.history.applied.insert(request, stamp).is_some()
+        {
+            self.fail("AppliedOnce", format!("request {request} was applied twice: {command:?}"));
+        }
+        let name = self.buckets[&id].name.clone();
+        match &command {
+            _ if request_of(&command).is_some() => {}
+            Command::Close => {}
+            Command::Abort { upload, .. } if self.history.aborted.contains(&(name, *upload)) => {}
+            Command::DeleteEach(deletes) if deletes.contains(&tag_of_deletes()) => {
+                self.record_effect(id, &before)
+            }
+            _ => {
+                self.check_expiry(id, &before);
+                self.record_effect(id, &before);
+            }
+        }
+        self.check_records(id);
+    }
+
+    fn check_expiry(&mut self, id: u32, before: &Records) {
+        let (now_ms, group) = (self.true_ms(), &self.buckets[&id]);
+        let ended = before.uploads.keys().filter(|upload| !group.records.uploads.contains_key(upload));
+        self.history.expired.extend(ended.map(|upload| (group.name.clone(), *upload)));
+        match (Lifecycle { rules: &group.rules, now_ms }).check(before, &group.records) {
+            Ok((versions, uploads)) => {
+                (0..versions).for_each(|_| self.count("versions expired"));
+                (0..uploads).for_each(|_| self.count("uploads expired"));
+            }
+            Err(detail) => self.fail("ExpiryDue", format!("in bucket {id}, {detail}")),
+        }
+    }
+
+    /// Records in the history how a command has changed the current objects, if no client records that.
+    fn record_effect(&mut self, id: u32, before: &Records) {
+        let (stamp, group) = (self.stamp(), &self.buckets[&id]);
+        let (after, condition) = (&group.records, objects::Condition::Always);
+        let changed = before.versions.keys().filter(|key| before.current(key) != after.current(key));
+        let change = |key: &String| match after.current(key) {
+            Some(etag) => Change::Put { key: key.clone(), value: version_of(etag), condition },
+            None => Change::Delete { key: key.clone(), condition },
+        };
+        let changes: Vec<Change> = changed.map(change).collect();
+        if !changes.is_empty() {
+            let operation =
+                objects::Operation { invoked: stamp, answered: stamp, step: Step::Changed(changes) };
+            self.history.answered.entry(group.name.clone()).or_default().push(operation);
+        }
+    }
+}
+
+impl Sim {
+    /// Sends a request to a member's replica of the first group. Returns `None` if it times out.
+    async fn ask_first(&self, member: u64, request: Request) -> Option<Reply> {
+        let (end, reply) = channel();
+        self.with(|world| {
+            let number = world.stamp();
+            world.waiting.requests.insert(number, end);
+            world.orders.push(Order::Request { member, number, request: Box::new(request) });
+        });
+        self.runtime.within(self.settings.store.timeout_ms, reply).await.flatten()
+    }
+
+    /// Performs a linearizable read of the first group.
+    pub async fn confirm_first(&self, member: u64) -> Result<(), Error> {
+        let range = kv::KeyRange { key: "any".into(), ..kv::KeyRange::default() };
+        match self.ask_first(member, Request::Read(kv::Range { range, ..kv::Range::default() })).await {
+            Some(Reply::Range { .. }) => Ok(()),
+            _ => Err(Error::Unavailable),
+        }
+    }
+
+    /// Proposes a change of the directory once.
+    pub async fn change_directory(&self, member: u64, change: kv::DirectoryChange) -> Result<(), Error> {
+        match self.ask_first(member, Request::Write(kv::Command::Keyspace(change))).await {
+            Some(Reply::Applied { outcome: Ok(_), .. }) => Ok(()),
+            Some(Reply::Applied { outcome: Err(kv::Error::KeyspaceExists), .. }) => Err(Error::BucketExists),
+            Some(Reply::Applied { .. } | Reply::Refused) => Err(Error::Unavailable),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    /// Proposes a command of a bucket once.
+    async fn propose(
+        &self,
+        origin: u64,
+        group: u32,
+        command: Command,
+        time_ms: u64,
+    ) -> Result<Outcome, Error> {
+        let (end, outcome) = channel();
+        let request = self.with(|world| {
+            let request = world.stamp();
+            world.undecided.insert(request, group);
+            world.waiting.commands.insert(request, end);
+            world.proposed_ms.insert(request, world.true_ms());
+            let proposal = Box::new(Proposal { origin, request, time_ms, command });
+            world.orders.push(Order::Execute { group, proposal });
+            request
+        });
+        let outcome = self.runtime.within(self.settings.store.timeout_ms, outcome).await;
+        let outcome = outcome.flatten().unwrap_or(Err(Error::OutcomeUnknown));
+        if outcome != Err(Error::OutcomeUnknown) {
+            self.world().undecided.remove(&request);
+        }
+        outcome
+    }
+
+    /// Executes a command at a member's replica of a bucket, with the planted bug if there is one.
+    pub async fn execute(
+        &self,
+        member: u64,
+        id: u32,
+        mut command: Command,
+        time_ms: u64,
+    ) -> Result<Outcome, Error> {
+        let extra = match (self.plant, &mut command) {
+            (Some(Plant::CommitWithoutFence), Command::Sweep) if self.world().is_faulty => {
+                self.world().buckets.entry(id).and_modify(|bucket| bucket.hidden_sweeps += 1);
+                return Ok(Outcome::Done);
+            }
+            (Some(Plant::ReservationIgnored), Command::Reserve(_)) => return Ok(Outcome::Done),
+            (Some(Plant::ConditionNotChecked), Command::Change(operations)) => {
+                if let Some(Operation::Put { condition, .. }) = operations.first_mut() {
+                    *condition = Condition::Always;
+                }
+                None
+            }
+            (Some(Plant::RenameInSteps), Command::Change(operations)) => {
+                self.with(|world| world.rename_one(id, operations.first()?))
+            }
+            (Some(Plant::RankNotChecked), Command::ExpireVersions { candidates, .. }) => {
+                let noncurrent = candidates.extract_if(.., |candidate| candidate.successor.is_some());
+                let world = self.world();
+                let delete = |Candidate { key, sequence, .. }| {
+                    let version =
+                        Some(world.buckets.get(&id)?.records.version(&key, sequence)?.summary.version());
+                    Some(Delete { key, version, condition: Condition::Sequence(sequence) })
+                };
+                Some(Command::DeleteEach(noncurrent.filter_map(delete).collect()))
+            }
+            _ => None,
+        };
+        if let Some(extra) = extra {
+            _ = self.propose(member, id, extra, time_ms).await;
+            self.idle(100).await;
+        }
+        self.propose(member, id, command, time_ms).await
+    }
+
+    /// Answers a query at a member's replica of a bucket, with the planted bug if there is one.
+    pub async fn query(&self, member: u64, group: u32, mut query: Query) -> Result<Answer, Error> {
+        let mut asked_revision = 0;
+        match (self.plant, &mut query) {
+            (Some(Plant::PagesOfThePresent), Query::Objects(list)) => {
+                asked_revision = std::mem::take(&mut list.revision)
+            }
+            (Some(Plant::StaleRead), Query::Objects(list)) if list.revision == 0 => {
+                list.revision = self.world().buckets[&group].state.revision() - 1
+            }
+            (Some(Plant::GarbageKept), Query::Unlisted(blobs)) => blobs.clear(),
+            _ => {}
+        }
+        let (end, answer) = channel();
+        self.with(|world| {
+            let number = world.stamp();
+            world.waiting.queries.insert(number, end);
+            world.orders.push(Order::Query { member, group, number, query });
+        });
+        let answer = self.runtime.within(self.settings.store.timeout_ms, answer).await;
+        let mut answer = answer.flatten().unwrap_or(Err(Error::Unavailable))?;
+        let hidden_sweeps = self.world().buckets[&group].hidden_sweeps;
+        match &mut answer {
+            Answer::Objects(page) if asked_revision != 0 => page.revision = asked_revision,
+            Answer::Unlisted { epoch, .. } if self.has(Plant::SweptTooEarly) => *epoch = 2 * *epoch + 2,
+            Answer::Unlisted { epoch, .. } => *epoch += hidden_sweeps,
+            Answer::Info(info) => info.epoch += hidden_sweeps,
+            _ => {}
+        }
+        Ok(answer)
+    }
+}
+
+impl World {
+    /// Returns the command that renames the first object of a folder, if the operation renames several.
+    fn rename_one(&mut self, id: u32, operation: &Operation) -> Option<Command> {
+        let Operation::RenameFolder { from, to, .. } = operation else { return None };
+        let list = Query::Objects(List { prefix: from.clone(), limit: 2, ..List::default() });
+        let Ok(Answer::Objects(page)) = bucket::query(&self.buckets[&id].state, &list) else { return None };
+        let [(key, _), _] = &page.entries[..] else { return None };
+        let rename = Operation::Rename {
+            from: key.clone(),
+            to: key.replacen(from, to, 1),
+            source: Condition::Always,
+            condition: Condition::Always,
+        };
+        Some(Command::Change(vec![rename, tag(self.stamp())]))
+    }
+}

@@ -1,0 +1,66 @@
+//! The world of files: members of the object store, with their disks, under faults.
+//!
+//! This world runs the production code: [`ObjectStore`](quorate_files::ObjectStore) with all its background
+//! tasks, and the store of blocks on a disk that tears writes. They run on the nodes of `quorate-sim-nodes`,
+//! whose replicas hold the directory and the buckets, and whose network carries the calls between members.
+//! `Files` is written as futures, so the event loop polls an executor after each event that can wake one.
+//!
+//! Each module may only use the ones below it in this table:
+//!
+//! | module | subject |
+//! |---|---|
+//! | `driver` | passes events from the nodes to the tasks, and orders from the tasks to the nodes |
+//! | `recovery` | the course of a run, and what must hold once the faults have ended |
+//! | `nemesis`, `status` | faults; the status that members report |
+//! | `removal`, `refounding` | removals without a drain; a new cluster beside old blocks |
+//! | `operator`, `clients`, `disks` | changes of the cluster, load, faults of disks |
+//! | `host`, `folder` | a member's process, its calls to others, and its folder of blocks |
+//! | `groups` | commands and queries, and the checks of what is committed |
+//! | `copies`, `expiry` | how many copies each block has, and must have; what may expire |
+//! | `world`, `member`, `records` | the state that all these share |
+//! | `settings`, `executor` | the settings of a run, tasks in virtual time |
+//!
+//! | property | what it demands |
+//! |---|---|
+//! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
+//! | CopiesKept | while a record names a blob, only a flipped bit or a lost disk takes a block below that |
+//! | RemovalSafe | the removal of a member that answers does not take a block below that majority |
+//! | ForeignKept | a cluster removes no block of another |
+//! | ExpiryDue | what expires is due at that moment: by true time, and by its bucket's rules, its tags and its rank |
+//! | StatusTrue | members that report no missing blocks have all their blocks |
+//! | BlobsListed | a bucket lists exactly the blobs that its records name |
+//! | MoveComplete | when a move settles, the new replicas have what was committed before they joined |
+//! | ReadWhole | a download gives the bytes of one version, or a prefix of them and an error |
+//! | Linearizability | of changes, conditions, renames, reads and whole paged listings ([`quorate_checker::objects`]) |
+//! | OneRevision | the pages of a listing have one revision, unless that was compacted |
+//! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
+//! | BucketFound | a bucket that exists throughout a request is found |
+//! | Available | no request fails because of moves, flipped bits, duplicates, wrong clocks or one disk alone, unless a volume returns during its hand-over, or consensus leaves a command's outcome open while its bucket moves or is deleted. A member starts on any disk, and reads from one that is full or read-only |
+//! | Prompt | no upload waits for a member that has hung for two seconds, if all else is well |
+//! | Liveness | after the faults, moves settle, what is due expires, every replica has every block, and all is readable at every member |
+//! | NoGarbage | then two sweeps leave nothing else on any disk |
+#![forbid(unsafe_code)]
+
+mod clients;
+mod copies;
+mod disks;
+mod driver;
+mod executor;
+mod expiry;
+mod folder;
+mod groups;
+mod host;
+mod member;
+mod nemesis;
+mod operator;
+mod records;
+mod recovery;
+mod refounding;
+mod removal;
+mod settings;
+mod status;
+mod world;
+
+use quorate_sim_base::{base, draw, faults, plant, story};
+
+pub use driver::FilesWorld;

@@ -1,0 +1,146 @@
+//! A member as the world sees it: its process, its clock, and what is really on its disk.
+//!
+//! The checks must not depend on how a process interprets a failing disk. So they bypass the injected faults,
+//! and blocks that no process lists are looked up on a copy of the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use bytes::Bytes;
+use quorate_blocks::{BlockError, Blocks};
+use quorate_files::folder::Origin;
+use quorate_files::{BlockId, FreeSpace, ObjectStore};
+use quorate_wal::MemoryDisk;
+
+use super::folder::Folder;
+
+pub const ROOM: FreeSpace = FreeSpace { for_records: true, for_blocks: true };
+
+pub struct Member {
+    /// The running object store. This and `blocks` are `None` while the member's process is down.
+    pub files: Option<ObjectStore>,
+    pub blocks: Option<Blocks<MemoryDisk>>,
+    /// The stamp of the member's last start. `agreed_at` is the stamp at which it last agreed to its removal.
+    pub started_at: u64,
+    pub agreed_at: u64,
+    pub disk: MemoryDisk,
+    pub folder: Folder,
+    /// Blocks that were durable and are still on the disk, but that no process lists, with their bytes there.
+    dormant: BTreeMap<BlockId, Bytes>,
+    pub room: FreeSpace,
+    pub is_slow: bool,
+    pub is_read_only: bool,
+    /// True while operations of its disk may fail with an I/O error.
+    pub has_io_errors: bool,
+    /// The most recent period in which the member was connected but silent.
+    pub hang: Range<u64>,
+    /// How far the member's wall clock is ahead, within the skew of a healthy clock. `clock_error_ms` is the
+    /// error beyond that.
+    pub skew_ms: u64,
+    pub clock_error_ms: i64,
+    /// The member's position in [`World::views`](super::world::World::views).
+    pub applied: usize,
+    /// The time at which `applied` last changed.
+    pub applied_ms: u64,
+    /// The groups that the member believes it leads.
+    pub leads: BTreeSet<u32>,
+    /// The correct bytes of the blocks that were written here.
+    pub written: BTreeMap<BlockId, Bytes>,
+    /// Blocks in which a bit was flipped here at some time.
+    pub flipped: BTreeSet<BlockId>,
+}
+
+pub fn open_blocks(disk: &MemoryDisk) -> Result<Blocks<MemoryDisk>, BlockError> {
+    Blocks::open(disk.clone(), 1, quorate_blocks::Options { pack_blocks: 6, ..Default::default() })
+}
+
+fn raw(disk: &MemoryDisk, blocks: &Blocks<MemoryDisk>, block: BlockId) -> Option<Bytes> {
+    let (file, place) = blocks.locate(block.to_key())?;
+    Some(Bytes::copy_from_slice(disk.content(&file)?.get(place.start as usize..place.end as usize)?))
+}
+
+impl Member {
+    pub fn new(origin: Origin) -> Self {
+        Member {
+            files: None,
+            blocks: None,
+            started_at: 0,
+            agreed_at: 0,
+            disk: MemoryDisk::new(),
+            folder: Folder { origin: Some(origin), ..Folder::default() },
+            dormant: BTreeMap::new(),
+            room: ROOM,
+            is_slow: false,
+            is_read_only: false,
+            has_io_errors: false,
+            hang: 0..0,
+            skew_ms: 0,
+            clock_error_ms: 0,
+            applied: 0,
+            applied_ms: 0,
+            leads: BTreeSet::new(),
+            written: BTreeMap::new(),
+            flipped: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the block store of the member's running process.
+    pub fn open(&self) -> &Blocks<MemoryDisk> {
+        self.blocks.as_ref().expect("a member's tasks end with its process")
+    }
+
+    /// Returns the ids of the blocks on the disk, in ascending order.
+    pub fn block_ids(&self) -> Vec<BlockId> {
+        let listed = self.blocks.iter().flat_map(|blocks| blocks.keys([0; 24], usize::MAX));
+        let all: BTreeSet<_> = listed.map(BlockId::from_key).chain(self.dormant.keys().copied()).collect();
+        all.into_iter().collect()
+    }
+
+    /// Returns true if the member's process knows of the block, even if it is in doubt.
+    pub fn lists(&self, block: BlockId) -> bool {
+        self.blocks.as_ref().is_some_and(|blocks| blocks.locate(block.to_key()).is_some())
+    }
+
+    /// Returns true if the member's process considers the block intact.
+    pub fn confirms(&self, block: BlockId) -> bool {
+        self.blocks.as_ref().is_some_and(|blocks| blocks.contains(block.to_key()))
+    }
+
+    /// Returns a block's bytes as they are on the disk, unchecked.
+    pub fn raw(&self, block: BlockId) -> Option<Bytes> {
+        let listed = self.blocks.as_ref().and_then(|blocks| raw(&self.disk, blocks, block));
+        listed.or_else(|| self.dormant.get(&block).cloned())
+    }
+
+    fn has(&self, block: BlockId) -> bool {
+        self.lists(block) || self.dormant.contains_key(&block)
+    }
+
+    /// Returns true if the member has the block, but it is torn or has a flipped bit. A block that a process
+    /// confirms is never torn.
+    pub fn has_damaged(&self, block: BlockId) -> bool {
+        let may_differ = self.flipped.contains(&block) || !self.confirms(block);
+        may_differ && self.has(block) && self.raw(block).as_ref() != self.written.get(&block)
+    }
+
+    pub fn has_sound(&self, block: BlockId) -> bool {
+        self.has(block) && !self.has_damaged(block)
+    }
+
+    /// Returns true if a start has left out blocks that are on the disk.
+    pub fn has_dormant(&self) -> bool {
+        !self.dormant.is_empty()
+    }
+
+    /// Finds out which of the blocks in `held` are still on the disk, although no process lists them.
+    pub fn survey(&mut self, held: &[BlockId]) {
+        let unlisted: Vec<BlockId> = held.iter().copied().filter(|block| !self.lists(*block)).collect();
+        self.dormant.clear();
+        if !unlisted.is_empty() {
+            let copy = self.disk.duplicate();
+            let blocks = open_blocks(&copy).expect("a disk that works can be opened");
+            let found = |block| Some((block, raw(&copy, &blocks, block)?));
+            self.dormant = unlisted.into_iter().filter_map(found).collect();
+        }
+    }
+}

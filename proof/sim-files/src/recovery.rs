@@ -1,0 +1,219 @@
+//! The course of a run: a phase with clients and faults, a phase without them, and the checks of the
+//! recovery.
+
+use std::collections::BTreeSet;
+
+use quorate_files::{BlockId, Error, ObjectStore};
+
+use super::clients::{self, BUCKETS, KEYS, Request};
+use super::expiry::Lifecycle;
+use super::world::{LATE_MS, Order, Sim, World, note};
+use super::{folder, nemesis, operator, status};
+use crate::faults::{Fault, FaultClass};
+
+/// The deadline for each stage of the recovery.
+const DEADLINE_MS: u64 = 90_000;
+
+const CHECK_MS: u64 = 250;
+
+/// A violated property, and the evidence.
+type Verdict = Result<(), (&'static str, String)>;
+
+pub async fn direct(sim: Sim) {
+    sim.with(|world| note!(world, "{:?}", sim.settings));
+    sim.runtime.spawn(None, operator::identify(sim.clone()));
+    sim.runtime.spawn(None, status::audit(sim.clone()));
+    if sim.settings.store.has_lifecycle {
+        sim.runtime.spawn(None, nemesis::leap(sim.clone()));
+    }
+    let clients: Vec<_> =
+        (0..sim.settings.clients).map(|_| sim.runtime.run(None, clients::run(sim.clone()))).collect();
+    sim.runtime.sleep(sim.settings.faults_ms).await;
+    for client in clients {
+        client.await;
+    }
+    let late_ms = sim.with(|world| world.late_until).saturating_sub(sim.runtime.now());
+    sim.runtime.sleep(late_ms + sim.settings.store.timeout_ms.min(1_000)).await;
+    let verdict = recover(&sim).await;
+    let mut world = sim.world();
+    // Check the history first: a wrong answer is more informative than its consequences.
+    world.check_history();
+    if let Err((property, detail)) = verdict {
+        world.fail(property, detail);
+    }
+    world.has_recovered = true;
+}
+
+pub fn end_faults(world: &mut World) {
+    world.is_faulty = false;
+    if world.faults_so_far().any(|fault| fault == Fault::Slow) {
+        world.late_until = world.late_until.max(world.runtime.now() + LATE_MS);
+    }
+    for id in world.members.keys().copied().collect::<Vec<_>>() {
+        for fault in [FaultClass::BlocksUnreadable, FaultClass::BlocksReadOnly, FaultClass::BlocksFull] {
+            world.mend_disk(id, fault);
+        }
+        world.member(id).clock_error_ms = 0;
+    }
+}
+
+async fn recover(sim: &Sim) -> Verdict {
+    until(sim, |world| match world.view().members.iter().find(|member| !world.is_up(member.id)) {
+        Some(member) => Err(("Liveness", format!("member {} does not start", member.id))),
+        None if world.is_changing => Err(("Liveness", "a change of the members does not end".into())),
+        None => Ok(()),
+    })
+    .await?;
+    restart_incomplete(sim).await;
+    let moves_settle = |world: &World| match world.view().groups().find(|group| !group.is_settled()) {
+        Some(group) => Err(("Liveness", format!("the move of {group:?} does not settle"))),
+        None => Ok(()),
+    };
+    // Wait twice, because placement examines a group again after it has settled.
+    for _ in 0..2 {
+        until(sim, moves_settle).await?;
+        sim.runtime.sleep(2 * CHECK_MS).await;
+    }
+    until(sim, World::check_expired).await?;
+    if sim.settings.store.is_attended {
+        administer(sim, |files| async move {
+            files.scrub_all().await;
+            Ok(())
+        })
+        .await?;
+    }
+    until(sim, |world| moves_settle(world).and_then(|()| world.check_replicas())).await?;
+    if sim.settings.store.is_attended {
+        sweep_twice(sim).await?;
+    }
+    until(sim, |world| world.check_no_garbage(&BTreeSet::new()).and_then(|()| world.check_handed_over()))
+        .await?;
+    read_everything(sim).await
+}
+
+/// Restarts the members that could not read some entries of a pack. Only the next start retries those, as the
+/// member's log says.
+async fn restart_incomplete(sim: &Sim) {
+    let incomplete = |world: &mut World| {
+        world.up().into_iter().filter(|id| world.members[id].has_dormant()).collect::<Vec<_>>()
+    };
+    if !sim.with(incomplete).is_empty() {
+        // Whole packs are loaded without a restart.
+        sim.runtime.sleep(2 * folder::CHECK_MS).await;
+    }
+    for id in sim.with(incomplete) {
+        sim.world().orders.push(Order::Restart { member: id, power: false });
+        sim.runtime.sleep(CHECK_MS).await;
+    }
+}
+
+async fn until(sim: &Sim, check: impl Fn(&World) -> Verdict) -> Verdict {
+    let deadline = sim.runtime.now() + DEADLINE_MS;
+    loop {
+        let verdict = sim.with(|world| check(world));
+        if verdict.is_ok() || sim.runtime.now() >= deadline {
+            return verdict;
+        }
+        sim.runtime.sleep(CHECK_MS).await;
+    }
+}
+
+async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
+    sim: &Sim,
+    act: impl FnOnce(ObjectStore) -> F,
+) -> Verdict {
+    let chosen = sim.with(|world| world.pick(&world.up()).and_then(|id| Some((id, world.files(id)?))));
+    let (member, files) = chosen.expect("all members are up");
+    sim.with(|world| note!(world, "the operator asks member {member}"));
+    match sim.runtime.within(DEADLINE_MS, sim.runtime.run(Some(member), act(files))).await {
+        Some(Some(Ok(()))) => Ok(()),
+        result => Err(("Liveness", format!("a scrub or sweep at member {member} ends with {result:?}"))),
+    }
+}
+
+/// Sweeps twice, and checks that no garbage remains. The blob of an abandoned upload is not garbage before
+/// its reservation has run out, which takes two sweeps itself.
+async fn sweep_twice(sim: &Sim) -> Verdict {
+    let reserved = sim.with(|world| {
+        world.stored().map(|(_, block)| block).filter(|block| world.is_listed(*block)).collect()
+    });
+    for _ in 0..2 {
+        administer(sim, |files| async move { files.sweep_all().await }).await?;
+    }
+    sim.with(|world| world.check_no_garbage(&reserved))
+}
+
+async fn read_everything(sim: &Sim) -> Verdict {
+    for member in sim.with(|world| world.up()) {
+        for bucket in &BUCKETS[..sim.settings.store.buckets] {
+            let read = |request: Request| async move {
+                for key in KEYS {
+                    request.get(key.into(), true).await?;
+                }
+                Ok(())
+            };
+            match Request::send(sim, member, bucket, read).await {
+                Some(Ok(()) | Err(Error::NoSuchBucket)) => {}
+                result => {
+                    return Err((
+                        "Liveness",
+                        format!("reading {bucket} at member {member} ends with {result:?}"),
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+impl World {
+    /// Returns every block on every disk, with its member.
+    fn stored(&self) -> impl Iterator<Item = (u64, BlockId)> {
+        self.members.iter().flat_map(|(id, member)| member.block_ids().into_iter().map(|block| (*id, block)))
+    }
+
+    fn replicas(&self, block: BlockId) -> &[u64] {
+        self.view().group(block.volume).map_or(&[], |volume| &volume.replicas)
+    }
+
+    fn check_expired(&self) -> Verdict {
+        for (id, bucket) in &self.buckets {
+            let lifecycle = Lifecycle { rules: &bucket.rules, now_ms: self.true_ms() };
+            if let Some(what) = lifecycle.overdue(&bucket.records) {
+                return Err((
+                    "Liveness",
+                    format!("in bucket {id}, {what} does not expire under {:?}", bucket.rules),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_replicas(&self) -> Verdict {
+        for (block, _) in self.named() {
+            let has_copy = |id: &u64| self.members[id].has_sound(block) && self.members[id].confirms(block);
+            if let Some(id) = self.replicas(block).iter().find(|id| !has_copy(id)) {
+                return Err(("Liveness", format!("member {id} does not get a sound copy of {block:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_handed_over(&self) -> Verdict {
+        match self.stored().find(|(id, block)| !self.replicas(*block).contains(id)) {
+            Some((id, block)) => {
+                Err(("Liveness", format!("member {id} keeps {block:?}, of which it is not a replica")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check_no_garbage(&self, exempt: &BTreeSet<BlockId>) -> Verdict {
+        match self.stored().find(|(_, block)| !self.is_named(*block) && !exempt.contains(block)) {
+            Some((id, block)) => {
+                Err(("NoGarbage", format!("member {id} keeps {block:?}, which no record names")))
+            }
+            None => Ok(()),
+        }
+    }
+}

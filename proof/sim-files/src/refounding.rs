@@ -1,0 +1,55 @@
+//! A member that is started with a new or restored data directory, while its folder still has the blocks of
+//! the old one.
+//!
+//! The member then runs in a world of its own, without faults, while the first stands still. It has the
+//! same cluster id, and gives out the same ids of groups. Afterwards the member gets its old data
+//! directory back, and must have all that it had.
+
+use quorate_files::BlockId;
+use quorate_files::folder::{Label, Origin};
+use quorate_protocol::Random;
+
+use super::clients::BUCKETS;
+use super::folder::Folder;
+use super::world::{Sim, World};
+
+/// Returns the same folder, paired with a data directory that does not know its blocks.
+pub fn beside(folder: Folder, random: &mut Random) -> Folder {
+    let (origin, remembered) = match random.below(5) {
+        0 => (Some(Origin::Founded), None),
+        1 => (Some(Origin::Joined), None),
+        // The data directory has been used, without a folder or with another one.
+        2 => (None, None),
+        3 => (None, folder.label.map(|label| Label { folder: random.next_u64(), ..label })),
+        // The data directory is an older copy.
+        _ => (None, folder.label.map(|label| Label { generation: label.generation - 1, ..label })),
+    };
+    Folder { origin, remembered, ..folder }
+}
+
+/// The course of the other world: its only member creates a bucket and sweeps it until all garbage is gone.
+pub async fn direct(sim: Sim) {
+    if let Some((id, files)) =
+        sim.with(|world| world.up().first().and_then(|id| Some((*id, world.files(*id)?))))
+    {
+        let work = async move {
+            _ = files.create_bucket(BUCKETS[0]).await;
+            for _ in 0..4 {
+                _ = files.sweep_all().await;
+            }
+        };
+        sim.runtime.run(Some(id), work).await;
+        sim.world().has_recovered = true;
+    }
+}
+
+impl World {
+    /// Checks that a member still has the blocks that it `held` before it ran in the other world.
+    pub fn check_foreign(&mut self, id: u64, held: &[BlockId]) {
+        let member = self.member(id);
+        member.survey(held);
+        if let Some(block) = held.iter().find(|block| !member.has_sound(**block)) {
+            self.fail("ForeignKept", format!("another cluster has removed {block:?} at member {id}"));
+        }
+    }
+}

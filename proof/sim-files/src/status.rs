@@ -1,0 +1,80 @@
+//! Compares the status that members report with what is on their disks.
+//!
+//! A member reports itself healthy if it has counted its missing blocks and found none. At first only the
+//! writer knows which blocks of an upload a member has missed. So there are two requirements:
+//!
+//! | if this is healthy | it lacks no block that records have named |
+//! |---|---|
+//! | a member | since before it started |
+//! | every member, while all know the directory and none has left another out | for some seconds, unless a crash since then may have lost a writer's report |
+
+use quorate_files::{BlockId, Health};
+
+use super::world::{Sim, World};
+use crate::plant::Plant;
+
+/// The longest time between two audits.
+const LOOK_MS: u64 = 800;
+
+/// How long a block may be in transit to its last replica before any member knows that it is late. Also how
+/// long a member may take to act on a move.
+const UNNOTICED_MS: u64 = 2_100;
+
+pub async fn audit(sim: Sim) {
+    loop {
+        sim.idle(LOOK_MS).await;
+        let running = sim.with(|world| {
+            world.members.keys().filter_map(|id| Some((*id, world.files(*id)?))).collect::<Vec<_>>()
+        });
+        let mut reports: Vec<_> = running.into_iter().map(|(id, files)| (id, files.health())).collect();
+        if sim.has(Plant::UnknownTakenForNone) {
+            reports.iter_mut().for_each(|(_, health)| health.is_counted = true);
+        }
+        sim.world().check_reports(&reports);
+    }
+}
+
+fn is_well(health: &Health) -> bool {
+    health.is_counted && health.report.missing == 0 && health.disk_failure.is_none() && !health.is_stalled
+}
+
+impl World {
+    /// Returns true if a member has had the time to act on the current directory.
+    fn is_informed(&self, id: u64) -> bool {
+        let member = &self.members[&id];
+        let since_ms = member.applied_ms.max(self.runtime.paused_until(id));
+        member.applied + 1 == self.views.len() && since_ms + UNNOTICED_MS <= self.runtime.now()
+    }
+
+    fn check_reports(&mut self, reports: &[(u64, Health)]) {
+        let are_all_well = reports.len() == self.members.len()
+            && self.members.keys().all(|id| self.is_informed(*id))
+            && reports.iter().all(|(_, health)| is_well(health) && health.left_out.is_empty());
+        let now = self.runtime.now();
+        for (id, health) in reports.iter().filter(|(_, health)| is_well(health)) {
+            let member = &self.members[id];
+            let is_replica = |block: BlockId| {
+                // The member must have learned of the last move.
+                let (volume, own) = (self.view().group(block.volume), self.view_of(*id).group(block.volume));
+                volume.zip(own).is_some_and(|(volume, own)| {
+                    volume.generation == own.generation && volume.replicas.contains(id)
+                })
+            };
+            let lacking = self.named().find(|(block, since)| {
+                let is_known =
+                    are_all_well && since.stamp > self.crashed_at && since.ms + UNNOTICED_MS <= now;
+                (since.stamp < member.started_at || is_known)
+                    && !member.confirms(*block)
+                    && is_replica(*block)
+            });
+            if let Some((block, since)) = lacking {
+                let detail =
+                    format!("member {id} lacks {block:?}, named at {} ms, but says {health:?}", since.ms);
+                return self.fail("StatusTrue", detail);
+            }
+        }
+        if are_all_well {
+            self.count("statuses ok");
+        }
+    }
+}

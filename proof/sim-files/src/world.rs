@@ -1,0 +1,354 @@
+//! The state of a world, which all its tasks share. It is never locked across an `await`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use quorate_checker::{Violation, objects};
+use quorate_files::folder::Origin;
+use quorate_files::{Answer, BlockId, Error, ObjectStore, Outcome, Proposal, Query, Response, Rule};
+use quorate_kv::{MemoryStorage, State};
+use quorate_protocol::Random;
+use quorate_sim_nodes::node::call::Call;
+
+use super::executor::{End, Runtime, lock};
+use super::member::Member;
+use super::records::Records;
+use super::settings::Settings;
+use crate::base::event::{Reply, Request};
+use crate::base::notice::View;
+use crate::faults::Fault;
+use crate::plant::Plant;
+
+pub use quorate_sim_base::settings::files::LATE_MS;
+
+/// The true time at which a run begins, in milliseconds since 1970.
+const BEGIN_MS: u64 = 1_800_000_000_000;
+
+/// Records a remark: `note!(world, "member {id} crashes")`.
+macro_rules! note {
+    ($world:expr, $($text:tt)*) => {
+        if $world.is_recording {
+            let text = format!($($text)*);
+            $world.orders.push($crate::world::Order::Note(text));
+        }
+    };
+}
+pub(super) use note;
+
+/// What a task asks of the nodes. The driver carries it out before it polls the next task.
+pub enum Order {
+    Note(String),
+    /// A request to a member's replica of the first group.
+    Request {
+        member: u64,
+        number: u64,
+        request: Box<Request>,
+    },
+    Execute {
+        group: u32,
+        proposal: Box<Proposal>,
+    },
+    Query {
+        member: u64,
+        group: u32,
+        number: u64,
+        query: Query,
+    },
+    Send {
+        from: u64,
+        to: u64,
+        call: Box<Call>,
+    },
+    /// Ends a member's process and starts it again at once.
+    Restart {
+        member: u64,
+        power: bool,
+    },
+    Pause {
+        member: u64,
+        until_ms: u64,
+    },
+    Add,
+    Remove(u64),
+    /// Destroys a member's node, so that the operator replaces it.
+    Destroy(u64),
+}
+
+/// The tasks that wait for the nodes, by the number of their request.
+#[derive(Default)]
+pub struct Waiting {
+    pub requests: BTreeMap<u64, End<Reply>>,
+    pub commands: BTreeMap<u64, End<Result<Outcome, Error>>>,
+    pub queries: BTreeMap<u64, End<Result<Answer, Error>>>,
+    pub calls: BTreeMap<u64, End<Result<Response, Error>>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Moment {
+    /// See [`World::stamp`].
+    pub stamp: u64,
+    /// The virtual time.
+    pub ms: u64,
+}
+
+pub struct BucketGroup {
+    pub name: String,
+    /// The state of the replica that has applied the most. Only the checks and planted bugs read it.
+    pub state: State<MemoryStorage>,
+    /// The [stamp](World::stamp) of the bucket's creation; `None` once it is closed.
+    pub open_since: Option<u64>,
+    /// The stamp at which the bucket's last move ended; `u64::MAX` during a move.
+    pub moved_at: u64,
+    pub records: Records,
+    /// The lifecycle rules, as clients have set them.
+    pub rules: Vec<Rule>,
+    /// The blocks that the bucket's records name, each with the moment since which it is named.
+    pub named: BTreeMap<BlockId, Moment>,
+    /// Sweeps that [`Plant::CommitWithoutFence`] has kept from the state.
+    pub hidden_sweeps: u32,
+}
+
+/// The history of the clients' requests. Each request has a number; a version is known by the number of the
+/// request that wrote it.
+#[derive(Default)]
+pub struct History {
+    /// The answered operations, by bucket name.
+    pub answered: BTreeMap<String, Vec<objects::Operation>>,
+    /// Changes without an answer: bucket, stamp of the invocation, and what they do.
+    pub unanswered: BTreeMap<u64, (&'static str, u64, Vec<objects::Change>)>,
+    /// Changes whose clients were told that nothing has changed.
+    pub failed: BTreeSet<u64>,
+    /// Changes that a bucket has made, with the stamp.
+    pub applied: BTreeMap<u64, u64>,
+    pub contents: BTreeMap<u64, Bytes>,
+    /// Multipart uploads that their clients have aborted, and those that have expired: by the name of the
+    /// bucket and their id.
+    pub aborted: BTreeSet<(String, u64)>,
+    pub expired: BTreeSet<(String, u64)>,
+}
+
+pub struct World {
+    pub runtime: Runtime,
+    pub settings: Settings,
+    pub random: Random,
+    /// The members whose disks exist, by id.
+    pub members: BTreeMap<u64, Member>,
+    /// The members whose disks are gone. Their nodes may still vote until they are removed.
+    pub gone: BTreeSet<u64>,
+    /// The members that the operator has asked to drain.
+    pub draining: BTreeSet<u64>,
+    pub last_member: u64,
+    /// True while a member is added, replaced or removed.
+    pub is_changing: bool,
+    /// The cut links that both ends know of, the lower id first.
+    pub noticed_cuts: BTreeSet<(u64, u64)>,
+    pub orders: Vec<Order>,
+    pub waiting: Waiting,
+    /// The true time at which each command was proposed.
+    pub proposed_ms: BTreeMap<u64, u64>,
+    /// The commands that a replica has taken without telling their outcome, each with its bucket.
+    pub undecided: BTreeMap<u64, u32>,
+    /// The calls with a command that have arrived. A connection never delivers one twice.
+    pub delivered: BTreeSet<u64>,
+    /// The committed states of the first group, one for each change of the members or the directory.
+    pub views: Vec<View>,
+    pub buckets: BTreeMap<u32, BucketGroup>,
+    /// How many copies of a block faults have destroyed.
+    pub losses: BTreeMap<BlockId, usize>,
+    /// The fewest replicas that each volume has ever had.
+    pub fewest_replicas: BTreeMap<u32, usize>,
+    /// The stamp at which a member last began to join a volume, by volume and member.
+    pub joined: BTreeMap<(u32, u64), u64>,
+    /// The stamp at which a replica last refused a block because it was still handing over a volume that had
+    /// returned to it.
+    pub refused_at: u64,
+    /// How far true time has leapt.
+    pub leapt_ms: u64,
+    /// Members whose clocks have been wrong at some time.
+    pub wrong_clocks: BTreeSet<u64>,
+    /// Members whose disks have been full or read-only, or have failed reads, at some time.
+    pub troubled_disks: BTreeSet<u64>,
+    /// The stamp at which a process last ended.
+    pub crashed_at: u64,
+    pub history: History,
+    /// True while there are faults.
+    pub is_faulty: bool,
+    /// The time by which everything that is delayed has arrived.
+    pub late_until: u64,
+    pub has_recovered: bool,
+    pub violation: Option<Violation>,
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The counters of all faults so far, as in the statistics of the run.
+    pub faults: [u64; Fault::ALL.len()],
+    pub is_recording: bool,
+    stamp: u64,
+}
+
+impl World {
+    pub fn fail(&mut self, property: &'static str, detail: impl Into<String>) {
+        self.violation.get_or_insert_with(|| Violation::new(property, detail));
+    }
+
+    pub fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    /// Returns a logical timestamp that increases with every call.
+    pub fn stamp(&mut self) -> u64 {
+        self.stamp += 1;
+        self.stamp
+    }
+
+    /// Returns the true time, in milliseconds since 1970.
+    pub fn true_ms(&self) -> u64 {
+        BEGIN_MS + self.leapt_ms + self.runtime.now()
+    }
+
+    pub fn count_fault(&mut self, fault: Fault) {
+        self.faults[fault as usize] += 1;
+    }
+
+    /// Decides whether a fault with this chance hits a transfer or an operation of a disk.
+    pub fn strikes(&mut self, fault: Fault, percent: u64) -> bool {
+        let strikes = self.is_faulty && self.random.percent(percent);
+        if strikes {
+            self.count_fault(fault);
+        }
+        strikes
+    }
+
+    /// Returns the faults that have struck in this run.
+    pub fn faults_so_far(&self) -> impl Iterator<Item = Fault> {
+        Fault::ALL.iter().copied().filter(|fault| self.faults[*fault as usize] > 0)
+    }
+
+    /// Draws how long something takes: up to `usual_ms`, unless it is late.
+    pub fn delay(&mut self, usual_ms: u64) -> u64 {
+        let most = if self.strikes(Fault::Slow, self.settings.late_percent) { LATE_MS } else { usual_ms };
+        let ms = self.random.below(most + 1);
+        if self.is_faulty {
+            self.late_until = self.late_until.max(self.runtime.now() + ms);
+        }
+        ms
+    }
+
+    pub fn pick<T: Clone>(&mut self, choices: &[T]) -> Option<T> {
+        choices.get(self.random.below(choices.len() as u64) as usize).cloned()
+    }
+
+    pub fn member(&mut self, id: u64) -> &mut Member {
+        self.members.get_mut(&id).expect("a member's tasks end before its disk does")
+    }
+
+    pub fn files(&self, id: u64) -> Option<ObjectStore> {
+        self.members.get(&id)?.files.clone()
+    }
+
+    pub fn is_up(&self, id: u64) -> bool {
+        self.members.get(&id).is_some_and(|member| member.files.is_some())
+    }
+
+    pub fn up(&self) -> Vec<u64> {
+        self.members.keys().copied().filter(|id| self.is_up(*id)).collect()
+    }
+
+    /// Returns the committed state of the first group.
+    pub fn view(&self) -> &View {
+        self.views.last().expect("the founding is a view")
+    }
+
+    pub fn view_of(&self, member: u64) -> &View {
+        &self.views[self.members[&member].applied]
+    }
+}
+
+/// Passes a result to the task that waits for it, if one still does.
+pub fn complete<T>(waiting: &mut BTreeMap<u64, End<T>>, number: u64, result: T) {
+    if let Some(end) = waiting.remove(&number) {
+        end.set(result);
+    }
+}
+
+/// Returns true if no request may fail because of this fault.
+pub fn is_masked(fault: Fault) -> bool {
+    use Fault::{BlockFlip, Drain, Duplicate, Grow, Move, WrongClock};
+    matches!(fault, Duplicate | BlockFlip | Move | Drain | Grow | WrongClock)
+}
+
+/// A handle to the world.
+#[derive(Clone)]
+pub struct Sim {
+    pub runtime: Runtime,
+    pub settings: Arc<Settings>,
+    pub plant: Option<Plant>,
+    world: Arc<Mutex<World>>,
+}
+
+impl Sim {
+    /// Creates the world of members that have not started yet.
+    pub fn new(settings: Settings, plant: Option<Plant>, mut random: Random, founders: Range<u64>) -> Self {
+        let runtime = Runtime::new(random.fork());
+        let world = World {
+            runtime: runtime.clone(),
+            settings: settings.clone(),
+            random,
+            last_member: founders.end - 1,
+            members: founders.map(|id| (id, Member::new(Origin::Founded))).collect(),
+            gone: BTreeSet::new(),
+            draining: BTreeSet::new(),
+            is_changing: false,
+            noticed_cuts: BTreeSet::new(),
+            orders: Vec::new(),
+            waiting: Waiting::default(),
+            proposed_ms: BTreeMap::new(),
+            undecided: BTreeMap::new(),
+            delivered: BTreeSet::new(),
+            views: Vec::new(),
+            buckets: BTreeMap::new(),
+            losses: BTreeMap::new(),
+            fewest_replicas: BTreeMap::new(),
+            joined: BTreeMap::new(),
+            leapt_ms: 0,
+            wrong_clocks: BTreeSet::new(),
+            troubled_disks: BTreeSet::new(),
+            crashed_at: 0,
+            refused_at: 0,
+            history: History::default(),
+            is_faulty: true,
+            late_until: 0,
+            has_recovered: false,
+            violation: None,
+            counts: BTreeMap::new(),
+            faults: [0; Fault::ALL.len()],
+            is_recording: false,
+            stamp: 0,
+        };
+        Sim { runtime, settings: Arc::new(settings), plant, world: Arc::new(Mutex::new(world)) }
+    }
+
+    pub fn world(&self) -> MutexGuard<'_, World> {
+        lock(&self.world)
+    }
+
+    /// Calls `act` on the locked world. Unlike [`Sim::world`], this can be used in an expression that also
+    /// awaits.
+    pub fn with<T>(&self, act: impl FnOnce(&mut World) -> T) -> T {
+        act(&mut self.world())
+    }
+
+    pub fn has(&self, plant: Plant) -> bool {
+        self.plant == Some(plant)
+    }
+
+    /// Waits for a [`World::delay`].
+    pub fn delay(&self, usual_ms: u64) -> impl Future<Output = ()> + use<> {
+        self.runtime.sleep(self.world().delay(usual_ms))
+    }
+
+    /// Waits for up to `most_ms`.
+    pub fn idle(&self, most_ms: u64) -> impl Future<Output = ()> + use<> {
+        self.runtime.sleep(self.world().random.below(most_ms + 1))
+    }
+}

@@ -1,0 +1,20 @@
+//! The nodes of the simulator, and the worlds that they form. `quorate-sim` states the purpose and the
+//! invariants.
+//!
+//! Each module may only use the ones below it in this table, and `quorate-sim-base`:
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`world`] | the worlds of consensus and of atomic commit, built on a cluster of replicas |
+//! | [`load`] | clients and watchers |
+//! | [`label`] | names of messages, by protocol |
+//! | [`node`], [`chord`] | replicas with their process, log and disk; nodes of Chord and their world |
+#![forbid(unsafe_code)]
+
+pub mod chord;
+pub mod label;
+pub mod load;
+pub mod node;
+pub mod world;
+
+use quorate_sim_base::{base, draw, faults, plant, protocol, settings, story, verdict};

@@ -1,0 +1,37 @@
+//! The messages between the object stores of two members.
+
+use quorate_files::{Error, Request, Response};
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+
+/// A request or its reply, with a number that is unique in the whole run.
+pub enum Call {
+    Request(u64, Request),
+    Reply(u64, Result<Response, Error>),
+}
+
+impl Encode for Call {
+    fn encode(&self, out: &mut Writer) {
+        let (tag, number, body) = match self {
+            Call::Request(number, request) => (0, number, Writer::whole(request)),
+            Call::Reply(number, Ok(response)) => (1, number, Writer::whole(response)),
+            Call::Reply(number, Err(error)) => (2, number, Writer::whole(error)),
+        };
+        out.u8(tag);
+        out.u64(*number);
+        body.encode(out);
+    }
+}
+
+impl Decode for Call {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let tag = input.u8()?;
+        let number = input.u64()?;
+        let body = Decode::decode(input)?;
+        match tag {
+            0 => Ok(Call::Request(number, Reader::whole(body)?)),
+            1 => Ok(Call::Reply(number, Ok(Reader::whole(body)?))),
+            2 => Ok(Call::Reply(number, Err(Reader::whole(body)?))),
+            _ => Err(Malformed("an unknown kind of call")),
+        }
+    }
+}

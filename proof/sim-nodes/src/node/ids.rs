@@ -1,0 +1,21 @@
+//! Identifiers that the modules of a node share.
+
+use quorate_group::GroupId;
+use quorate_protocol::NodeId;
+
+/// The group number in the frames of messages between the sites of a world of atomic commit.
+pub const SITES: GroupId = GroupId::MAX;
+
+/// The group number in frames that carry a group and a `PeerRequest` to it.
+pub const NOTICES: GroupId = GroupId::MAX - 1;
+
+/// The group number in the frames of calls between the object stores of members.
+pub const FILES: GroupId = GroupId::MAX - 2;
+
+pub fn node_id(place: usize) -> NodeId {
+    NodeId(place as u64 + 1)
+}
+
+pub fn place_of(node: NodeId) -> usize {
+    node.0 as usize - 1
+}

@@ -1,0 +1,21 @@
+//! Worlds whose nodes are replicas of a log.
+//!
+//! Both kinds are built on a [`Cluster`](cluster::Cluster): groups of replicas, each with an operator, and
+//! the faults that need a disk or an operator. They differ in their load and in what is checked at the end.
+//!
+//! | world | file |
+//! |---|---|
+//! | one group that serves a store, and on request keyspaces on the same nodes | `consensus` |
+//! | several groups or single processes that commit transactions together | `commit` |
+//!
+//! The world of files is built on a cluster too, in `quorate-sim-files`. The nodes of [`crate::chord`] have a
+//! world of their own.
+
+pub mod cluster;
+pub mod commit;
+pub mod consensus;
+mod disks;
+mod files;
+mod keyspaces;
+mod operator;
+mod recovery;

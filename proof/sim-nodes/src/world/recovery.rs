@@ -1,0 +1,288 @@
+//! The recovery phase, and the **Liveness** that it must show.
+//!
+//! When the faults end, links are repaired, nodes start, pauses end, disks and links are quick. From then on
+//! the cluster has a bounded time to reach: a leader that all members follow; the membership that the
+//! operator wants; a successful request through every member; the same entry and the same state on all
+//! members; watchers that have received everything; no leases. A protocol that is safe because it never does
+//! anything fails here.
+//!
+//! Keyspaces must reach the same, with their replicas where they ought to be. Then they must become
+//! quiescent, and replace a leader that dies even though there are no requests.
+
+use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_protocol::{Consensus, NodeId, Role};
+
+use super::cluster::{Cluster, max_damaged};
+use crate::base::event::Event;
+use crate::base::{SimNode, Stall};
+use crate::faults::Faults;
+use crate::load::Load;
+use crate::node::ids::{node_id, place_of};
+use crate::node::replica::Replica;
+use crate::settings::swarm::Timing;
+use crate::story::event::TraceEvent;
+use crate::story::trace::record;
+
+/// Ticks between two checks.
+const CHECK_TICKS: u64 = 2;
+
+/// The next goal of the recovery. The numbers are part of the trace hash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Leader,
+    /// The membership that the operator wants, with every lost member replaced.
+    Membership,
+    /// The same state on all members, without new requests that would replicate older entries.
+    Quiescence,
+    /// A successful request through every member.
+    Service,
+    /// The end of all leases.
+    Leases,
+    /// The same state on all members again.
+    Convergence,
+    /// Quiescent keyspaces.
+    Rest,
+    /// New leaders for the keyspaces after a leader has died.
+    Failover,
+}
+
+#[derive(Debug, Default)]
+pub struct Recovery {
+    pub has_begun: bool,
+    pub is_complete: bool,
+    deadline: u64,
+    /// The time by which quiescent replicas must have noticed the death of their leader.
+    wake_by: u64,
+    stage: Stage,
+}
+
+impl Recovery {
+    /// Returns true during the failover stage, in which operators do nothing.
+    pub fn is_in_failover(&self) -> bool {
+        self.stage == Stage::Failover
+    }
+}
+
+impl<C: Consensus> Cluster<C> {
+    /// Ends all faults of links, processes and logs.
+    pub fn repair(&mut self) {
+        self.recovery.has_begun = true;
+        let env = &mut self.base.env;
+        record!(env, TraceEvent::FaultsEnd);
+        env.trace.event(50, env.now, 0, 0);
+        env.swarm.timing = Timing::quick();
+        env.swarm.faults = Faults::default();
+        env.repair_links();
+        env.network.stabilize();
+        env.slow_disks.clear();
+        for node in &mut self.base.nodes {
+            *node.stall() = Stall::default();
+            node.disk_faults.end();
+            node.start_now(env);
+            // The bound of the whole recovery leaves time for a slow write, the one of atomic commit does
+            // not.
+            if env.swarm.is_atomic() {
+                node.hasten_fsync(env);
+            }
+        }
+    }
+
+    pub(super) fn end_faults(&mut self, load: &mut dyn Load) {
+        self.repair();
+        let env = &mut self.base.env;
+        load.stop();
+        env.commit_checks.faults_ended(env.now);
+        let leases_us = if env.swarm.load.leases { 8_000_000 } else { 0 };
+        // Replacing a node takes a snapshot, two changes of the membership and the time of the operator. So
+        // does a move.
+        let bound_us =
+            3_000_000 + (30 + 10 * env.swarm.keyspaces as u64) * env.swarm.election_us() + leases_us;
+        self.recovery = Recovery { has_begun: true, deadline: env.now + bound_us, ..Recovery::default() };
+        env.schedule(CHECK_TICKS * env.swarm.tick_us, Event::CheckRecovery);
+    }
+
+    pub(super) fn check_recovery(&mut self, load: &mut dyn Load) {
+        let stage = self.recovery.stage;
+        self.base.env.trace.event(51, self.base.env.now, stage as u64, 0);
+        // Many logs take long to compare.
+        if self.base.env.swarm.keyspaces == 0 || stage == Stage::Convergence {
+            self.compare_logs();
+        }
+        let verdict = self.base.env.commit_checks.check_termination(self.base.env.now);
+        self.base.env.checks.check(verdict);
+        // A removed node can still lead a keyspace, whose move the operator waits for. Real members refuse
+        // its connections.
+        if stage == Stage::Membership
+            && self.base.env.swarm.keyspaces > 0
+            && self.settled_membership(0).is_some()
+        {
+            self.stop_removed(0);
+        }
+        match stage {
+            Stage::Leader if self.all_groups(Self::has_leader) => self.recovery.stage = Stage::Membership,
+            Stage::Membership if self.all_groups(Self::has_wanted_membership) => {
+                (0..self.operators.len()).for_each(|group| self.stop_removed(group));
+                if self.are_keyspaces_settled() {
+                    self.recovery.stage = Stage::Quiescence;
+                }
+            }
+            Stage::Quiescence if load.requests_in_flight() == 0 && self.has_converged(load) => {
+                self.recovery.stage = Stage::Service;
+                load.probe(&self.members(0), &mut self.base.env);
+            }
+            Stage::Service if load.unserved().is_empty() && load.requests_in_flight() == 0 => {
+                self.recovery.stage = Stage::Leases;
+                self.recovery.deadline += self.revocation_us();
+            }
+            Stage::Leases if self.lease_count() == 0 => self.recovery.stage = Stage::Convergence,
+            Stage::Convergence if self.has_converged(load) => {
+                let swarm = &self.base.env.swarm;
+                self.recovery.is_complete = swarm.keyspaces == 0 || swarm.lease_drift.is_some();
+                self.recovery.stage = Stage::Rest;
+            }
+            Stage::Rest if self.keyspace_replicas().all(|(_, replica)| replica.orderer.is_resting()) => {
+                self.stop_a_leader();
+                self.recovery.stage = Stage::Failover;
+            }
+            Stage::Failover => self.recovery.is_complete = self.has_failed_over(),
+            _ => {}
+        }
+        if self.recovery.is_complete {
+            return;
+        }
+        if self.base.env.now >= self.recovery.deadline {
+            return self.fail_recovery(load);
+        }
+        self.base.env.schedule(CHECK_TICKS * self.base.env.swarm.tick_us, Event::CheckRecovery);
+    }
+
+    fn all_groups(&self, holds: impl Fn(&Self, usize) -> bool) -> bool {
+        (0..self.operators.len()).all(|group| holds(self, group))
+    }
+
+    /// Returns true if all members of a group are up and follow the same leader.
+    fn has_leader(&self, group: usize) -> bool {
+        let members = self.members(group);
+        let mut usable = members.iter().map(|at| &self.base.nodes[*at]).filter(|node| !node.is_lost());
+        let leader = members.iter().copied().find(|at| self.base.is_leader(*at)).map(node_id);
+        leader.is_some() && usable.all(|node| node.host().is_some_and(|host| host.first().leader == leader))
+    }
+
+    /// Stops the nodes that are no longer members.
+    pub(super) fn stop_removed(&mut self, group: usize) {
+        let members = self.members_table(group);
+        for node in &mut self.base.nodes {
+            if members.is_removed(node.id().0) {
+                node.retire(&mut self.base.env);
+            }
+        }
+    }
+
+    fn lease_count(&self) -> usize {
+        let members = self.members(0);
+        let hosts = members.iter().filter_map(|at| self.base.nodes[*at].host());
+        hosts
+            .flat_map(|host| host.replicas.values())
+            .map(|replica| replica.service.store().leases().count())
+            .sum()
+    }
+
+    /// Returns the time that it takes to revoke all leases. If a node accepts one proposal at a time, leases
+    /// that expire together are revoked one by one: all other proposals are refused, and the leader tries
+    /// again after two seconds.
+    fn revocation_us(&self) -> u64 {
+        if self.base.env.swarm.limits.are_tight() { 2_100_000 * self.lease_count() as u64 } else { 0 }
+    }
+
+    /// Returns true if the members of each group have the same state and the watchers have received all of
+    /// it.
+    fn has_converged(&mut self, load: &mut dyn Load) -> bool {
+        self.logs().into_iter().all(|(site, group)| self.has_one_state(site, group))
+            && load.lagging_watchers(&mut self.base.env) == 0
+    }
+
+    fn has_one_state(&mut self, site: usize, group: GroupId) -> bool {
+        let members = if group == FIRST_GROUP { self.members(site) } else { self.base.env.serving(group) };
+        let applied = |at: &usize| {
+            let replica = self.base.nodes[*at].host()?.replicas.get(&group)?;
+            let (status, index) = (replica.status(), replica.meta().applied_index);
+            // After the last chosen slot an acceptor may keep a value forever that no other acceptor has
+            // accepted.
+            let is_done = index == status.commit.0 && (index == status.last.index.0 || C::CAPS.sparse_log);
+            (is_done && !replica.service.is_active()).then_some(index)
+        };
+        let first = members.first().and_then(applied);
+        if first.is_none() || members.iter().any(|at| applied(at) != first) {
+            return false;
+        }
+        for at in members {
+            self.base.nodes[at]
+                .operate(&mut self.base.env, |host, env| host.with(group, env, Replica::compare_state));
+        }
+        true
+    }
+
+    fn keyspace_replicas(&self) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
+        self.base.env.directory.iter().flat_map(|(_, listed)| self.replicas(0, listed.id))
+    }
+
+    /// Stops the leader of a keyspace permanently, if all keyspaces can do without that node.
+    fn stop_a_leader(&mut self) {
+        let can_spare =
+            self.keyspace_replicas().all(|(_, replica)| max_damaged(&replica.status().membership, 0) > 0);
+        let leader = self.keyspace_replicas().find_map(|(_, replica)| replica.leader);
+        if let Some(leader) = leader.filter(|_| can_spare) {
+            self.base.nodes[place_of(leader)].retire(&mut self.base.env);
+        }
+        // The deadline is before the balancer would notice and wake the keyspaces for a move.
+        self.recovery.wake_by = self.base.env.now + self.base.env.swarm.election_us();
+    }
+
+    fn has_failed_over(&mut self) -> bool {
+        let is_dead = |leader: NodeId| !self.base.nodes[place_of(leader)].is_up();
+        let sleeper = self
+            .keyspace_replicas()
+            .find(|(_, replica)| replica.orderer.is_resting() && replica.leader.is_some_and(is_dead));
+        if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
+            self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
+        }
+        // Under Multi-Paxos, the new leader can complete a deletion that only it had accepted, however long
+        // ago.
+        let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
+        let is_deleted = |group| {
+            present
+                .is_some_and(|now| group <= now.last_id() && now.iter().all(|(_, listed)| listed.id != group))
+        };
+        let has_leader = |group| self.replicas(0, group).any(|(_, replica)| replica.role == Role::Leader);
+        self.base.env.directory.iter().all(|(_, listed)| has_leader(listed.id) || is_deleted(listed.id))
+    }
+
+    fn fail_recovery(&mut self, load: &mut dyn Load) {
+        let unserved = load.unserved();
+        let lagging = load.lagging_watchers(&mut self.base.env);
+        let mut detail = format!(
+            "not recovered in time: {:?}\nunserved {unserved:?}, requests in flight {}, leases {}, lagging watchers {lagging}",
+            self.recovery.stage,
+            load.requests_in_flight(),
+            self.lease_count()
+        );
+        for node in &self.base.nodes {
+            let Some(host) = node.host() else {
+                detail.push_str(&format!("\nnode {} is down", node.id()));
+                continue;
+            };
+            for (group, replica) in &host.replicas {
+                let (id, applied, status) = (node.id(), replica.meta().applied_index, replica.status());
+                let (rests, is_active) = (replica.orderer.is_resting(), replica.service.is_active());
+                detail.push_str(&format!("\nnode {id}, group {group}: applied {applied}, rests {rests}, in transactions {is_active}, {status:?}"));
+            }
+        }
+        self.base
+            .env
+            .directory
+            .iter()
+            .for_each(|(name, listed)| detail.push_str(&format!("\n{name}: {listed:?}")));
+        self.base.env.checks.fail("Liveness", detail);
+    }
+}

@@ -1,0 +1,30 @@
+//! Client connections: HTTP/2 and plain HTTP, on one port unless the flags say otherwise.
+//!
+//! ```text
+//!  frontend ──┬─▶ HTTP/1 (hyper) ──────────────────────────────┐
+//!             └─▶ worker ──▶ connection ─┬─▶ forward ──────────┴─▶ http: the services, plain HTTP
+//!                                        └─▶ batch: Range, Put, DeleteRange, Txn
+//! ```
+
+mod access;
+pub mod batch;
+pub mod connection;
+mod console;
+mod counting;
+mod first_message;
+mod forward;
+pub mod frontend;
+mod gateway;
+mod health;
+pub mod http;
+pub mod http1;
+pub mod lenient;
+pub mod metrics;
+mod port_kind;
+mod relay;
+mod reply;
+pub mod routing;
+mod websocket;
+pub mod worker;
+
+pub use port_kind::PortKind;

@@ -1,0 +1,141 @@
+//! Decides which web pages may use plain HTTP: `--cors` and `--host-whitelist`.
+//!
+//! A page of another origin may send requests, but reads the answers only if the answers allow it. A page
+//! whose host name is made to lead to this member (DNS rebinding) is of the same origin; without TLS, only
+//! the name in its requests reveals it.
+//!
+//! That is etcd's rule, and it holds for etcd's API. The services that etcd does not have hand out access
+//! keys and delete keyspaces, and a request does that harm whether or not its answer is read. So they refuse
+//! every page but the member's own and those that `--cors` names; `*` names none. That includes their paths
+//! for gRPC, to which a page can post a message, too.
+//!
+//! Source: etcd's `accessController` in `server/embed/serve.go`.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http::{HeaderValue, Method, StatusCode, header};
+
+use super::routing::host;
+use super::{gateway, websocket};
+use quorate_config::Config;
+
+/// A marker in the extensions of an HTTP/1 request that came without TLS. Browsers speak HTTP/2 only over
+/// TLS.
+#[derive(Clone, Copy, Debug)]
+pub struct InTheClear;
+
+/// The prefix of the names of the services that etcd does not have.
+const OWN_PACKAGE: &str = "quorate.";
+
+#[derive(Debug)]
+pub struct Access {
+    /// The allowed origins; empty allows all.
+    origins: Vec<String>,
+    /// The allowed hosts; empty allows all.
+    hosts: Vec<String>,
+}
+
+impl Access {
+    pub fn new(config: &Config) -> Arc<Access> {
+        Arc::new(Access { origins: config.cors.clone(), hosts: config.host_whitelist.clone() })
+    }
+
+    /// Returns the origin to report to the browser, if the requesting origin may read the answer.
+    fn allowed_origin(&self, request: &Request) -> Option<HeaderValue> {
+        if self.origins.is_empty() {
+            return Some(HeaderValue::from_static("*"));
+        }
+        let origin = request.headers().get(header::ORIGIN)?;
+        self.is_named(origin).then(|| origin.clone())
+    }
+
+    fn is_named(&self, origin: &HeaderValue) -> bool {
+        self.origins.iter().any(|allowed| origin == allowed.as_str() || origin == without_usual_port(allowed))
+    }
+
+    /// Returns true if the request comes from a page that is neither the member's own nor named by `--cors`.
+    fn is_foreign(&self, request: &Request) -> bool {
+        let mut origins = request.headers().get_all(header::ORIGIN).iter();
+        origins.any(|origin| !self.is_named(origin) && !is_same_origin(request, origin))
+    }
+
+    /// Returns true if the request may open a WebSocket. Browsers let every page open one and read its
+    /// messages, so the server must refuse.
+    fn may_open_socket(&self, request: &Request) -> bool {
+        self.origins.is_empty() || !self.is_foreign(request)
+    }
+
+    fn may_call(&self, request: &Request) -> bool {
+        !self.is_foreign(request) || !is_own_service(request.uri().path())
+    }
+
+    fn is_host_allowed(&self, request: &Request) -> bool {
+        let host = host(request.uri(), request.headers());
+        self.hosts.is_empty() || self.hosts.iter().any(|allowed| allowed == host)
+    }
+}
+
+fn is_same_origin(request: &Request, origin: &HeaderValue) -> bool {
+    // No page can set this header. It is reliable even behind a proxy that changes the host.
+    let is_said = request.headers().get("sec-fetch-site").is_some_and(|site| site == "same-origin");
+    let authority = request.uri().authority().map(|authority| authority.as_str().as_bytes());
+    let own = request.headers().get(header::HOST).map(HeaderValue::as_bytes).or(authority);
+    let host = origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
+    is_said || (own.is_some() && own == host.map(str::as_bytes))
+}
+
+/// Returns true if a path leads to a service that etcd does not have. It uses the gateway's own lookup, so
+/// every spelling that the gateway serves is recognized.
+fn is_own_service(path: &str) -> bool {
+    match gateway::method(path) {
+        Some(method) => method.service.starts_with(OWN_PACKAGE),
+        None => path.trim_start_matches('/').starts_with(OWN_PACKAGE),
+    }
+}
+
+fn refuse_page() -> Response {
+    (StatusCode::FORBIDDEN, "--cors does not have this page's origin\n").into_response()
+}
+
+/// Strips the scheme's default port. Browsers omit it, but etcd's flag requires it.
+fn without_usual_port(origin: &str) -> &str {
+    let port = if origin.starts_with("https://") { ":443" } else { ":80" };
+    origin.strip_suffix(port).unwrap_or(origin)
+}
+
+/// Refuses gRPC calls from web pages that may not make them. This is a middleware for the gRPC routes.
+pub async fn check_call(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
+    if access.may_call(&request) { next.run(request).await } else { refuse_page() }
+}
+
+/// Applies the rules for hosts and origins. This is a middleware for the routes of plain HTTP.
+pub async fn check(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
+    if request.extensions().get::<InTheClear>().is_some() && !access.is_host_allowed(&request) {
+        let host = host(request.uri(), request.headers());
+        tracing::warn!(host, "an HTTP request is refused, because --host-whitelist does not have its host");
+        let why = format!(
+            "This member does not serve HTTP under the name {host:?}. Use https, or add the name to --host-whitelist.\n"
+        );
+        return (StatusCode::MISDIRECTED_REQUEST, why).into_response();
+    }
+    if !access.may_call(&request) || (websocket::is_handshake(&request) && !access.may_open_socket(&request))
+    {
+        return refuse_page();
+    }
+    let origin = access.allowed_origin(&request);
+    let mut response = match *request.method() {
+        Method::OPTIONS => StatusCode::OK.into_response(),
+        _ => next.run(request).await,
+    };
+    if let Some(origin) = origin {
+        let headers = response.headers_mut();
+        let allow = |text| HeaderValue::from_static(text);
+        headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, allow("accept, content-type, authorization"));
+        headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, allow("POST, GET, OPTIONS, PUT, DELETE"));
+        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    }
+    response
+}

@@ -1,0 +1,428 @@
+//! Executes the frequent calls of many connections in batches.
+//!
+//! Every edge thread owns a [`Batch`]. Its connections put in each call that has arrived. Once all of them
+//! have been read, [`Batch::run`] takes one step for all calls:
+//!
+//! | step | for a batch |
+//! |---|---|
+//! | replicate writes | one run of the consensus core |
+//! | confirm that reads are linearizable | one round |
+//! | learn of outcomes | one wakeup |
+//! | read the state | one lock for [`SLICE`] reads |
+//!
+//! Nothing here knows HTTP/2, or waits. An answer goes back through the call's [`Reply`]. The semantics of
+//! requests are in [`grpc::operation`](crate::grpc::operation).
+//!
+//! # Invariants
+//!
+//! 1. Each call is answered once, unless its client has cancelled it.
+//! 2. A read is confirmed by a round that begins after the read has arrived.
+//! 3. A read that takes long does not delay other calls: it gets a task of its own.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use http::{Extensions, HeaderMap};
+use prost::Message;
+use quorate_api::ApiError;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_keyspace::LockWait;
+use quorate_keyspace::request::peek_origin;
+use quorate_kv::{Command, Op, Principal, Range, State};
+use quorate_protocol::ReadId;
+use quorate_storage::Store;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::counting::CountedReply;
+pub use super::reply::Reply;
+use crate::grpc::admission::Service;
+use crate::grpc::consistency::CONSISTENCY;
+use crate::grpc::credentials::early_entry;
+use crate::grpc::operation::{KvRequest, KvResponse, Operation, Read, written};
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::requests::Proposed;
+use crate::metrics::rpcs::Rpc;
+use quorate_node::replica::conditions::{Deadline, Waited};
+use quorate_node::replica::waiters::{Arrival, Inbox};
+
+/// Bytes of a gRPC message's prefix: compressed or not, and the length.
+pub const PREFIX_BYTES: usize = 5;
+
+/// The maximum number of reads in progress.
+const MAX_READS: usize = 20_000;
+
+/// The maximum number of reads under one hold of the state's lock.
+const SLICE: usize = 64;
+
+/// Keys that a read may return without a task of its own.
+const MAX_INLINE_KEYS: u64 = 64;
+
+/// How long a read waits before it checks again whether its client has read earlier answers.
+const CONGESTION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The calls that are batched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+}
+
+impl Method {
+    const ALL: [Method; 4] = [Method::Range, Method::Put, Method::DeleteRange, Method::Txn];
+
+    pub fn of(path: &str) -> Option<Method> {
+        Method::ALL.into_iter().find(|method| method.path() == path)
+    }
+
+    fn path(self) -> &'static str {
+        match self {
+            Method::Range => "/etcdserverpb.KV/Range",
+            Method::Put => "/etcdserverpb.KV/Put",
+            Method::DeleteRange => "/etcdserverpb.KV/DeleteRange",
+            Method::Txn => "/etcdserverpb.KV/Txn",
+        }
+    }
+}
+
+/// The metadata of a call.
+#[derive(Clone, Copy)]
+pub struct CallContext<'a> {
+    pub headers: &'a HeaderMap,
+    pub extensions: &'a Extensions,
+}
+
+struct Call<R> {
+    reply: CountedReply<R>,
+    deadline: Deadline,
+    principal: Principal,
+}
+
+pub struct Batch<R: Reply> {
+    service: Service,
+    group: Arc<KeyspaceReplica>,
+    /// The counters of each method.
+    rpcs: [Arc<Rpc>; Method::ALL.len()],
+    /// Writes for the next run.
+    proposals: Vec<Bytes>,
+    /// Reads to be confirmed by the next run.
+    unconfirmed: Vec<(Call<R>, Read)>,
+    /// Reads to be answered by the next run.
+    ready: Vec<(Call<R>, Read)>,
+    /// Writes in progress, by proposal number.
+    writing: HashMap<u64, Call<R>>,
+    /// Reads that wait for a confirmation, by its number.
+    confirming: HashMap<u64, Vec<(Call<R>, Read)>>,
+    /// The total number of reads in the batch.
+    reads: usize,
+    /// Held by every read that has a task of its own.
+    apart: Arc<()>,
+    proposed: Arc<Inbox<Proposed>>,
+    confirmed: Arc<Inbox<bool>>,
+    /// Buffers for arrivals, reused to avoid allocations.
+    proposed_now: Vec<Arrival<Proposed>>,
+    confirmed_now: Vec<Arrival<bool>>,
+}
+
+impl<R: Reply> Batch<R> {
+    /// Creates a batch. `outcomes` is notified when there is work for [`run`](Self::run).
+    pub fn new(group: Arc<KeyspaceReplica>, outcomes: &Arc<Notify>) -> Self {
+        let rpcs = &group.shared.metrics.rpcs;
+        let rpcs =
+            Method::ALL.map(|method| Arc::clone(rpcs.get(method.path()).expect("it is in the proto file")));
+        Batch {
+            service: Service::new(Arc::clone(&group)),
+            rpcs,
+            group,
+            proposals: Vec::new(),
+            unconfirmed: Vec::new(),
+            ready: Vec::new(),
+            writing: HashMap::new(),
+            confirming: HashMap::new(),
+            reads: 0,
+            apart: Arc::new(()),
+            proposed: Arc::new(Inbox::new(Arc::clone(outcomes))),
+            confirmed: Arc::new(Inbox::new(Arc::clone(outcomes))),
+            proposed_now: Vec::new(),
+            confirmed_now: Vec::new(),
+        }
+    }
+
+    /// Adds a call to the next run. Returns the reply if the services must handle the call instead: its
+    /// message is malformed (the gRPC library produces that error), it has to wait until its token is valid
+    /// here, or it requests a consistency level.
+    pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
+        if early_entry(&self.group, context.headers).is_some() || context.headers.contains_key(&CONSISTENCY) {
+            return Some(reply);
+        }
+        match method {
+            Method::Range => self.take::<pb::RangeRequest>(method, context, message, reply),
+            Method::Put => self.take::<pb::PutRequest>(method, context, message, reply),
+            Method::DeleteRange => self.take::<pb::DeleteRangeRequest>(method, context, message, reply),
+            Method::Txn => self.take::<pb::TxnRequest>(method, context, message, reply),
+        }
+    }
+
+    fn take<T>(&mut self, method: Method, context: CallContext<'_>, message: Bytes, mut reply: R) -> Option<R>
+    where
+        T: KvRequest + Message + Default,
+    {
+        if reply.is_cancelled() {
+            return None;
+        }
+        let bytes = PREFIX_BYTES + message.len();
+        let Ok(request) = T::decode(message) else { return Some(reply) };
+        let reply = CountedReply::new(reply, &self.rpcs[method as usize], bytes);
+        match self.admit(context, request) {
+            Ok((Operation::Read(read), deadline, principal)) => {
+                self.read(Call { reply, deadline, principal }, read);
+            }
+            Ok((Operation::Write(command), deadline, principal)) => {
+                self.write(Call { reply, deadline, principal }, &command);
+            }
+            Err(error) => reply.send(Err(error.into())),
+        }
+        None
+    }
+
+    fn admit(
+        &self,
+        context: CallContext<'_>,
+        request: impl KvRequest,
+    ) -> Result<(Operation, Deadline, Principal), ApiError> {
+        let caller = self.service.admit_message(context.headers, context.extensions, &request)?;
+        Ok((request.operation(caller.as_node())?, caller.deadline(), caller.principal()?.clone()))
+    }
+
+    fn write(&mut self, call: Call<R>, command: &Command) {
+        match self.group.prepare_proposal(&call.principal, command, &self.proposed) {
+            Ok((number, data)) => {
+                self.group.node.metrics.pending.inc();
+                self.proposals.push(data);
+                self.writing.insert(number, call);
+            }
+            Err(error) => call.reply.send(Err(error.into())),
+        }
+    }
+
+    fn read(&mut self, call: Call<R>, read: Read) {
+        if self.reads + Arc::strong_count(&self.apart) > MAX_READS {
+            return call.reply.send(Err(ApiError::TooManyRequests.into()));
+        }
+        self.reads += 1;
+        match read.is_serializable() {
+            true => self.ready.push((call, read)),
+            false => self.unconfirmed.push((call, read)),
+        }
+    }
+
+    /// Returns true if calls are waiting for an outcome.
+    pub fn is_waiting(&self) -> bool {
+        !self.writing.is_empty() || !self.confirming.is_empty()
+    }
+
+    /// Submits new calls and answers completed ones. Writes wait while checkpoints are behind.
+    pub fn run(&mut self) {
+        if !self.proposals.is_empty() && !self.group.replica.unsaved.is_behind() {
+            let next = Vec::with_capacity(self.proposals.len());
+            self.group.replica.orderer().propose(std::mem::replace(&mut self.proposals, next));
+        }
+        if !self.unconfirmed.is_empty() {
+            self.confirm();
+        }
+        self.answer_writes();
+        self.take_confirmations();
+        self.answer_reads();
+    }
+
+    /// Requests one confirmation for all new reads.
+    fn confirm(&mut self) {
+        let reads = std::mem::take(&mut self.unconfirmed);
+        match self.group.replica.reads.register_batched(0, &self.confirmed) {
+            Some(number) => {
+                self.confirming.insert(number, reads);
+                self.group.replica.orderer().read(ReadId(number));
+            }
+            None => {
+                self.reads -= reads.len();
+                let refuse = |(call, _): (Call<R>, _)| call.reply.send(Err(ApiError::TooManyRequests.into()));
+                reads.into_iter().for_each(refuse);
+            }
+        }
+    }
+
+    fn answer_writes(&mut self) {
+        self.proposed.take_all(&mut self.proposed_now);
+        let answering = self.group.answering();
+        for (number, outcome) in self.proposed_now.drain(..) {
+            let Some(Call { reply, deadline, .. }) = self.writing.remove(&number) else { continue };
+            self.group.node.metrics.pending.dec();
+            let waited = outcome.map_or(Waited::Stopped, Waited::Done);
+            let applied = self.group.proposal_result(waited, deadline).map_err(Status::from);
+            reply.send(applied.and_then(|applied| written(answering, applied)).map(|answer| encode(&answer)));
+        }
+    }
+
+    fn take_confirmations(&mut self) {
+        self.confirmed.take_all(&mut self.confirmed_now);
+        for (number, outcome) in self.confirmed_now.drain(..) {
+            let Some(mut reads) = self.confirming.remove(&number) else { continue };
+            if outcome == Some(true) {
+                self.ready.append(&mut reads);
+                continue;
+            }
+            let waited = outcome.map_or(Waited::Stopped, Waited::Done);
+            self.reads -= reads.len();
+            for (Call { reply, deadline, .. }, _) in reads {
+                if let Err(error) = self.group.read_result(waited.clone(), deadline) {
+                    reply.send(Err(error.into()));
+                }
+            }
+        }
+    }
+
+    fn answer_reads(&mut self) {
+        let mut ready = std::mem::take(&mut self.ready);
+        self.reads -= ready.len();
+        let mut answers = Vec::with_capacity(ready.len().min(SLICE));
+        let mut reads = ready.drain(..);
+        while reads.len() > 0 {
+            let state = self.group.state.read();
+            for (mut call, read) in reads.by_ref().take(SLICE) {
+                if call.reply.is_cancelled() {
+                    continue;
+                }
+                let mut wait = LockWait::default();
+                let is_blocked = !read.is_serializable() && read.is_blocked(&mut wait, &state);
+                if is_blocked || call.reply.is_congested() || !is_small(&read, &state) {
+                    let task =
+                        answer_apart(Arc::clone(&self.group), call, read, wait, Arc::clone(&self.apart));
+                    self.group.node.runtime.spawn(task);
+                    continue;
+                }
+                let answer = read.answer(&call.principal, &self.group, &state);
+                answers.push((call.reply, answer));
+            }
+            drop(state);
+            for (reply, answer) in answers.drain(..) {
+                reply.send(answer.map(|answer| encode(&answer)).map_err(Status::from));
+            }
+        }
+        drop(reads);
+        self.ready = ready;
+    }
+
+    /// Drops the calls whose deadline has passed, and those that their clients have cancelled.
+    pub fn sweep(&mut self, now: Instant) {
+        let group = &self.group;
+        let is_over = |call: &mut Call<R>| now >= call.deadline.at || call.reply.is_cancelled();
+        for (number, mut call) in self.writing.extract_if(|_, call| is_over(call)) {
+            group.proposer.forget(number);
+            group.node.metrics.pending.dec();
+            if !call.reply.is_cancelled()
+                && let Err(error) = group.proposal_result(Waited::Expired, call.deadline)
+            {
+                call.reply.send(Err(error.into()));
+            }
+        }
+        let is_waiting =
+            |data: &Bytes| peek_origin(data).is_ok_and(|(_, number)| self.writing.contains_key(&number));
+        self.proposals.retain(is_waiting);
+        for reads in self.confirming.values_mut() {
+            for (mut call, _) in reads.extract_if(.., |(call, _)| is_over(call)) {
+                self.reads -= 1;
+                if !call.reply.is_cancelled()
+                    && let Err(error) = group.read_result(Waited::Expired, call.deadline)
+                {
+                    call.reply.send(Err(error.into()));
+                }
+            }
+        }
+        for (number, _) in self.confirming.extract_if(|_, reads| reads.is_empty()) {
+            group.replica.reads.forget(number);
+        }
+    }
+}
+
+impl<R: Reply> Drop for Batch<R> {
+    /// Answers all remaining calls. The group has stopped here, perhaps before its last outcomes were taken.
+    fn drop(&mut self) {
+        self.answer_writes();
+        for (number, call) in self.writing.drain() {
+            self.group.proposer.forget(number);
+            self.group.node.metrics.pending.dec();
+            call.reply.send(Err(ApiError::Stopped.into()));
+        }
+        for (number, reads) in self.confirming.drain() {
+            self.group.replica.reads.forget(number);
+            self.unconfirmed.extend(reads);
+        }
+        for (call, _) in self.unconfirmed.drain(..).chain(self.ready.drain(..)) {
+            call.reply.send(Err(ApiError::Stopped.into()));
+        }
+    }
+}
+
+/// Returns true if a read is small enough to be answered within the batch.
+fn is_small(read: &Read, state: &State<Store>) -> bool {
+    let is_small_range = |range: &Range| {
+        let is_single = range.range.end.is_empty();
+        is_single || (range.revision <= 0 && state.count(&range.range) <= MAX_INLINE_KEYS)
+    };
+    match read {
+        Read::Range(range) => is_small_range(range),
+        Read::Txn(txn) => txn.success.iter().chain(&txn.failure).all(|op| match op {
+            Op::Range(range) => is_small_range(range),
+            _ => false,
+        }),
+    }
+}
+
+/// Answers a read in its own task: a large read, one whose client is behind with reading answers, or one that
+/// waits for a transaction.
+async fn answer_apart<R: Reply>(
+    group: Arc<KeyspaceReplica>,
+    mut call: Call<R>,
+    read: Read,
+    wait: LockWait,
+    _counted: Arc<()>,
+) {
+    while call.reply.is_congested() {
+        if call.reply.is_cancelled() {
+            return;
+        }
+        if Instant::now() >= call.deadline.at {
+            let expired = group.read_result(Waited::Expired, call.deadline);
+            return call.reply.send(expired.map(|()| Bytes::new()).map_err(Status::from));
+        }
+        tokio::time::sleep(CONGESTION_CHECK_INTERVAL).await;
+    }
+    let answer = match read.is_serializable() {
+        true => read.answer(&call.principal, &group, &group.state.read()),
+        false => read.answer_unlocked(&call.principal, &group, wait, call.deadline).await,
+    };
+    call.reply.send(answer.map(|answer| encode(&answer)).map_err(Status::from));
+}
+
+/// Encodes a message with its gRPC prefix.
+fn encode(answer: &KvResponse) -> Bytes {
+    fn framed(message: &impl Message) -> Bytes {
+        let length = message.encoded_len();
+        let mut out = BytesMut::with_capacity(PREFIX_BYTES + length);
+        out.put_u8(0);
+        out.put_u32(length as u32);
+        message.encode(&mut out).expect("the buffer grows");
+        out.freeze()
+    }
+    match answer {
+        KvResponse::Range(message) => framed(message),
+        KvResponse::Put(message) => framed(message),
+        KvResponse::DeleteRange(message) => framed(message),
+        KvResponse::Txn(message) => framed(message),
+    }
+}

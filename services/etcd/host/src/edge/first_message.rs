@@ -1,0 +1,103 @@
+//! Calls with one request are answered as soon as it has arrived, even if the client leaves its stream open.
+//!
+//! The gRPC library reads such a request's stream to its end before it calls the service, and clients need
+//! not end it before they have their answer. So here the stream ends with its first message.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use bytes::Bytes;
+use http_body::Frame;
+
+use super::batch::PREFIX_BYTES;
+use crate::keyspace::KeyspaceReplica;
+
+/// Ends the body of a call with one request after its first message. This is a middleware for the services'
+/// routes.
+pub async fn end_after(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
+    let rpc = group.shared.metrics.rpcs.get(request.uri().path());
+    let has_one_request = rpc.is_some_and(|rpc| !rpc.method.client_streaming);
+    next.run(match has_one_request {
+        true => request.map(|body| Body::new(FirstMessage { body, message: Message::default() })),
+        false => request,
+    })
+    .await
+}
+
+/// A body that ends with its first message.
+struct FirstMessage {
+    body: Body,
+    message: Message,
+}
+
+impl http_body::Body for FirstMessage {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if self.message.is_complete() {
+            return Poll::Ready(None);
+        }
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let take = |frame: Frame<Bytes>| frame.map_data(|data| self.message.take(data));
+        Poll::Ready(frame.map(|frame| frame.map(take)))
+    }
+}
+
+/// The received part of a message, with its prefix: a byte of flags, and four bytes of length.
+#[derive(Default)]
+struct Message {
+    received: usize,
+    /// The message's length, complete once the prefix has arrived.
+    length: u32,
+}
+
+impl Message {
+    fn is_complete(&self) -> bool {
+        self.received >= PREFIX_BYTES && self.received - PREFIX_BYTES == self.length as usize
+    }
+
+    /// Returns the part of the next piece that belongs to the message.
+    fn take(&mut self, mut data: Bytes) -> Bytes {
+        let prefix = PREFIX_BYTES.saturating_sub(self.received).min(data.len());
+        // The flags are shifted out.
+        self.length = data[..prefix].iter().fold(self.length, |length, byte| length << 8 | u32::from(*byte));
+        if self.received + prefix >= PREFIX_BYTES {
+            let missing = PREFIX_BYTES + self.length as usize - self.received;
+            data.truncate(missing);
+        }
+        self.received += data.len();
+        data
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_message_is_found_however_it_arrives() {
+        let first = [&[1, 0, 0, 1, 2][..], &[9; 258]].concat();
+        let body = [&first[..], &[0, 0, 0, 0, 1, 7]].concat();
+        for (first, body) in [(&first[..], &body[..]), (&[0; 5], &[0; 9])] {
+            for piece in 1..=body.len() {
+                let (mut message, mut taken) = (Message::default(), Vec::new());
+                for piece in body.chunks(piece) {
+                    assert_eq!(message.is_complete(), taken.len() == first.len());
+                    if !message.is_complete() {
+                        taken.extend_from_slice(&message.take(Bytes::copy_from_slice(piece)));
+                    }
+                }
+                assert!(message.is_complete() && taken == first, "in pieces of {piece} bytes");
+            }
+        }
+    }
+}

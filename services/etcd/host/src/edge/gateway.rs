@@ -1,0 +1,129 @@
+//! The JSON gateway: every RPC as `POST /v3/…` (`docs/etcd/reference.md`, JSON over HTTP).
+//!
+//! A request becomes a gRPC call to the same services, so that it passes the same admission checks, and the
+//! answer becomes JSON. The [schema](quorate_api::schema) of the proto files drives the conversion; only the
+//! [paths] are listed by hand.
+//!
+//! | RPC | request | answer |
+//! |---|---|---|
+//! | unary | the body's first JSON value | a JSON object, or an error with an HTTP status |
+//! | with a stream of requests | JSON values one after the other, each passed on as soon as it is complete | |
+//! | with a stream of answers | | a line for each, `{"result":…}`, or `{"error":…}` at the end |
+
+mod answers;
+mod headers;
+mod paths;
+mod requests;
+
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::sync::{Arc, LazyLock};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, any};
+use http::{Method, StatusCode, header};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use quorate_api::limits::max_receive_bytes;
+use quorate_api::schema::{self, Schema};
+use tonic::Status;
+use tower::ServiceExt;
+
+use answers::{Answers, error_response, json_response, stream_error_response};
+use quorate_config::Config;
+use requests::{Requests, frame};
+
+struct Gateway {
+    /// The gRPC services.
+    services: Router,
+    max_body_bytes: usize,
+}
+
+/// Returns the gateway's routes, in front of these gRPC services.
+pub fn routes(services: Router, config: &Config) -> Router {
+    let gateway = Arc::new(Gateway { services, max_body_bytes: max_body_bytes(config) });
+    route(Router::new(), any(serve)).with_state(gateway)
+}
+
+/// Routes the gateway's paths to `answer`.
+pub fn route<S: Clone + Send + Sync + 'static>(router: Router<S>, answer: MethodRouter<S>) -> Router<S> {
+    let routes = paths::PREFIXES.into_iter().map(|prefix| format!("{prefix}{{*rpc}}"));
+    routes.fold(router, |router, path| router.route(&path, answer.clone()))
+}
+
+/// Returns the maximum size of a request's body.
+pub fn max_body_bytes(config: &Config) -> usize {
+    // Base64 takes a third more, and some encoders escape its slashes.
+    max_receive_bytes(config.max_request_bytes).saturating_mul(2)
+}
+
+/// Returns the RPC that a path leads to.
+pub fn method(path: &str) -> Option<&'static schema::Method> {
+    static METHODS: LazyLock<HashMap<&str, &schema::Method>> =
+        LazyLock::new(|| paths::methods(Schema::get()));
+    let rpc = paths::PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix))?;
+    METHODS.get(rpc).copied()
+}
+
+async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
+    let Some(method) = method(request.uri().path()) else {
+        return (StatusCode::NOT_FOUND, "Not Found\n").into_response();
+    };
+    if request.method() != Method::POST {
+        return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")], "Method Not Allowed\n")
+            .into_response();
+    }
+    gateway.call(method, request).await.unwrap_or_else(|status| error_response(&status))
+}
+
+impl Gateway {
+    async fn call(&self, method: &'static schema::Method, request: Request) -> Result<Response, Status> {
+        let (parts, body) = request.into_parts();
+        let headers = headers::to_grpc(&parts.headers)?;
+        let body = match method.client_streaming {
+            true => Requests::start(method.input, body, self.max_body_bytes).await?,
+            false => frame(method.input, &self.read(body).await?)?.into(),
+        };
+        let mut call = http::Request::new(body);
+        *call.method_mut() = Method::POST;
+        let path = format!("/{}/{}", method.service, method.name);
+        *call.uri_mut() = path.parse().map_err(|_| Status::internal("the path is invalid"))?;
+        *call.headers_mut() = headers;
+        // Pass on the connection's information about the client.
+        *call.extensions_mut() = parts.extensions;
+        let Ok(response) = self.services.clone().oneshot(call).await;
+        if method.server_streaming { stream(method, response).await } else { unary(method, response).await }
+    }
+
+    async fn read(&self, body: Body) -> Result<bytes::Bytes, Status> {
+        let collected = Limited::new(body, self.max_body_bytes).collect().await;
+        collected.map(|body| body.to_bytes()).map_err(|error| match error.is::<LengthLimitError>() {
+            true => requests::too_large(self.max_body_bytes),
+            false => Status::cancelled("the request ended early"),
+        })
+    }
+}
+
+/// Converts the response of a unary call. Its stream of one message ends with the status.
+async fn unary(method: &schema::Method, response: Response) -> Result<Response, Status> {
+    let mut answers = Answers::new(method.output, response);
+    let answer = poll_fn(|context| answers.poll_json(context)).await;
+    let json = answer.unwrap_or_else(|| Err(Status::internal("the call ended without an answer")))?;
+    // An error may follow the message.
+    match poll_fn(|context| answers.poll_json(context)).await {
+        Some(Err(status)) => Err(status),
+        _ => Ok(json_response(StatusCode::OK, Body::from(json))),
+    }
+}
+
+/// Converts a streamed response. The HTTP response begins with the first answer, so that an error before it
+/// has an HTTP status of its own.
+async fn stream(method: &schema::Method, response: Response) -> Result<Response, Status> {
+    let mut answers = Answers::new(method.output, response);
+    match poll_fn(|context| answers.poll_json(context)).await {
+        Some(Err(status)) => Ok(stream_error_response(&status)),
+        first => Ok(json_response(StatusCode::OK, Body::new(answers.into_lines(first.and_then(Result::ok))))),
+    }
+}

@@ -1,0 +1,163 @@
+//! `/health`, `/livez` and `/readyz`: whether this member can serve, as load balancers and kubelets ask it.
+//!
+//! | path | checks |
+//! |---|---|
+//! | `/health` | alarms, the leader, a linearizable read; with `serializable=true` alarms and a local read |
+//! | `/livez` | a local read: if that fails, a restart may help |
+//! | `/readyz` | the data, a local and a linearizable read, and that the member is not a learner |
+//! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
+//!
+//! `exclude=NAME` leaves out an alarm or a check, `verbose` lists the checks that succeeded. Failed checks
+//! are always listed.
+
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use bytes::Bytes;
+use http::{Method, StatusCode, Uri, header};
+use quorate_api::ApiError;
+use quorate_kv::{KeyRange, Range};
+
+use crate::keyspace::KeyspaceReplica;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    DataCorruption,
+    SerializableRead,
+    LinearizableRead,
+    NonLearner,
+}
+
+const LIVEZ: &[Check] = &[Check::SerializableRead];
+
+const READYZ: &[Check] =
+    &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
+
+pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
+    let mut router = Router::new().route("/health", any(health));
+    for (root, checks) in [("/livez", LIVEZ), ("/readyz", READYZ)] {
+        let all = move |state, request| run(state, request, checks);
+        router = router.route(root, any(all));
+        for check in checks {
+            let one = move |state, request| run(state, request, std::slice::from_ref(check));
+            router = router.route(&format!("{root}/{}", check.name()), any(one));
+        }
+    }
+    router.with_state(Arc::clone(group))
+}
+
+async fn health(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
+    if request.method() != Method::GET {
+        return only_get();
+    }
+    let is_local = parameters(request.uri(), "serializable").any(|value| value == "true");
+    let metrics = &group.shared.metrics;
+    let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
+    match unhealthy(&group, request.uri(), is_local).await {
+        None => {
+            count(&metrics.health_success);
+            (StatusCode::OK, r#"{"health":"true","reason":""}"#).into_response()
+        }
+        Some(reason) => {
+            count(&metrics.health_failures);
+            let body = format!("{{\"health\":\"false\",\"reason\":\"{reason}\"}}\n");
+            (StatusCode::SERVICE_UNAVAILABLE, body).into_response()
+        }
+    }
+}
+
+/// Returns why the member is not healthy, or `None` if it is.
+async fn unhealthy(group: &KeyspaceReplica, uri: &Uri, is_local: bool) -> Option<String> {
+    let is_excluded = |alarm: &&str| parameters(uri, "exclude").any(|excluded| excluded == *alarm);
+    if let Some(alarm) = alarms(group).into_iter().find(|alarm| !is_excluded(alarm)) {
+        return Some(format!("ALARM {alarm}"));
+    }
+    if !is_local && group.replica.leadership.leader().is_none() {
+        return Some("RAFT NO LEADER".to_owned());
+    }
+    let read = read(group, is_local).await;
+    read.err().map(|error| format!("RANGE ERROR:{}", error.text()))
+}
+
+/// Returns the names of the alarms that are raised.
+fn alarms(group: &KeyspaceReplica) -> Vec<&'static str> {
+    group.maintenance().alarms.keys().map(|alarm| alarm.kind.name()).collect()
+}
+
+async fn read(group: &KeyspaceReplica, is_local: bool) -> Result<(), ApiError> {
+    if !is_local {
+        group.confirm_read().await?;
+    }
+    let all = Bytes::from_static(b"\0");
+    let range = KeyRange { key: all.clone(), end: all };
+    let range = Range { range, limit: 1, keys_only: true, ..Range::default() };
+    group.state.read().range(&range)?;
+    Ok(())
+}
+
+/// Runs these checks, and reports those that failed.
+async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks: &[Check]) -> Response {
+    if request.method() != Method::GET {
+        return only_get();
+    }
+    let uri = request.uri();
+    let (mut report, mut is_good) = (String::new(), true);
+    for check in checks {
+        if parameters(uri, "exclude").any(|excluded| excluded == check.name()) {
+            continue;
+        }
+        // Writing to a string does not fail.
+        let _ = match check.run(&group).await {
+            Ok(()) => writeln!(report, "[+]{} ok", check.name()),
+            Err(reason) => {
+                is_good = false;
+                writeln!(report, "[-]{} failed: {reason}", check.name())
+            }
+        };
+    }
+    if !is_good {
+        return (StatusCode::SERVICE_UNAVAILABLE, report + "\n").into_response();
+    }
+    let is_verbose = parameters(uri, "verbose").next().is_some();
+    (StatusCode::OK, if is_verbose { report + "ok\n" } else { "ok\n".to_owned() }).into_response()
+}
+
+impl Check {
+    fn name(self) -> &'static str {
+        match self {
+            Check::DataCorruption => "data_corruption",
+            Check::SerializableRead => "serializable_read",
+            Check::LinearizableRead => "linearizable_read",
+            Check::NonLearner => "non_learner",
+        }
+    }
+
+    async fn run(self, group: &KeyspaceReplica) -> Result<(), &'static str> {
+        match self {
+            Check::DataCorruption if alarms(group).contains(&"CORRUPT") => Err("alarm activated: CORRUPT"),
+            Check::NonLearner if group.replica.is_learner() => Err("not supported for learner"),
+            Check::DataCorruption | Check::NonLearner => Ok(()),
+            Check::SerializableRead => read(group, true).await.map_err(ApiError::text),
+            Check::LinearizableRead => read(group, false).await.map_err(ApiError::text),
+        }
+    }
+}
+
+/// Returns the values of a parameter of the query. A parameter without `=` is empty.
+fn parameters<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a str> {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    pairs.filter_map(move |pair| pair.strip_prefix(name)).filter_map(|rest| match rest {
+        "" => Some(""),
+        rest => rest.strip_prefix('='),
+    })
+}
+
+/// Returns the response to methods other than `GET` on read-only paths.
+pub fn only_get() -> Response {
+    (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")], "Method Not Allowed\n").into_response()
+}

@@ -1,0 +1,122 @@
+//! The routes of the client ports: etcd's gRPC services, and plain HTTP.
+//!
+//! | path | answer | [`PortKind`] |
+//! |---|---|---|
+//! | `/health`, `/livez`, `/readyz` | whether the member can serve: [`health`] | `Clients`, `Http`, `Metrics` |
+//! | `/metrics` | Prometheus' text formats: [`metrics`] | `Clients`, `Http`, `Metrics` |
+//! | `/version` | versions, as clients parse them | `Clients`, `Http` |
+//! | `/v3/…` | etcd's services, as JSON: [`gateway`], [`websocket`] | `Clients`, `Http` |
+//! | `/console/…` | a page for operators: [`console`] | `Clients`, `Http` |
+//! | gRPC | etcd's services, health checks and reflection | `Clients` |
+//! | anything else | 404, or gRPC's `Unimplemented` | all |
+//!
+//! With `--listen-client-http-urls`, `Clients` have only gRPC.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use http::{Method, StatusCode, header};
+use quorate_api::limits::unknown_path;
+use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION};
+
+use super::access::{self, Access};
+use super::port_kind::PortKind;
+use super::{console, counting, first_message, gateway, health, metrics, websocket};
+use crate::grpc;
+use crate::keyspace::KeyspaceReplica;
+
+/// Everything that is served; cheap to clone.
+pub type App = Router;
+
+/// Returns the routes of a port with this content.
+pub fn app(group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
+    let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
+    let calls =
+        || services(group).layer(from_fn_with_state(Access::new(&group.node.config), access::check_call));
+    match content {
+        PortKind::Clients if has_http_ports => calls().fallback(only_grpc),
+        PortKind::Clients => calls().merge(plain(group)).fallback(not_found),
+        PortKind::Http => plain(group).fallback(not_found),
+        PortKind::Metrics => observation(group).fallback(not_found),
+    }
+}
+
+fn services(group: &Arc<KeyspaceReplica>) -> Router {
+    let services = grpc::routes(group).layer(from_fn_with_state(Arc::clone(group), catch_up));
+    services
+        .merge(grpc::common_routes(group))
+        .layer(from_fn_with_state(Arc::clone(group), first_message::end_after))
+        .layer(from_fn_with_state(Arc::clone(group), counting::count))
+}
+
+/// Holds calls back until the group may answer them.
+async fn catch_up(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
+    match group.catch_up().await {
+        Ok(()) => next.run(request).await,
+        Err(error) => tonic::Status::from(error).into_http(),
+    }
+}
+
+/// Returns the routes of plain HTTP.
+fn plain(group: &Arc<KeyspaceReplica>) -> Router {
+    let (node, config) = (&group.node, &group.node.config);
+    let mut plain = observation(group).route("/version", any(version));
+    if config.enable_grpc_gateway {
+        let gateway = gateway::routes(services(group), config);
+        plain = plain.merge(gateway.layer(from_fn_with_state(Arc::clone(node), websocket::serve)));
+    }
+    if config.has_console() {
+        plain = plain.merge(console::routes(group));
+    }
+    plain.layer(from_fn_with_state(Access::new(config), access::check))
+}
+
+/// Returns the routes for health and metrics, which need no permissions.
+fn observation(group: &Arc<KeyspaceReplica>) -> Router {
+    let metrics = Router::new().route("/metrics", any(serve_metrics)).with_state(Arc::clone(group));
+    metrics.merge(health::routes(group))
+}
+
+async fn only_grpc(request: Request) -> Response {
+    match is_grpc(&request) {
+        true => not_found(request).await,
+        false => (
+            StatusCode::NOT_FOUND,
+            "only gRPC is served here: HTTP has the ports of --listen-client-http-urls\n",
+        )
+            .into_response(),
+    }
+}
+
+pub fn is_grpc(request: &Request) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+pub async fn not_found(request: Request) -> Response {
+    if is_grpc(&request) {
+        return unknown_path(request.uri().path()).into_http::<Body>();
+    }
+    (StatusCode::NOT_FOUND, "404 page not found\n").into_response()
+}
+
+async fn version(request: Request) -> Response {
+    if request.method() != Method::GET {
+        return health::only_get();
+    }
+    let body = format!(
+        r#"{{"etcdserver":"{VERSION}","etcdcluster":"{CLUSTER_VERSION}","storage":"{STORAGE_VERSION}","quorate":"{}"}}"#,
+        env!("CARGO_PKG_VERSION")
+    );
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+async fn serve_metrics(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
+    let format = metrics::Format::accepted(request.headers());
+    ([(header::CONTENT_TYPE, format.content_type())], metrics::text(&group, format)).into_response()
+}

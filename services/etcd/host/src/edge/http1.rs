@@ -1,0 +1,111 @@
+//! An HTTP/1 connection, on the main runtime.
+//!
+//! While the HTTP library answers a request, it checks whether the client is still there, but not once it has
+//! buffered the beginning of another request. A watch has no end, so its connection would outlive its client
+//! for ever. Hence the socket is read here, and the library reads from a buffer.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::IntoResponse;
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tower::ServiceExt;
+
+use super::access::InTheClear;
+use super::port_kind::PortKind;
+use super::routing::{KeyspaceRouter, Target};
+use super::websocket::ConnectionGuard;
+use crate::grpc::connection::mark;
+use quorate_node::ports::ConnectionInfo;
+use quorate_node::ports::drain::DrainGuard;
+
+/// How long a client may take for the headers of a request.
+const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The maximum size of the first line and the headers of a request. A token can take some kilobytes.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+
+/// The size of the buffer between the socket and the library.
+const BUFFER_BYTES: usize = 16 << 10;
+
+/// How long the library may leave the buffer unread.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a client that has closed its side may still be answered.
+const LEFT_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Serves a connection until it ends. `begun` has the bytes already read from it.
+pub async fn serve(
+    router: KeyspaceRouter,
+    content: PortKind,
+    socket: impl AsyncRead + AsyncWrite + Send + 'static,
+    info: Arc<ConnectionInfo>,
+    begun: Vec<u8>,
+    mut open: DrainGuard,
+) {
+    let (read, write) = tokio::io::split(socket);
+    let (received, buffer) = tokio::io::simplex(BUFFER_BYTES);
+    let socket = tokio::io::join(io::Cursor::new(begun).chain(received), write);
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT).max_header_size(MAX_HEAD_BYTES);
+    let (held, mut holders) = mpsc::channel::<Infallible>(1);
+    let weak = held.downgrade();
+    let app = tower::service_fn(move |mut request: Request<Incoming>| {
+        mark(&info, &mut request);
+        if let Some(held) = weak.upgrade() {
+            request.extensions_mut().insert::<ConnectionGuard>(held);
+        }
+        if !info.has_tls {
+            request.extensions_mut().insert(InTheClear);
+        }
+        let app = router.choose(&mut request).map(|target| match target {
+            None => router.app(&router.default, content),
+            Some(Target::Here(group)) => router.app(&group, content),
+            Some(Target::RemoteKeyspace) => router.relays().http.clone(),
+        });
+        async move {
+            match app {
+                Ok(app) => app.oneshot(request).await,
+                Err(error) => Ok((StatusCode::NOT_FOUND, format!("{error}\n")).into_response()),
+            }
+        }
+    });
+    let connection = builder.serve_connection(TokioIo::new(socket), TowerToHyperService::new(app));
+    let served = async {
+        let result =
+            open.run(connection.with_upgrades(), http1::UpgradeableConnection::graceful_shutdown).await;
+        // The connection may have become a WebSocket.
+        drop(held);
+        let _ = holders.recv().await;
+        result
+    };
+    tokio::select! {
+        result = served => if let Err(error) = result {
+            tracing::debug!("a client's connection ends: {error}");
+        },
+        () = receive(read, buffer) => tracing::debug!("a client has left before it was answered"),
+    }
+}
+
+/// Reads from the client, until some time after it has closed its side.
+async fn receive(mut socket: impl AsyncRead + Unpin, mut buffer: impl AsyncWrite + Unpin) {
+    let mut received = vec![0; BUFFER_BYTES];
+    // An error also ends the connection.
+    while let Ok(length @ 1..) = socket.read(&mut received).await {
+        let taken = timeout(STALL_TIMEOUT, buffer.write_all(&received[..length])).await;
+        if !matches!(taken, Ok(Ok(()))) {
+            return;
+        }
+    }
+    let _ = buffer.shutdown().await;
+    sleep(LEFT_TIMEOUT).await;
+}

@@ -1,0 +1,12 @@
+//! The kinds of etcd's client ports.
+
+/// The protocols that a port serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum PortKind {
+    /// A port of `--listen-client-urls`: gRPC, and plain HTTP unless that has ports of its own.
+    Clients,
+    /// A port of `--listen-client-http-urls`: plain HTTP.
+    Http,
+    /// A port of `--listen-metrics-urls`: metrics and health.
+    Metrics,
+}

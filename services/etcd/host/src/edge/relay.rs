@@ -1,0 +1,161 @@
+//! Passes calls on to members that have a replica of their keyspace, streams included.
+//!
+//! There is one HTTP/2 connection to each such member, through a [tunnel](quorate_node::peers::tunnel).
+//! Information about the client that the other member cannot see is sent in Quorate's own headers, which are
+//! accepted only from members.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use http::{HeaderName, HeaderValue, StatusCode, Version};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use quorate_api::ApiError;
+use quorate_protocol::NodeId;
+use tokio::time::Instant;
+use tonic::Status;
+use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt;
+
+use super::access::{self, Access};
+use super::http::{App, is_grpc, not_found};
+use super::routing::KEYSPACE;
+use super::{console, gateway, websocket};
+use crate::grpc::cluster::AskedHost;
+use crate::grpc::connection::{CERTIFICATE_NAME, mark};
+use crate::keyspace::routes::RemoteKeyspace;
+use quorate_node::NodeContext;
+use quorate_node::peers::tunnel::Purpose;
+use quorate_node::ports::ConnectionInfo;
+use quorate_node::ports::socket::Socket;
+
+/// The host name that the client has asked for.
+const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
+
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+
+/// The handlers of requests for a [`RemoteKeyspace`], which is in their extensions.
+pub struct Relays {
+    /// The handler for HTTP/2.
+    pub calls: App,
+    /// The handler for HTTP/1, which browsers can be made to speak.
+    pub http: App,
+}
+
+impl Relays {
+    pub fn new(node: &Arc<NodeContext>) -> Self {
+        let relay = Relay { node: Arc::clone(node), channels: Arc::default() };
+        let all = Router::new().fallback(pass_on);
+        let (calls, http) = if node.config.enable_grpc_gateway {
+            let calls = all.with_state(relay);
+            (calls.clone(), calls.layer(from_fn_with_state(Arc::clone(node), websocket::serve)))
+        } else {
+            let calls = gateway::route(all, any(not_found)).with_state(relay);
+            (calls.clone(), calls)
+        };
+        let http = if node.config.has_console() { http } else { console::route(http, any(not_found)) };
+        let http = http.layer(from_fn_with_state(Access::new(&node.config), access::check));
+        Relays { calls, http }
+    }
+}
+
+#[derive(Clone)]
+struct Relay {
+    node: Arc<NodeContext>,
+    channels: Arc<Mutex<HashMap<NodeId, Channel>>>,
+}
+
+impl Relay {
+    /// Returns the connection to a member. It is made when it is first needed, and again when it has broken.
+    fn channel(&self, to: NodeId) -> Channel {
+        let mut channels = self.channels.lock();
+        let connect = || {
+            let node = Arc::clone(&self.node);
+            Endpoint::from_static("http://member")
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .connect_with_connector_lazy(tower::service_fn(move |_| open(Arc::clone(&node), to)))
+        };
+        channels.entry(to).or_insert_with(connect).clone()
+    }
+
+    /// Returns the first of these members that is connected. They may be restarting, so a call waits as long
+    /// as it would for a leader. Returns `None` after that, or when this member stops.
+    async fn first_connected(&self, members: &[NodeId]) -> Option<NodeId> {
+        let deadline = Instant::now() + self.node.request_timeout();
+        loop {
+            let changed = self.node.groups.connected.notified();
+            let connected = members.iter().copied().find(|member| self.node.peers.is_connected(*member));
+            if connected.is_some() || Instant::now() >= deadline {
+                return connected;
+            }
+            tokio::select! {
+                _ = tokio::time::timeout(deadline - Instant::now(), changed) => {}
+                () = self.node.shutdown.draining() => return None,
+            }
+        }
+    }
+}
+
+async fn open(node: Arc<NodeContext>, to: NodeId) -> io::Result<TokioIo<Socket>> {
+    let tunnel = tokio::task::spawn_blocking(move || node.peers.open_tunnel(to, Purpose::Relay)).await??;
+    Socket::from_tunnel(tunnel).map(TokioIo::new)
+}
+
+async fn pass_on(State(relay): State<Relay>, mut request: Request) -> Response {
+    let is_grpc = is_grpc(&request);
+    let remote = request.extensions_mut().remove::<Arc<RemoteKeyspace>>();
+    if let Some(remote) = remote
+        && let Ok(keyspace) = HeaderValue::from_str(&remote.name)
+        && let Some(member) = relay.first_connected(&remote.members).await
+    {
+        name_client(&mut request);
+        request.headers_mut().insert(KEYSPACE, keyspace);
+        *request.version_mut() = Version::HTTP_2;
+        match relay.channel(member).oneshot(request.map(tonic::body::Body::new)).await {
+            Ok(response) => return response.map(Body::new),
+            Err(error) => tracing::debug!(to = member.0, "a call could not be passed on: {error}"),
+        }
+    }
+    let error = ApiError::KeyspaceUnreachable;
+    match is_grpc {
+        true => Status::from(error).into_http::<Body>(),
+        false => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.text())).into_response(),
+    }
+}
+
+/// Copies the connection's information about the client into headers.
+fn name_client(request: &mut Request) {
+    let extensions = request.extensions();
+    let info = extensions.get::<Arc<ConnectionInfo>>();
+    let certificate = info.and_then(|info| info.certificate_name.clone());
+    let host = extensions.get::<AskedHost>().map(|AskedHost(host)| host.clone());
+    for (name, value) in [(CERTIFICATE_NAME, certificate), (ASKED_HOST, host)] {
+        request.headers_mut().remove(&name);
+        // A name with other characters cannot be a user's.
+        if let Some(value) = value.and_then(|value| HeaderValue::from_str(&value).ok()) {
+            request.headers_mut().insert(name, value);
+        }
+    }
+}
+
+/// Restores the information that [`name_client`] has put into headers.
+pub fn recall_client<B>(request: &mut http::Request<B>) {
+    let mut take = |name: HeaderName| {
+        let value = request.headers_mut().remove(name)?;
+        value.to_str().ok().map(str::to_owned)
+    };
+    let (certificate_name, host) = (take(CERTIFICATE_NAME), take(ASKED_HOST));
+    if let Some(host) = host {
+        request.extensions_mut().insert(AskedHost(host));
+    }
+    mark(&Arc::new(ConnectionInfo { certificate_name, has_tls: true }), request);
+}

@@ -1,0 +1,190 @@
+//! Routes each request to its keyspace and its handler.
+//!
+//! | a client selects the keyspace by | |
+//! |---|---|
+//! | the port that it connects to | it may belong to a keyspace; then nothing else counts |
+//! | the header `quorate-keyspace: NAME` | for gRPC and plain HTTP |
+//! | the host name that it asks for: `NAME.DOMAIN` | with `--keyspace-domain DOMAIN` |
+//!
+//! Everything else is for the default keyspace. Calls to a keyspace without a replica here are [passed
+//! on](super::relay).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderName, Request, Uri, header};
+use parking_lot::Mutex;
+use quorate_api::ApiError;
+use quorate_kv::DEFAULT_KEYSPACE;
+
+use super::http::{App, app};
+use super::port_kind::PortKind;
+use super::relay::{Relays, recall_client};
+use crate::grpc::cluster::AskedHost;
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::routes::{RemoteKeyspace, Route};
+use quorate_node::groups::GroupId;
+
+pub const KEYSPACE: HeaderName = HeaderName::from_static("quorate-keyspace");
+
+/// The keyspaces that a port leads to.
+#[derive(Clone)]
+pub struct KeyspaceRouter {
+    pub default: Arc<KeyspaceReplica>,
+    /// The keyspace that owns the port; `None` if the port serves all keyspaces.
+    own: Option<(Arc<str>, GroupId)>,
+    /// The calls come from other members, which have no replica.
+    is_tunnel: bool,
+    apps: Arc<Apps>,
+}
+
+/// The HTTP routers of the local keyspaces, and those that relay to other members.
+struct Apps {
+    /// The local handlers for each keyspace and kind of port, created on first use.
+    here: Mutex<HashMap<(GroupId, PortKind), App>>,
+    relays: Relays,
+}
+
+/// The target of a request.
+pub enum Target {
+    Here(Arc<KeyspaceReplica>),
+    /// Another member serves the keyspace. The request's extensions say which.
+    RemoteKeyspace,
+}
+
+impl KeyspaceRouter {
+    /// Creates a router for the default keyspace, through which all others can be reached.
+    pub fn new(default: Arc<KeyspaceReplica>) -> Self {
+        let apps = Apps { here: Mutex::default(), relays: Relays::new(&default.node) };
+        KeyspaceRouter { default, own: None, is_tunnel: false, apps: Arc::new(apps) }
+    }
+
+    /// Returns a router for one keyspace only.
+    pub fn to(&self, name: &str, id: GroupId) -> Self {
+        KeyspaceRouter { own: Some((name.into(), id)), ..self.clone() }
+    }
+
+    /// Returns a router for calls that other members relay.
+    pub fn for_members(&self) -> Self {
+        KeyspaceRouter { is_tunnel: true, ..self.clone() }
+    }
+
+    /// Returns the group that most requests are for.
+    pub fn usual(&self) -> Arc<KeyspaceReplica> {
+        let own = self.own.as_ref().and_then(|(name, _)| self.default.shared.keyspaces.get(name));
+        own.unwrap_or_else(|| Arc::clone(&self.default))
+    }
+
+    /// Returns the target of a request, or `None` for the default keyspace.
+    ///
+    /// # Errors
+    /// [`ApiError::KeyspaceNotFound`], and [`ApiError::KeyspaceUnreachable`] if the replica that another
+    /// member expects has moved.
+    pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
+        if let Some((name, id)) = &self.own {
+            // A port's connections outlive its keyspace, whose name may be reused, so compare the id.
+            let target = self.find(name, request)?.filter(|target| match target {
+                Target::Here(group) => group.replica.id == *id,
+                Target::RemoteKeyspace => {
+                    request.extensions().get::<Arc<RemoteKeyspace>>().is_some_and(|remote| remote.id == *id)
+                }
+            });
+            return target.map(Some).ok_or(ApiError::KeyspaceNotFound);
+        }
+        if let Some(name) = request.headers().get(&KEYSPACE) {
+            let name = name.to_str().map_err(|_| ApiError::KeyspaceNotFound)?.to_owned();
+            if self.is_tunnel {
+                recall_client(request);
+                let group = self.default.shared.keyspaces.get(&name).ok_or(ApiError::KeyspaceUnreachable)?;
+                return Ok(Some(Target::Here(group)));
+            }
+            return self.find(&name, request);
+        }
+        let domain = &*self.default.node.config.keyspace_domain;
+        if domain.is_empty() {
+            return Ok(None);
+        }
+        let host = host(request.uri(), request.headers());
+        let Some(name) = keyspace_of_host(host, domain) else { return Ok(None) };
+        let (name, host) = (name.to_owned(), host.to_owned());
+        request.extensions_mut().insert(AskedHost(host));
+        self.find(&name, request)
+    }
+
+    fn find<B>(&self, name: &str, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
+        if name == DEFAULT_KEYSPACE {
+            return Ok(None);
+        }
+        Ok(Some(match self.default.shared.keyspaces.route(name).ok_or(ApiError::KeyspaceNotFound)? {
+            Route::Here(group) => Target::Here(group),
+            Route::RemoteKeyspace(remote) => {
+                request.extensions_mut().insert(remote);
+                Target::RemoteKeyspace
+            }
+        }))
+    }
+
+    /// Returns the handler of a group's requests.
+    pub fn app(&self, group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
+        let mut apps = self.apps.here.lock();
+        apps.entry((group.replica.id, content)).or_insert_with(|| app(group, content)).clone()
+    }
+
+    /// Returns the handlers of requests for keyspaces that other members have.
+    pub fn relays(&self) -> &Relays {
+        &self.apps.relays
+    }
+
+    /// Drops the handlers of keyspaces that are gone.
+    pub fn forget_deleted(&self) {
+        let served = self.default.shared.keyspaces.all();
+        let is_served =
+            |id: GroupId| id == self.default.replica.id || served.iter().any(|group| group.replica.id == id);
+        self.apps.here.lock().retain(|(id, _), _| is_served(*id));
+    }
+}
+
+/// Returns the label before the domain.
+fn keyspace_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str> {
+    host.strip_suffix(domain)?.strip_suffix('.')
+}
+
+/// Returns the host that a request names, without its port. An IPv6 address with a port also loses its
+/// brackets.
+pub fn host<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> &'r str {
+    let header = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host = uri.authority().map_or(header, |authority| authority.as_str());
+    match host.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
+            host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+        }
+        _ => host,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_are_compared_without_their_port() {
+        for (uri, header, expected) in [
+            ("/", "a.b:2379", "a.b"),
+            ("/", "a.b", "a.b"),
+            ("/", "[::1]:2379", "::1"),
+            ("/", "[::1]", "[::1]"),
+            ("http://c:1/", "a.b:2379", "c"),
+            ("/", "", ""),
+        ] {
+            let headers = HeaderMap::from_iter([(header::HOST, header.parse().expect("a header"))]);
+            assert_eq!(host(&uri.parse().expect("a URI"), &headers), expected, "{uri} {header}");
+        }
+    }
+
+    #[test]
+    fn a_keyspace_is_the_label_before_the_domain() {
+        let of = |host| keyspace_of_host(host, "etcd.example");
+        assert_eq!(of("tenant-7.etcd.example"), Some("tenant-7"));
+        assert_eq!([of("etcd.example"), of("xetcd.example"), of("127.0.0.1"), of("")], [None; 4]);
+    }
+}

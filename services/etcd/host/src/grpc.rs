@@ -1,0 +1,102 @@
+//! etcd's gRPC services.
+//!
+//! The services are thin: `quorate-api` defines what a message means, `quorate-kv` what it does. Every call
+//! passes [`admission`] first, in etcd's order: learner, leader, size, caller. Then it is validated, and goes
+//! to the log or to a read.
+
+pub mod admission;
+mod auth;
+pub mod cluster;
+pub mod connection;
+pub mod consistency;
+pub mod credentials;
+mod election;
+
+mod health;
+mod keyspace_admin;
+mod kv;
+mod lease;
+mod load;
+mod lock;
+mod maintenance;
+mod needs;
+pub mod operation;
+mod queue;
+mod reflection;
+mod snapshot;
+mod transactions;
+mod watch;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use futures_util::FutureExt;
+use quorate_api::limits::max_receive_bytes;
+use quorate_api::proto::health::health_server;
+use quorate_api::proto::reflection::server_reflection_server as reflection_server;
+use quorate_api::proto::{etcdserverpb as pb, quorate, v3electionpb, v3lockpb};
+use quorate_api::rpc::{Accept, Call, ResponseFuture};
+
+use crate::keyspace::KeyspaceReplica;
+
+use admission::Service;
+use reflection::Reflection;
+
+/// The name of a service, and the function that finds its handlers.
+type Route<T> = (&'static str, fn(Arc<T>, Call) -> ResponseFuture);
+
+const SERVICES: [Route<Service>; 10] = [
+    (pb::kv_server::NAME, pb::kv_server::dispatch),
+    (pb::watch_server::NAME, pb::watch_server::dispatch),
+    (pb::lease_server::NAME, pb::lease_server::dispatch),
+    (pb::cluster_server::NAME, pb::cluster_server::dispatch),
+    (pb::maintenance_server::NAME, pb::maintenance_server::dispatch),
+    (pb::auth_server::NAME, pb::auth_server::dispatch),
+    (v3lockpb::lock_server::NAME, v3lockpb::lock_server::dispatch),
+    (v3electionpb::election_server::NAME, v3electionpb::election_server::dispatch),
+    (quorate::keyspaces_server::NAME, quorate::keyspaces_server::dispatch),
+    (quorate::transactions_server::NAME, quorate::transactions_server::dispatch),
+];
+
+/// The reflection service under both its names. Older tools use the second for the same messages.
+const REFLECTION: [Route<Reflection>; 2] = [
+    (reflection_server::NAME, reflection_server::dispatch),
+    ("grpc.reflection.v1alpha.ServerReflection", reflection_server::dispatch),
+];
+
+/// Returns all services of a group, as routes of the HTTP server.
+pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
+    let accept = Accept { max_bytes: max_receive_bytes(group.node.config.max_request_bytes), gzip: true };
+    let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);
+    let own = router(Arc::new(Service::new(Arc::clone(group))), &SERVICES, accept);
+    own.merge(router(Arc::clone(group), group.shared.admin, accept)).layer(wait)
+}
+
+/// Returns the routes of gRPC's own services, which are the same for every server. They touch no data, so
+/// their calls skip admission.
+pub fn common_routes(group: &KeyspaceReplica) -> Router {
+    // gRPC's defaults.
+    let accept = Accept { max_bytes: 4 << 20, gzip: false };
+    let names =
+        SERVICES.iter().map(|(name, _)| *name).chain(group.shared.admin.iter().map(|(name, _)| *name));
+    let names = names.chain([health_server::NAME, reflection_server::NAME]);
+    let health = health::Health { node: Arc::clone(&group.node) };
+    router(Arc::new(health), &[(health_server::NAME, health_server::dispatch)], accept).merge(router(
+        Arc::new(Reflection(names.collect())),
+        &REFLECTION,
+        accept,
+    ))
+}
+
+fn router<T: Send + Sync + 'static>(handlers: Arc<T>, routes: &[Route<T>], accept: Accept) -> Router {
+    routes.iter().fold(Router::new(), |router, &(name, dispatch)| {
+        let handlers = Arc::clone(&handlers);
+        let service = tower::service_fn(move |request: Request| {
+            let call = Call { request: request.map(tonic::body::Body::new), accept };
+            dispatch(Arc::clone(&handlers), call).map(Ok::<_, Infallible>)
+        });
+        router.route_service(&format!("/{name}/{{*method}}"), service)
+    })
+}

@@ -1,0 +1,388 @@
+//! Admission, the only path from a gRPC call to a group.
+//!
+//! [`Service`] keeps its group private. A handler gets it only as a [`Caller`], from [`Service::admit`] or
+//! [`Service::admit_stream`], so that no call can skip the checks. They are etcd's, in its order
+//! (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; `hasleader: true` in the
+//! metadata refuses a member without a leader; a write must fit into the log; the caller must have the rights
+//! that [`needs`](super::needs) lists. The client's deadline is read here, too.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Extensions, HeaderMap};
+use parking_lot::RwLockReadGuard;
+use quorate_api::ApiError;
+use quorate_api::convert::Answering;
+use quorate_api::limits::check_write_size;
+use quorate_api::proto::{self, etcdserverpb as pb};
+use quorate_kv::{Applied, Command, Members, Principal};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout_at};
+use tonic::Request;
+
+use super::credentials;
+use super::needs::{Need, Protected};
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::StateMachine;
+use crate::keyspace::authenticator::Authenticator;
+use crate::keyspace::routes::Keyspaces;
+use quorate_config::Config;
+use quorate_node::replica::conditions::Deadline;
+use quorate_node::replica::leadership::Leadership;
+
+/// A duration longer than any client waits.
+const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// All gRPC services; cheap to clone.
+#[derive(Clone)]
+pub struct Service {
+    group: Arc<KeyspaceReplica>,
+}
+
+/// A call that was admitted.
+#[derive(Clone)]
+pub struct Caller<'s> {
+    group: &'s Arc<KeyspaceReplica>,
+    admission: Admission,
+}
+
+/// The information in an admitted call's headers.
+#[derive(Clone, Debug)]
+pub struct Admission {
+    /// The deadline of one request to the group.
+    pub deadline: Deadline,
+    /// The client's deadline for the whole call, if it has set one. Only calls that wait for other clients,
+    /// or for much work, take longer than `deadline`.
+    pub call_ends: Option<Instant>,
+    /// The client wants an error when there is no leader, also later on a stream.
+    pub requires_leader: bool,
+    /// The caller's identity. As in etcd, an invalid token is an error only where the identity matters, and
+    /// only after the request was validated.
+    pub principal: Result<Principal, ApiError>,
+}
+
+/// The properties of a unary request that its admission depends on.
+pub trait UnaryRequest: Protected {
+    /// Returns true if a learner serves the request.
+    fn is_for_learners(&self) -> bool {
+        false
+    }
+
+    /// # Errors
+    /// The request is a write that is too large for the log.
+    fn check_size(&self, max_request_bytes: usize) -> Result<(), ApiError> {
+        let _ = max_request_bytes;
+        Ok(())
+    }
+}
+
+macro_rules! unary {
+    ($package:ident, writes: $($write:ident),*; others: $($other:ident),* $(,)?) => {
+        $(impl UnaryRequest for proto::$package::$write {
+            fn check_size(&self, max_request_bytes: usize) -> Result<(), ApiError> {
+                check_write_size(self, max_request_bytes)
+            }
+        })*
+        $(impl UnaryRequest for proto::$package::$other {})*
+    };
+}
+
+unary! {
+    etcdserverpb,
+    writes: PutRequest, DeleteRangeRequest, TxnRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
+        AuthUserGrantRoleRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthenticateRequest;
+    others: CompactionRequest, LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseLeasesRequest,
+        MemberListRequest, MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest, MemberPromoteRequest,
+        AlarmRequest, DefragmentRequest, HashRequest, HashKvRequest, MoveLeaderRequest, DowngradeRequest,
+        AuthEnableRequest, AuthDisableRequest, AuthStatusRequest, AuthUserGetRequest, AuthUserListRequest,
+        AuthUserDeleteRequest, AuthUserRevokeRoleRequest, AuthRoleGetRequest, AuthRoleListRequest,
+        AuthRoleDeleteRequest, AuthRoleRevokePermissionRequest,
+}
+
+unary! { v3lockpb, writes: LockRequest, UnlockRequest; others: }
+unary! {
+    v3electionpb,
+    writes: CampaignRequest, ProclaimRequest, ResignRequest;
+    others: LeaderRequest,
+}
+
+unary! {
+    quorate, writes: TransactionCommitRequest, AccessKeyCreateRequest, FilesRenameRequest;
+    others: KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
+        KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, TransactionListRequest,
+        AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
+        FilesStatusRequest,
+}
+
+impl UnaryRequest for pb::RangeRequest {
+    fn is_for_learners(&self) -> bool {
+        self.serializable
+    }
+}
+
+impl UnaryRequest for pb::StatusRequest {
+    fn is_for_learners(&self) -> bool {
+        true
+    }
+}
+
+impl UnaryRequest for pb::SnapshotRequest {
+    fn is_for_learners(&self) -> bool {
+        true
+    }
+}
+
+impl Service {
+    pub fn new(group: Arc<KeyspaceReplica>) -> Self {
+        Service { group }
+    }
+
+    /// Admits a unary call.
+    ///
+    /// # Errors
+    /// This member is a learner, there is no leader, the request is too large, or the caller may not make it.
+    pub fn admit<T: UnaryRequest>(&self, request: Request<T>) -> Result<(Caller<'_>, T), ApiError> {
+        let caller =
+            self.admit_message(request.metadata().as_ref(), request.extensions(), request.get_ref())?;
+        Ok((caller, request.into_inner()))
+    }
+
+    /// Like `admit`, for a request that has not come through the gRPC library.
+    ///
+    /// # Errors
+    /// See [`admit`](Self::admit).
+    pub fn admit_message(
+        &self,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+        request: &impl UnaryRequest,
+    ) -> Result<Caller<'_>, ApiError> {
+        let admission = self.admit_headers(headers, extensions, request.is_for_learners())?;
+        request.check_size(self.group.node.config.max_request_bytes)?;
+        let caller = Caller { group: &self.group, admission };
+        caller.check(request.need())?;
+        Ok(caller)
+    }
+
+    /// Admits a call with a stream in either direction. Learners serve none.
+    ///
+    /// # Errors
+    /// This member is a learner, there is no leader, or the caller may not make the call.
+    pub fn admit_stream<T: Protected>(&self, request: Request<T>) -> Result<(Caller<'_>, T), ApiError> {
+        let admission = self.admit_headers(request.metadata().as_ref(), request.extensions(), false)?;
+        let (caller, request) = (Caller { group: &self.group, admission }, request.into_inner());
+        caller.check(request.need())?;
+        Ok((caller, request))
+    }
+
+    /// Runs the checks that need no message.
+    ///
+    /// # Errors
+    /// This member is a learner, and the call is not for learners; or there is no leader.
+    pub fn admit_headers(
+        &self,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+        is_for_learners: bool,
+    ) -> Result<Admission, ApiError> {
+        if !is_for_learners && self.group.replica.is_learner() {
+            return Err(ApiError::NotSupportedForLearner);
+        }
+        let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+        if requires_leader && self.group.replica.leadership.leader().is_none() {
+            return Err(ApiError::NoLeader);
+        }
+        let authenticator = &self.group.authenticator;
+        let principal = match authenticator.is_enabled() {
+            true => authenticator.identify(credentials::of(headers, extensions), self.group.node.now_ms()),
+            false => Ok(Principal::Anonymous),
+        };
+        let timeout = client_timeout(headers);
+        let call_ends = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        Ok(Admission {
+            deadline: self.group.replica.deadline(timeout),
+            call_ends,
+            requires_leader,
+            principal,
+        })
+    }
+
+    /// Returns the caller of a call that was admitted, for a task that outlives the handler.
+    pub fn resume(&self, admission: Admission) -> Caller<'_> {
+        Caller { group: &self.group, admission }
+    }
+}
+
+impl<'s> Caller<'s> {
+    /// Runs work that ends in bounded time on another runtime. It continues if the client has gone, so that
+    /// no change is left half made.
+    ///
+    /// # Errors
+    /// The client's deadline has passed, or the member stops. The change may have been made.
+    pub async fn run_in<T: Send + 'static>(
+        &self,
+        runtime: &Handle,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.patiently(runtime.spawn(work)).await?.map_err(|_| ApiError::Timeout)
+    }
+
+    /// Returns the group, which acts with the member's own rights. Use it for actions that the caller was
+    /// already allowed, and for tasks that outlive the call.
+    pub fn as_node(&self) -> &'s Arc<KeyspaceReplica> {
+        self.group
+    }
+
+    pub fn config(&self) -> &'s Config {
+        &self.group.node.config
+    }
+
+    pub fn state(&self) -> RwLockReadGuard<'s, StateMachine> {
+        self.group.state.read()
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.group.revision()
+    }
+
+    pub fn answering(&self) -> Answering {
+        self.group.answering()
+    }
+
+    pub fn members(&self) -> Arc<Members> {
+        self.group.replica.view.table()
+    }
+
+    pub fn leadership(&self) -> &'s Leadership {
+        &self.group.replica.leadership
+    }
+
+    pub fn authenticator(&self) -> &'s Authenticator {
+        &self.group.authenticator
+    }
+
+    /// Returns the other keyspaces. Only a caller that has passed [`check_cluster`](Self::check_cluster) may
+    /// use them.
+    pub fn keyspaces(&self) -> &'s Keyspaces {
+        &self.group.shared.keyspaces
+    }
+
+    /// See [`KeyspaceReplica::wait_until`].
+    pub async fn wait_until(
+        &self,
+        deadline: Deadline,
+        condition: impl FnMut() -> bool,
+    ) -> Result<(), ApiError> {
+        self.group.wait_until(deadline, condition).await
+    }
+
+    /// See [`KeyspaceReplica::pause`].
+    pub async fn pause(&self, time: Duration) -> Result<(), ApiError> {
+        self.group.pause(time, self.admission.deadline).await
+    }
+
+    /// Checks that the call may act on the whole cluster.
+    ///
+    /// # Errors
+    /// The call is addressed to a keyspace, whose users have no rights over the cluster.
+    pub fn check_cluster(&self) -> Result<(), ApiError> {
+        match self.group.default_keyspace() {
+            None => Ok(()),
+            Some(_) => Err(ApiError::OnlyDefaultKeyspace),
+        }
+    }
+
+    pub fn deadline(&self) -> Deadline {
+        self.admission.deadline
+    }
+
+    /// Returns the deadline for work that may continue for as long as the client waits.
+    pub fn last_deadline(&self) -> Deadline {
+        let at = self.admission.call_ends.unwrap_or_else(|| Instant::now() + FOR_EVER);
+        Deadline { at, is_clients: true }
+    }
+
+    /// Waits for work that may take as long as the client waits.
+    ///
+    /// # Errors
+    /// [`ApiError::DeadlineExceeded`].
+    pub async fn patiently<T>(&self, work: impl Future<Output = T>) -> Result<T, ApiError> {
+        timeout_at(self.last_deadline().at, work).await.map_err(|_| ApiError::DeadlineExceeded)
+    }
+
+    pub fn requires_leader(&self) -> bool {
+        self.admission.requires_leader
+    }
+
+    pub fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    /// Gives the next request to the group its full time. Used after the call has waited for other clients,
+    /// or for their password checks.
+    pub fn renew_deadline(&mut self) {
+        let left = self.admission.call_ends.map(|end| end.saturating_duration_since(Instant::now()));
+        self.admission.deadline = self.group.replica.deadline(left);
+    }
+
+    /// # Errors
+    /// [`ApiError::InvalidAuthToken`].
+    pub fn principal(&self) -> Result<&Principal, ApiError> {
+        self.admission.principal.as_ref().map_err(|error| *error)
+    }
+
+    fn check(&self, need: Need) -> Result<(), ApiError> {
+        match self.group.authenticator.is_enabled() {
+            true => need.check(&self.admission.principal, &self.group.authenticator.auth()),
+            false => Ok(()),
+        }
+    }
+
+    /// Calls [`KeyspaceReplica::propose_by`] with this caller and its deadline.
+    pub async fn propose(&self, command: &Command) -> Result<Applied, ApiError> {
+        self.group.propose_by(self.principal()?, command, self.admission.deadline).await
+    }
+
+    /// Calls [`KeyspaceReplica::confirm_read_by`] with this call's deadline.
+    pub async fn confirm_read(&self) -> Result<(), ApiError> {
+        self.group.confirm_read_by(self.admission.deadline).await
+    }
+}
+
+/// Parses the header `grpc-timeout`: up to eight digits and a unit. Returns `None` if it is absent or
+/// malformed.
+fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let amount: u64 = digits.parse().ok().filter(|_| digits.len() <= 8)?;
+    Some(match unit {
+        "H" => Duration::from_secs(amount * 3600),
+        "M" => Duration::from_secs(amount * 60),
+        "S" => Duration::from_secs(amount),
+        "m" => Duration::from_millis(amount),
+        "u" => Duration::from_micros(amount),
+        "n" => Duration::from_nanos(amount),
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_timeouts_are_read_in_all_units() {
+        let timeout = |text: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert("grpc-timeout", text.parse().expect("text"));
+            client_timeout(&headers)
+        };
+        let millis =
+            ["1H", "2M", "3S", "4m", "5000u", "6000000n"].map(|text| timeout(text).map(|t| t.as_millis()));
+        assert_eq!(millis, [3_600_000, 120_000, 3_000, 4, 5, 6].map(Some));
+        for malformed in ["", "m", "1", "1x", "-1m", "123456789m"] {
+            assert_eq!(timeout(malformed), None, "{malformed}");
+        }
+        assert_eq!(client_timeout(&HeaderMap::new()), None);
+    }
+}

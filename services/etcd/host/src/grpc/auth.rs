@@ -1,0 +1,285 @@
+//! Auth: users, roles, and tokens for passwords.
+//!
+//! Changes are commands; the state machine checks them and the caller's right to make them. Queries are
+//! answered from the state, once that is confirmed to be current.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_api::ApiError;
+use quorate_api::convert::auth::root_permission;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_kv::{
+    Applied, Auth, AuthChange, Command, Error, KeyRange, Outcome, Permission, Principal, ROOT, Secret,
+};
+use tonic::{Request, Response, Status, async_trait};
+
+use super::admission::{Caller, Service};
+use crate::keyspace::authenticator::random_letters;
+
+/// The maximum number of attempts to authenticate while the password is being changed.
+const MAX_ATTEMPTS: usize = 5;
+
+type Header = Option<pb::ResponseHeader>;
+
+impl Caller<'_> {
+    /// Changes users or roles. Returns the header of the answer.
+    async fn change_auth(&self, change: AuthChange) -> Result<Header, ApiError> {
+        let Applied { revision, outcome, .. } = self.propose(&Command::Auth(Box::new(change))).await?;
+        outcome?;
+        Ok(Some(self.answering().header(revision)))
+    }
+
+    /// Returns the present users and roles, and the header of an answer about them.
+    async fn read_auth(&self) -> Result<(Arc<Auth>, Header), ApiError> {
+        self.confirm_read().await?;
+        let state = self.state();
+        Ok((Arc::clone(state.auth()), Some(self.answering().header(state.revision()))))
+    }
+
+    /// Checks that the caller has the role `root`, or asks for information about itself.
+    fn check_root_or(&self, auth: &Auth, is_own: impl Fn(&[u8]) -> bool) -> Result<(), ApiError> {
+        let caller = self.principal()?;
+        match (auth.check_root(caller), caller) {
+            (Err(_), Principal::User { name, .. }) if is_own(name) => Ok(()),
+            (checked, _) => Ok(checked?),
+        }
+    }
+
+    /// Exchanges a password for a token. The call may queue behind other password checks for as long as the
+    /// client waits.
+    async fn authenticate(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let (auth, header) = self.read_auth().await?;
+            if !auth.is_enabled() {
+                return Err(ApiError::AuthNotEnabled);
+            }
+            let Some(user) = auth.user(name) else {
+                self.authenticator().passwords.pretend().await;
+                return Err(ApiError::AuthFailed);
+            };
+            let hash = user.password.as_ref().ok_or(ApiError::PasswordForNoPasswordUser)?;
+            let compared = self.authenticator().passwords.is_correct(name, hash, password);
+            if !self.patiently(compared).await?? {
+                tracing::info!(user = name, "a wrong password was given");
+                return Err(ApiError::AuthFailed);
+            }
+            self.renew_deadline();
+            if let Some(token) = self.authenticator().tokens.sign(name, auth.revision())? {
+                return Ok((header, token));
+            }
+            let (name, token, revision) = (name.to_owned(), random_letters()?, auth.revision());
+            let issue = Command::Auth(Box::new(AuthChange::Authenticate { name, token, revision }));
+            let Applied { revision, outcome, .. } = self.propose(&issue).await?;
+            match outcome {
+                Ok(Outcome::Authenticated { token }) => {
+                    let header = Some(self.answering().header(revision));
+                    return Ok((header, String::from_utf8_lossy(&token.0).into_owned()));
+                }
+                // The password has changed since it was compared.
+                Err(Error::AuthRevisionOld) => {}
+                Err(error) => return Err(error.into()),
+                Ok(_) => break,
+            }
+        }
+        Err(ApiError::AuthRevisionOld)
+    }
+
+    /// Returns the hash of a new password, computed here or supplied by the client.
+    async fn password_hash(&mut self, user: &str, password: String, hashed: &str) -> Result<Secret, Status> {
+        if !password.is_empty() || hashed.is_empty() {
+            let hash = self.patiently(self.authenticator().passwords.hash(user, password)).await?;
+            self.renew_deadline();
+            return hash;
+        }
+        let hash = BASE64_STANDARD.decode(hashed).map_err(|_| ApiError::PasswordForNoPasswordUser)?;
+        Ok(Secret(hash.into()))
+    }
+}
+
+#[async_trait]
+impl pb::auth_server::Auth for Service {
+    async fn auth_enable(
+        &self,
+        request: Request<pb::AuthEnableRequest>,
+    ) -> Result<Response<pb::AuthEnableResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        let header = caller.change_auth(AuthChange::Enable).await?;
+        Ok(Response::new(pb::AuthEnableResponse { header }))
+    }
+
+    async fn auth_disable(
+        &self,
+        request: Request<pb::AuthDisableRequest>,
+    ) -> Result<Response<pb::AuthDisableResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        let header = caller.change_auth(AuthChange::Disable).await?;
+        Ok(Response::new(pb::AuthDisableResponse { header }))
+    }
+
+    async fn auth_status(
+        &self,
+        request: Request<pb::AuthStatusRequest>,
+    ) -> Result<Response<pb::AuthStatusResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        let (auth, header) = caller.read_auth().await?;
+        let (enabled, auth_revision) = (auth.is_enabled(), auth.revision());
+        Ok(Response::new(pb::AuthStatusResponse { header, enabled, auth_revision }))
+    }
+
+    async fn authenticate(
+        &self,
+        request: Request<pb::AuthenticateRequest>,
+    ) -> Result<Response<pb::AuthenticateResponse>, Status> {
+        let (mut caller, pb::AuthenticateRequest { name, password }) = self.admit(request)?;
+        let (header, token) = caller.authenticate(&name, &password).await?;
+        Ok(Response::new(pb::AuthenticateResponse { header, token }))
+    }
+
+    async fn user_add(
+        &self,
+        request: Request<pb::AuthUserAddRequest>,
+    ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
+        let (mut caller, request) = self.admit(request)?;
+        let pb::AuthUserAddRequest { name, password, options, hashed_password } = request;
+        let password = match options.is_some_and(|options| options.no_password) {
+            true => None,
+            false => Some(caller.password_hash(&name, password, &hashed_password).await?),
+        };
+        let header = caller.change_auth(AuthChange::UserAdd { name, password }).await?;
+        Ok(Response::new(pb::AuthUserAddResponse { header }))
+    }
+
+    async fn user_get(
+        &self,
+        request: Request<pb::AuthUserGetRequest>,
+    ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
+        let (caller, pb::AuthUserGetRequest { name }) = self.admit(request)?;
+        let (auth, header) = caller.read_auth().await?;
+        caller.check_root_or(&auth, |own| own == name.as_bytes())?;
+        let user = auth.user(&name).ok_or(ApiError::UserNotFound)?;
+        let roles = user.roles.iter().map(|role| role.to_string()).collect();
+        Ok(Response::new(pb::AuthUserGetResponse { header, roles }))
+    }
+
+    async fn user_list(
+        &self,
+        request: Request<pb::AuthUserListRequest>,
+    ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        let (auth, header) = caller.read_auth().await?;
+        let users = auth.users().map(|(name, _)| name.to_owned()).collect();
+        Ok(Response::new(pb::AuthUserListResponse { header, users }))
+    }
+
+    async fn user_delete(
+        &self,
+        request: Request<pb::AuthUserDeleteRequest>,
+    ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
+        let (caller, pb::AuthUserDeleteRequest { name }) = self.admit(request)?;
+        let header = caller.change_auth(AuthChange::UserDelete { name }).await?;
+        Ok(Response::new(pb::AuthUserDeleteResponse { header }))
+    }
+
+    /// As in etcd, a user cannot authenticate with an empty password that was set this way.
+    async fn user_change_password(
+        &self,
+        request: Request<pb::AuthUserChangePasswordRequest>,
+    ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
+        let (mut caller, request) = self.admit(request)?;
+        let pb::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
+        let password = match password.is_empty() && hashed_password.is_empty() {
+            true => Secret::default(),
+            false => caller.password_hash(&name, password, &hashed_password).await?,
+        };
+        let header = caller.change_auth(AuthChange::UserChangePassword { name, password }).await?;
+        Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
+    }
+
+    async fn user_grant_role(
+        &self,
+        request: Request<pb::AuthUserGrantRoleRequest>,
+    ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
+        let (caller, pb::AuthUserGrantRoleRequest { user, role }) = self.admit(request)?;
+        let header = caller.change_auth(AuthChange::UserGrantRole { user, role }).await?;
+        Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
+    }
+
+    async fn user_revoke_role(
+        &self,
+        request: Request<pb::AuthUserRevokeRoleRequest>,
+    ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
+        let (caller, pb::AuthUserRevokeRoleRequest { name, role }) = self.admit(request)?;
+        let header = caller.change_auth(AuthChange::UserRevokeRole { user: name, role }).await?;
+        Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
+    }
+
+    async fn role_add(
+        &self,
+        request: Request<pb::AuthRoleAddRequest>,
+    ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
+        let (caller, pb::AuthRoleAddRequest { name }) = self.admit(request)?;
+        let header = caller.change_auth(AuthChange::RoleAdd { name }).await?;
+        Ok(Response::new(pb::AuthRoleAddResponse { header }))
+    }
+
+    async fn role_get(
+        &self,
+        request: Request<pb::AuthRoleGetRequest>,
+    ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
+        let (caller, pb::AuthRoleGetRequest { role }) = self.admit(request)?;
+        let (auth, header) = caller.read_auth().await?;
+        let has_role = |own: &[u8]| {
+            let user = str::from_utf8(own).ok().and_then(|own| auth.user(own));
+            user.is_some_and(|user| user.roles.contains(role.as_str()))
+        };
+        caller.check_root_or(&auth, has_role)?;
+        let permissions = auth.role(&role).ok_or(ApiError::RoleNotFound)?;
+        let perm = match role == ROOT {
+            true => vec![root_permission()],
+            false => permissions.iter().map(Into::into).collect(),
+        };
+        Ok(Response::new(pb::AuthRoleGetResponse { header, perm }))
+    }
+
+    async fn role_list(
+        &self,
+        request: Request<pb::AuthRoleListRequest>,
+    ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        let (auth, header) = caller.read_auth().await?;
+        let roles = auth.roles().map(|(name, _)| name.to_owned()).collect();
+        Ok(Response::new(pb::AuthRoleListResponse { header, roles }))
+    }
+
+    async fn role_delete(
+        &self,
+        request: Request<pb::AuthRoleDeleteRequest>,
+    ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
+        let (caller, pb::AuthRoleDeleteRequest { role }) = self.admit(request)?;
+        let header = caller.change_auth(AuthChange::RoleDelete { name: role }).await?;
+        Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
+    }
+
+    async fn role_grant_permission(
+        &self,
+        request: Request<pb::AuthRoleGrantPermissionRequest>,
+    ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
+        let (caller, pb::AuthRoleGrantPermissionRequest { name, perm }) = self.admit(request)?;
+        let permission = perm.ok_or(ApiError::PermissionNotGiven)?;
+        let permission = Permission::try_from(permission).map_err(ApiError::from)?;
+        let header = caller.change_auth(AuthChange::RoleGrantPermission { role: name, permission }).await?;
+        Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
+    }
+
+    async fn role_revoke_permission(
+        &self,
+        request: Request<pb::AuthRoleRevokePermissionRequest>,
+    ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
+        let (caller, pb::AuthRoleRevokePermissionRequest { role, key, range_end }) = self.admit(request)?;
+        let range = KeyRange { key, end: range_end };
+        let header = caller.change_auth(AuthChange::RoleRevokePermission { role, range }).await?;
+        Ok(Response::new(pb::AuthRoleRevokePermissionResponse { header }))
+    }
+}

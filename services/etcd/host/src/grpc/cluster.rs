@@ -1,0 +1,198 @@
+//! Cluster: the members, and changing them.
+//!
+//! A change goes through the log like any command and is answered once it is in force (see
+//! [`members`](crate::keyspace::members)). As in etcd, and in its order, the cluster's health is checked
+//! first: here the conditions on which members are connected, and in the members table those on which members
+//! have started. Before a member is removed, the volumes make sure that they can do without that member's
+//! blocks.
+//!
+//! The members of a keyspace are those of the cluster, and only the default keyspace changes them.
+
+use std::sync::Arc;
+
+use quorate_api::ApiError;
+use quorate_api::convert::response::members;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_kv::{Member, MemberChange};
+use quorate_volumes::Volumes;
+use tonic::{Request, Response, Status, async_trait};
+
+use super::admission::{Caller, Service};
+
+use quorate_config::Url;
+
+use crate::keyspace::{KeyspaceReplica, Scope};
+use quorate_node::identity::{member_id, unix_seconds};
+
+/// # Errors
+/// The list is empty, or a URL is malformed.
+fn parse_urls(texts: &[String]) -> Result<Vec<Url>, ApiError> {
+    let urls: Result<Vec<Url>, _> = texts.iter().map(|text| text.parse::<Url>()).collect();
+    urls.ok().filter(|urls| !urls.is_empty()).ok_or(ApiError::BadMemberUrls)
+}
+
+fn texts(urls: &[Url]) -> Vec<String> {
+    urls.iter().map(ToString::to_string).collect()
+}
+
+/// The host name by which a client has asked for a keyspace; an extension of its requests.
+#[derive(Clone, Debug)]
+pub struct AskedHost(pub String);
+
+/// Returns the members with the URLs that clients should use. A keyspace's clients that follow the list must
+/// not end up in the default keyspace, so for a keyspace the URLs have its own port, or the host name that
+/// the client has used.
+pub fn members_for_clients(group: &KeyspaceReplica, asked: Option<&AskedHost>) -> Vec<pb::Member> {
+    let mut members = members(&*group.cluster.members());
+    let port = own_port(group);
+    for url in members.iter_mut().flat_map(|member| &mut member.client_ur_ls) {
+        let Ok(parsed) = url.parse::<Url>() else { continue };
+        match asked {
+            _ if port != 0 => *url = group.node.config.keyspace_url(port, &parsed).to_string(),
+            Some(AskedHost(host)) => *url = parsed.with_host(host).to_string(),
+            None => {}
+        }
+    }
+    members
+}
+
+/// Returns the keyspace's own port; 0 for none.
+fn own_port(group: &KeyspaceReplica) -> u16 {
+    let Scope::Keyspace { name, .. } = &group.scope else { return 0 };
+    group.cluster.directory().get(name).map_or(0, |keyspace| keyspace.settings.port)
+}
+
+/// Removes a member. Returns the remaining members and, if known, the number of blocks left without a copy.
+/// The future must run to completion even if the client has gone: the member takes no blocks until it is
+/// removed or is told that it stays.
+async fn remove(
+    group: Arc<KeyspaceReplica>,
+    volumes: Volumes,
+    id: u64,
+) -> Result<(Vec<Member>, Option<u64>), Status> {
+    let removal = volumes.secure_blocks_of(id).await.map_err(|error| match error {
+        quorate_volumes::Error::Unconfirmed => Status::failed_precondition(format!("quorate: {error}")),
+        _ => group.timeout_error().into(),
+    })?;
+    let strict = group.node.config.strict_reconfig_check;
+    let removed = group.change_members(MemberChange::Remove { id, strict }).await;
+    match (&removed, removal.blocks_without_copy) {
+        (Err(error), _) if !error.is_ambiguous() => volumes.cancel_removal(removal),
+        (Err(_), _) | (_, Some(0)) => {}
+        (_, Some(count)) => tracing::warn!(
+            "member {id:x} is removed, and {count} blocks of objects have no copy at a member that answers: keep its disk"
+        ),
+        (_, None) => tracing::warn!(
+            "member {id:x} is removed, and blocks of objects may have no other copy: keep its disk, and see `quorate files status`"
+        ),
+    }
+    Ok((removed?, removal.blocks_without_copy))
+}
+
+impl Caller<'_> {
+    /// # Errors
+    /// The call is addressed to a keyspace.
+    fn check_change(&self, id: u64) -> Result<(), ApiError> {
+        match self.check_cluster() {
+            // As in etcd, report first that the member does not exist.
+            Err(_) if self.members().get(id).is_none() => Err(ApiError::MemberNotFound),
+            checked => checked,
+        }
+    }
+
+    async fn add(&self, request: &pb::MemberAddRequest) -> Result<(u64, Vec<Member>), ApiError> {
+        let urls = parse_urls(&request.peer_ur_ls)?;
+        let is_learner = request.is_learner;
+        self.as_node().wait_for_new_connections().await;
+        self.as_node().check_add(is_learner)?;
+        // As in etcd, the id is derived from the URLs and the time: the token counts only for initial
+        // members.
+        let id = member_id(&urls, "", Some(unix_seconds()));
+        let (max_learners, strict) = (self.config().max_learners, self.config().strict_reconfig_check);
+        let peer_urls = texts(&urls);
+        let change = MemberChange::Add { id, peer_urls, is_learner, max_learners, strict };
+        Ok((id, self.as_node().change_members(change).await?))
+    }
+
+    async fn promote(&self, id: u64) -> Result<Vec<Member>, ApiError> {
+        self.as_node().check_in_sync(id).await?;
+        let strict = self.config().strict_reconfig_check;
+        self.as_node().change_members(MemberChange::Promote { id, strict }).await
+    }
+
+    fn cluster_header(&self) -> Option<pb::ResponseHeader> {
+        Some(self.answering().cluster_header())
+    }
+}
+
+#[async_trait]
+impl pb::cluster_server::Cluster for Service {
+    async fn member_list(
+        &self,
+        request: Request<pb::MemberListRequest>,
+    ) -> Result<Response<pb::MemberListResponse>, Status> {
+        let asked: Option<AskedHost> = request.extensions().get().cloned();
+        let (caller, request) = self.admit(request)?;
+        if request.linearizable {
+            let default = caller.as_node().default_keyspace().unwrap_or(caller.as_node());
+            default.confirm_read_by(caller.deadline()).await?;
+        }
+        let (header, members) =
+            (caller.cluster_header(), members_for_clients(caller.as_node(), asked.as_ref()));
+        Ok(Response::new(pb::MemberListResponse { header, members }))
+    }
+
+    async fn member_add(
+        &self,
+        request: Request<pb::MemberAddRequest>,
+    ) -> Result<Response<pb::MemberAddResponse>, Status> {
+        let (caller, request) = self.admit(request)?;
+        caller.check_cluster()?;
+        let (id, all) = caller.add(&request).await?;
+        let member = all.iter().find(|member| member.id == id).map(pb::Member::from);
+        let header = caller.cluster_header();
+        Ok(Response::new(pb::MemberAddResponse { header, member, members: members(&all) }))
+    }
+
+    async fn member_remove(
+        &self,
+        request: Request<pb::MemberRemoveRequest>,
+    ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
+        let (caller, pb::MemberRemoveRequest { id }) = self.admit(request)?;
+        caller.check_change(id)?;
+        caller.as_node().wait_for_new_connections().await;
+        caller.as_node().check_remove(id)?;
+        let group = Arc::clone(caller.as_node());
+        let access = group.cluster.volumes().ok_or(ApiError::Stopped)?;
+        let (all, without_copy) = caller.run_in(&access.runtime, remove(group, access.volumes, id)).await??;
+        Ok(Response::new(pb::MemberRemoveResponse {
+            header: caller.cluster_header(),
+            members: members(&all),
+            blocks_without_copy: without_copy.unwrap_or(0),
+            blocks_uncounted: without_copy.is_none(),
+        }))
+    }
+
+    async fn member_update(
+        &self,
+        request: Request<pb::MemberUpdateRequest>,
+    ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
+        let (caller, pb::MemberUpdateRequest { id, peer_ur_ls }) = self.admit(request)?;
+        caller.check_change(id)?;
+        let peer_urls = texts(&parse_urls(&peer_ur_ls)?);
+        let all = caller.as_node().change_members(MemberChange::Update { id, peer_urls }).await?;
+        let (header, members) = (caller.cluster_header(), members(&all));
+        Ok(Response::new(pb::MemberUpdateResponse { header, members }))
+    }
+
+    async fn member_promote(
+        &self,
+        request: Request<pb::MemberPromoteRequest>,
+    ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
+        let (caller, pb::MemberPromoteRequest { id }) = self.admit(request)?;
+        caller.check_change(id)?;
+        let all = caller.promote(id).await?;
+        let (header, members) = (caller.cluster_header(), members(&all));
+        Ok(Response::new(pb::MemberPromoteResponse { header, members }))
+    }
+}

@@ -1,0 +1,17 @@
+//! Passes the information about a client's connection on with its requests.
+
+use std::sync::Arc;
+
+use quorate_node::ports::ConnectionInfo;
+
+/// The header in which a relaying member names the user of the client's certificate. It is trusted only in
+/// calls that members relay.
+pub const CERTIFICATE_NAME: http::HeaderName = http::HeaderName::from_static("quorate-certificate-name");
+
+/// Puts the information into a request's extensions, if it names a user. Most connections have no
+/// certificate, and need no allocation for that.
+pub fn mark<B>(info: &Arc<ConnectionInfo>, request: &mut http::Request<B>) {
+    if info.certificate_name.is_some() {
+        request.extensions_mut().insert(Arc::clone(info));
+    }
+}

@@ -1,0 +1,119 @@
+//! Extracts a caller's credentials from a call's metadata and its connection.
+//!
+//! Clients send their token as `token`, HTTP clients as `authorization`. Either may begin with `Bearer `.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use http::{Extensions, HeaderMap, HeaderValue};
+use quorate_api::ApiError;
+use quorate_kv::Principal;
+
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::authenticator::Credentials;
+use quorate_node::ports::ConnectionInfo;
+
+/// How long a call waits for the entry that issued its token.
+const EARLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn token(headers: &HeaderMap) -> Option<&HeaderValue> {
+    headers.get("token").or_else(|| headers.get("authorization"))
+}
+
+fn without_scheme(token: &HeaderValue) -> &[u8] {
+    token.as_bytes().strip_prefix(b"Bearer ").unwrap_or(token.as_bytes())
+}
+
+/// Returns the connection's information, if it may identify the caller. As in etcd, a certificate's name does
+/// not count for calls that came through the JSON gateway.
+fn connection<'a>(headers: &HeaderMap, extensions: &'a Extensions) -> Option<&'a Arc<ConnectionInfo>> {
+    extensions.get().filter(|_| !headers.contains_key("grpcgateway-accept"))
+}
+
+pub fn of<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Credentials<'a> {
+    Credentials {
+        token: token(headers).map(without_scheme),
+        certificate_name: connection(headers, extensions)
+            .and_then(|connection| connection.certificate_name.as_deref()),
+    }
+}
+
+/// Identifies the caller of a stream, again for each message: tokens expire, and rights can be revoked.
+#[derive(Clone)]
+pub struct StreamCredentials {
+    token: Option<HeaderValue>,
+    connection: Option<Arc<ConnectionInfo>>,
+}
+
+impl StreamCredentials {
+    pub fn of<T>(request: &tonic::Request<T>) -> Self {
+        let headers = request.metadata().as_ref();
+        let connection = connection(headers, request.extensions()).cloned();
+        StreamCredentials { token: token(headers).cloned(), connection }
+    }
+
+    /// # Errors
+    /// [`ApiError::InvalidAuthToken`].
+    pub fn identify(&self, group: &KeyspaceReplica) -> Result<Principal, ApiError> {
+        let name = self.connection.as_ref().and_then(|connection| connection.certificate_name.as_deref());
+        let credentials =
+            Credentials { token: self.token.as_ref().map(without_scheme), certificate_name: name };
+        group.authenticator.identify(credentials, group.node.now_ms())
+    }
+}
+
+/// Returns the index of the entry that issued the call's token, if this member has yet to apply it: then the
+/// call has to wait, as those to [`routes`](super::routes) do.
+pub fn early_entry(group: &KeyspaceReplica, headers: &HeaderMap) -> Option<u64> {
+    if !group.authenticator.is_enabled() {
+        return None;
+    }
+    let entry = group.authenticator.tokens.issued_by(without_scheme(token(headers)?))?;
+    group.replica.is_ahead(entry).then_some(entry)
+}
+
+/// Delays a call until this member has applied the entry that issued its token. A token is valid only from
+/// then on, and a client may be faster.
+pub async fn wait_for_entry(
+    State(group): State<Arc<KeyspaceReplica>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if let Some(entry) = early_entry(&group, request.headers()) {
+        // In any case, the services decide whether the token is valid.
+        let _ = group
+            .wait_until(group.replica.deadline(Some(EARLY_TIMEOUT)), || !group.replica.is_ahead(entry))
+            .await;
+    }
+    next.run(request).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_comes_in_four_forms_and_before_the_certificate() {
+        let mut extensions = Extensions::new();
+        extensions.insert(Arc::new(ConnectionInfo { certificate_name: Some("name".into()), has_tls: true }));
+        let read = |headers: &[(&'static str, &'static str)]| {
+            let headers: HeaderMap = headers
+                .iter()
+                .map(|(key, value)| (key.parse().expect("a key"), value.parse().expect("text")))
+                .collect();
+            let Credentials { token, certificate_name } = of(&headers, &extensions);
+            (token.map(<[u8]>::to_vec), certificate_name.map(str::to_owned))
+        };
+        let (token, name) = (Some(b"a.1".to_vec()), Some("name".to_owned()));
+        for header in ["token", "authorization"] {
+            assert_eq!(read(&[(header, "a.1")]), (token.clone(), name.clone()));
+            assert_eq!(read(&[(header, "Bearer a.1")]), (token.clone(), name.clone()));
+        }
+        assert_eq!(read(&[("authorization", "b.1"), ("token", "a.1")]).0, token);
+        assert_eq!(read(&[]), (None, name));
+        assert_eq!(read(&[("grpcgateway-accept", "*/*")]), (None, None));
+    }
+}

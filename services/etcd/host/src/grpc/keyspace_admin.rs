@@ -1,0 +1,289 @@
+//! Keyspaces: creates and deletes keyspaces (separate etcd stores within the cluster), and reports where
+//! their replicas are. Served by the default keyspace only, apart from [loading a snapshot](super::load).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_group::cluster::placement;
+use quorate_kv::{
+    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Member, NodeSettings,
+    Placement,
+};
+use quorate_protocol::NodeId;
+use quorate_wire::{PeerRequest, PeerResponse};
+use tonic::{Request, Response, Status, Streaming, async_trait};
+
+use super::admission::{Caller, Service};
+use super::load::{self, LoadStream};
+use crate::keyspace::KeyspaceReplica;
+use quorate_node::groups::GroupId;
+
+/// The interval between two checks of whether a new keyspace is ready.
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// How long the creation of a keyspace waits for replicas beyond a majority.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long another member may take to report the status of a keyspace.
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// # Errors
+/// The port number is out of range.
+fn settings(message: Option<pb::KeyspaceSettings>) -> Result<GroupSettings, Status> {
+    let message = message.unwrap_or_default();
+    let pb::KeyspaceSettings { port, quota_bytes, replicas, writes_per_second } = message;
+    let port = u16::try_from(port).map_err(|_| Status::invalid_argument("quorate: there is no such port"))?;
+    Ok(GroupSettings { port, quota_bytes, replicas, writes_per_second })
+}
+
+/// The status of a keyspace, as reported by a member that has a replica.
+#[derive(Default)]
+pub struct Condition {
+    leader: u64,
+    revision: i64,
+    in_use_bytes: u64,
+    pub is_full: bool,
+}
+
+impl Condition {
+    fn of(group: &KeyspaceReplica) -> Self {
+        Condition {
+            leader: group.replica.leadership.leader().unwrap_or(0),
+            revision: group.revision(),
+            in_use_bytes: group.capacity.get().in_use,
+            is_full: group.capacity.get().is_full(),
+        }
+    }
+}
+
+impl Caller<'_> {
+    /// Asks the members that hold a keyspace for its status, until one knows the leader: a follower learns of
+    /// a new leader a little later. Returns `None` if no member answers.
+    pub async fn ask_remote(&self, keyspace: GroupId, members: &[NodeId]) -> Option<Condition> {
+        let peers = &self.as_node().node.peers;
+        let mut leaderless = None;
+        for member in members.iter().filter(|member| peers.is_connected(**member)) {
+            if let Some(PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }) =
+                peers.ask(keyspace, *member, &PeerRequest::Keyspace, ASK_TIMEOUT).await
+            {
+                let condition = Condition { leader, revision, in_use_bytes, is_full };
+                if leader != 0 {
+                    return Some(condition);
+                }
+                leaderless.get_or_insert(condition);
+            }
+        }
+        leaderless
+    }
+
+    fn directory(&self) -> Arc<Directory> {
+        self.state().meta().directory.clone().unwrap_or_default()
+    }
+
+    /// Changes the directory, and returns the resulting keyspace.
+    async fn change_keyspace(&self, name: &str, change: DirectoryChange) -> Result<pb::Keyspace, ApiError> {
+        self.check_cluster()?;
+        self.propose(&Command::Keyspace(change)).await?.outcome?;
+        self.keyspace(name).await
+    }
+
+    async fn keyspace(&self, name: &str) -> Result<pb::Keyspace, ApiError> {
+        let directory = self.directory();
+        let keyspace = directory.keyspace(name).ok_or(ApiError::KeyspaceNotFound)?;
+        Ok(self.describe(name, keyspace).await)
+    }
+
+    /// Returns the status of a keyspace. It finds a replica through the directory, because this member's
+    /// routes lag behind that while the disk is slow.
+    async fn condition(&self, name: &str, keyspace: &DirectoryEntry) -> Option<Condition> {
+        let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
+        let is_here = serving.contains(&NodeId(self.as_node().replica.member()));
+        match self.keyspaces().get(name).filter(|group| is_here && group.replica.id == keyspace.id) {
+            Some(group) => Some(Condition::of(&group)),
+            None => self.ask_remote(keyspace.id, &serving).await,
+        }
+    }
+
+    async fn describe(&self, name: &str, keyspace: &DirectoryEntry) -> pb::Keyspace {
+        let Condition { leader, revision, in_use_bytes, .. } =
+            self.condition(name, keyspace).await.unwrap_or_default();
+        let GroupSettings { port, quota_bytes, replicas, writes_per_second } = keyspace.settings;
+        let port = port.into();
+        pb::Keyspace {
+            name: name.to_owned(),
+            id: keyspace.id,
+            settings: Some(pb::KeyspaceSettings { port, quota_bytes, replicas, writes_per_second }),
+            leader,
+            revision,
+            in_use_bytes,
+            replicas: keyspace.replicas.clone(),
+            joining: keyspace.joining.clone(),
+            leaving: keyspace.leaving.clone(),
+        }
+    }
+
+    /// Waits until a keyspace has a leader and this member serves it.
+    async fn wait_for_leader(&self, created: pb::Keyspace) -> Result<pb::Keyspace, ApiError> {
+        let is_served =
+            || self.keyspaces().route(&created.name).is_some_and(|route| route.id() == created.id);
+        loop {
+            match self.keyspace(&created.name).await? {
+                keyspace if keyspace.leader != 0 && is_served() => return Ok(keyspace),
+                _ => self.pause(CHECK_INTERVAL).await?,
+            }
+        }
+    }
+
+    /// Waits until the other members have started their replicas of a new keyspace, because they refuse its
+    /// clients until then. A majority has one already, so a member that is down or takes too long is not an
+    /// error.
+    async fn wait_for_replicas(&self, created: &pb::Keyspace) {
+        let (peers, end) = (&self.as_node().node.peers, Instant::now() + START_TIMEOUT);
+        for member in created.replicas.iter().copied().map(NodeId) {
+            while peers.is_connected(member)
+                && let Some(left) = end.checked_duration_since(Instant::now())
+                && let Some(PeerResponse::Unsupported) =
+                    peers.ask(created.id, member, &PeerRequest::Keyspace, left).await
+            {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        }
+    }
+
+    fn node(&self, member: &Member, directory: &Directory) -> pb::Node {
+        let NodeSettings { zone, is_drained } =
+            directory.nodes().get(&member.id).cloned().unwrap_or_default();
+        let has = |members: &[u64]| members.contains(&member.id);
+        let count = |is_counted: &dyn Fn(&DirectoryEntry) -> bool| {
+            directory.iter().filter(|(_, keyspace)| is_counted(keyspace)).count() as u32
+        };
+        pb::Node {
+            id: member.id,
+            name: member.name.clone(),
+            settings: Some(pb::NodeSettings { zone, drained: is_drained }),
+            replicas: count(&|keyspace| has(&keyspace.replicas)),
+            moving: count(&|keyspace| has(&keyspace.joining) || has(&keyspace.leaving)),
+        }
+    }
+
+    fn nodes(&self) -> Vec<pb::Node> {
+        let (directory, table) = (self.directory(), self.members());
+        let voters = table.iter().filter(|member| !member.is_learner);
+        voters.map(|member| self.node(member, &directory)).collect()
+    }
+}
+
+#[async_trait]
+impl pb::keyspaces_server::Keyspaces for Service {
+    async fn keyspace_create(
+        &self,
+        request: Request<pb::KeyspaceCreateRequest>,
+    ) -> Result<Response<pb::KeyspaceCreateResponse>, Status> {
+        let (caller, pb::KeyspaceCreateRequest { name, settings }) = self.admit(request)?;
+        let (settings, write_quorum) =
+            (self::settings(settings)?, caller.as_node().replica.view.write_quorum());
+        let replicas = placement::choose(&caller.members(), &caller.directory(), settings.wanted_replicas());
+        caller.check_cluster()?;
+        if caller.directory().get(&name).is_none() {
+            let room = caller.as_node().cluster.check_room(&replicas).await;
+            room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
+        }
+        let change = DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas };
+        let created = caller.change_keyspace(&name, change).await?;
+        let keyspace = caller.wait_for_leader(created).await?;
+        caller.wait_for_replicas(&keyspace).await;
+        Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
+    }
+
+    async fn keyspace_list(
+        &self,
+        request: Request<pb::KeyspaceListRequest>,
+    ) -> Result<Response<pb::KeyspaceListResponse>, Status> {
+        let (caller, pb::KeyspaceListRequest {}) = self.admit(request)?;
+        caller.check_cluster()?;
+        caller.confirm_read().await?;
+        let (directory, mut keyspaces) = (caller.directory(), Vec::new());
+        for (name, keyspace) in directory.of_kind(GroupKind::Keyspace) {
+            keyspaces.push(caller.describe(name, keyspace).await);
+        }
+        Ok(Response::new(pb::KeyspaceListResponse { keyspaces }))
+    }
+
+    async fn keyspace_set(
+        &self,
+        request: Request<pb::KeyspaceSetRequest>,
+    ) -> Result<Response<pb::KeyspaceSetResponse>, Status> {
+        let (caller, pb::KeyspaceSetRequest { name, settings }) = self.admit(request)?;
+        let change = DirectoryChange::Set { name: name.clone(), settings: self::settings(settings)? };
+        let keyspace = Some(caller.change_keyspace(&name, change).await?);
+        Ok(Response::new(pb::KeyspaceSetResponse { keyspace }))
+    }
+
+    async fn keyspace_delete(
+        &self,
+        request: Request<pb::KeyspaceDeleteRequest>,
+    ) -> Result<Response<pb::KeyspaceDeleteResponse>, Status> {
+        let (caller, pb::KeyspaceDeleteRequest { name }) = self.admit(request)?;
+        caller.check_cluster()?;
+        caller
+            .propose(&Command::Keyspace(DirectoryChange::Delete { name }))
+            .await?
+            .outcome
+            .map_err(ApiError::from)?;
+        Ok(Response::new(pb::KeyspaceDeleteResponse {}))
+    }
+
+    async fn keyspace_move(
+        &self,
+        request: Request<pb::KeyspaceMoveRequest>,
+    ) -> Result<Response<pb::KeyspaceMoveResponse>, Status> {
+        let (caller, pb::KeyspaceMoveRequest { name, members: mut replicas }) = self.admit(request)?;
+        let directory = caller.directory();
+        let keyspace = directory.keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?;
+        replicas.sort_unstable();
+        replicas.dedup();
+        let wanted = keyspace.settings.wanted_replicas().min(caller.members().voters().count());
+        if replicas.len() != wanted {
+            let text = format!("quorate: the keyspace has {wanted} replicas, so name as many members");
+            return Err(Status::invalid_argument(text));
+        }
+        let change = DirectoryChange::Place(vec![Placement { id: keyspace.id, replicas }]);
+        let keyspace = Some(caller.change_keyspace(&name, change).await?);
+        Ok(Response::new(pb::KeyspaceMoveResponse { keyspace }))
+    }
+
+    type KeyspaceLoadStream = LoadStream;
+
+    async fn keyspace_load(
+        &self,
+        request: Request<Streaming<pb::KeyspaceLoadRequest>>,
+    ) -> Result<Response<Self::KeyspaceLoadStream>, Status> {
+        let (caller, parts) = self.admit_stream(request)?;
+        Ok(Response::new(load::begin(&caller, parts)?))
+    }
+
+    async fn node_list(
+        &self,
+        request: Request<pb::NodeListRequest>,
+    ) -> Result<Response<pb::NodeListResponse>, Status> {
+        let (caller, pb::NodeListRequest {}) = self.admit(request)?;
+        caller.check_cluster()?;
+        caller.confirm_read().await?;
+        Ok(Response::new(pb::NodeListResponse { nodes: caller.nodes() }))
+    }
+
+    async fn node_set(
+        &self,
+        request: Request<pb::NodeSetRequest>,
+    ) -> Result<Response<pb::NodeSetResponse>, Status> {
+        let (caller, pb::NodeSetRequest { id: member, settings }) = self.admit(request)?;
+        caller.check_cluster()?;
+        let pb::NodeSettings { zone, drained: is_drained } = settings.unwrap_or_default();
+        let change = DirectoryChange::Node { member, settings: NodeSettings { zone, is_drained } };
+        caller.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
+        let node = caller.nodes().into_iter().find(|node| node.id == member);
+        Ok(Response::new(pb::NodeSetResponse { node }))
+    }
+}

@@ -1,0 +1,167 @@
+//! Lease: grants, revocations, keep-alives.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use quorate_api::ApiError;
+use quorate_api::convert::lease::{TTL_NO_LEASE, grant, min_ttl_seconds};
+use quorate_api::limits::in_etcds_words;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_kv::{Applied, Command, LeaseId, Outcome};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt};
+use tonic::{Request, Response, Status, Streaming, async_trait};
+
+use super::admission::{Caller, Service};
+use super::credentials::StreamCredentials;
+use crate::keyspace::KeyspaceReplica;
+
+/// The maximum number of renewals on one stream that are in progress or unread by the client.
+const MAX_RENEWALS: usize = 64;
+
+impl Caller<'_> {
+    /// Returns a random positive id.
+    fn choose_lease_id(&self) -> LeaseId {
+        ((quorate_node::entropy() >> 1) as i64).max(1)
+    }
+
+    pub(super) async fn grant(
+        &self,
+        request: &pb::LeaseGrantRequest,
+    ) -> Result<pb::LeaseGrantResponse, ApiError> {
+        let (asked, ttl) = grant(request, min_ttl_seconds(self.config().election_timeout_ms))?;
+        let id = asked.unwrap_or_else(|| self.choose_lease_id());
+        let Applied { revision, outcome, .. } = self.propose(&Command::LeaseGrant { id, ttl }).await?;
+        outcome?;
+        let header = Some(self.answering().header(revision));
+        Ok(pb::LeaseGrantResponse { header, id, ttl, error: String::new() })
+    }
+
+    async fn time_to_live(&self, id: LeaseId, keys: bool) -> Result<pb::LeaseTimeToLiveResponse, ApiError> {
+        self.confirm_read().await?;
+        let remaining = self.as_node().remaining(id, self.deadline()).await?;
+        let (revision, lease) = {
+            let state = self.state();
+            if keys {
+                state.check_lease_read(self.principal()?, id)?;
+            }
+            (state.revision(), state.lease(id))
+        };
+        let header = Some(self.answering().header(revision));
+        Ok(match (remaining, lease) {
+            (Some((ttl, granted_ttl)), Some(lease)) => {
+                let keys = if keys { lease.keys } else { Vec::new() };
+                pb::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys }
+            }
+            _ => pb::LeaseTimeToLiveResponse {
+                header,
+                id,
+                ttl: TTL_NO_LEASE,
+                granted_ttl: 0,
+                keys: Vec::new(),
+            },
+        })
+    }
+}
+
+async fn keep_alive(
+    group: &KeyspaceReplica,
+    caller: &StreamCredentials,
+    id: LeaseId,
+) -> Result<pb::LeaseKeepAliveResponse, ApiError> {
+    if group.authenticator.is_enabled() {
+        group.state.read().check_lease_write(&caller.identify(group)?, id)?;
+    }
+    // The header is filled before the renewal, as in etcd.
+    let header = Some(group.answering().header(group.revision()));
+    let ttl = group.renew(id).await?.unwrap_or(0);
+    Ok(pb::LeaseKeepAliveResponse { header, id, ttl })
+}
+
+#[async_trait]
+impl pb::lease_server::Lease for Service {
+    type LeaseKeepAliveStream =
+        Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send>>;
+
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+        let (caller, request) = self.admit(request)?;
+        Ok(Response::new(caller.grant(&request).await?))
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<pb::LeaseRevokeRequest>,
+    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+        let (caller, pb::LeaseRevokeRequest { id }) = self.admit(request)?;
+        let Applied { revision, outcome, .. } = caller.propose(&Command::LeaseRevoke { id }).await?;
+        match outcome.map_err(ApiError::from)? {
+            Outcome::LeaseRevoke => {
+                let header = Some(caller.answering().header(revision));
+                Ok(Response::new(pb::LeaseRevokeResponse { header }))
+            }
+            _ => Err(Status::internal("the state machine answered another request")),
+        }
+    }
+
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
+    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+        let credentials = StreamCredentials::of(&request);
+        let (caller, mut requests) = self.admit_stream(request)?;
+        let (renewals, stream) = mpsc::channel(MAX_RENEWALS);
+        let group = Arc::clone(caller.as_node());
+        tokio::spawn(async move {
+            let mut draining = std::pin::pin!(group.replica.shutdown.draining());
+            loop {
+                let request = tokio::select! {
+                    request = requests.next() => request,
+                    () = &mut draining => Some(Err(ApiError::Stopped.status())),
+                };
+                let Some(request) = request else { return };
+                let is_last = request.is_err();
+                let (group, credentials) = (Arc::clone(&group), credentials.clone());
+                // Several leases are renewed at once. Their answers are sent in the order of the requests.
+                let renewal = tokio::spawn(async move {
+                    let request = request.map_err(in_etcds_words)?;
+                    keep_alive(&group, &credentials, request.id).await.map_err(Status::from)
+                });
+                if renewals.send(renewal).await.is_err() || is_last {
+                    return;
+                }
+            }
+        });
+        let answer = |renewal: JoinHandle<_>| async {
+            renewal.await.unwrap_or_else(|_| Err(ApiError::Stopped.into()))
+        };
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream).then(answer))))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<pb::LeaseTimeToLiveRequest>,
+    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let (caller, pb::LeaseTimeToLiveRequest { id, keys }) = self.admit(request)?;
+        Ok(Response::new(caller.time_to_live(id, keys).await?))
+    }
+
+    async fn lease_leases(
+        &self,
+        request: Request<pb::LeaseLeasesRequest>,
+    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        let state = caller.state();
+        // A caller that sees all leases could tell which keys exist.
+        for (id, _) in state.leases() {
+            state.check_lease_read(caller.principal()?, id).map_err(ApiError::from)?;
+        }
+        let leases = state.leases().map(|(id, _)| pb::LeaseStatus { id }).collect();
+        let header = Some(caller.answering().header(state.revision()));
+        Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
+    }
+}

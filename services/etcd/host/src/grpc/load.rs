@@ -1,0 +1,162 @@
+//! `Keyspaces.KeyspaceLoad`: a snapshot of etcd or Quorate becomes the content of a keyspace that has never
+//! been written.
+//!
+//! The snapshot is a file whose parts refer to each other, so it is kept until all of it is there. Then a
+//! thread reads it and proposes it one piece at a time: other keyspaces share the log, and must not wait for
+//! it.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_kv::{Command, Load, Principal, Revision};
+use quorate_snapshot::SnapshotError;
+use tokio::sync::Semaphore;
+use tokio::sync::mpsc::{self, Sender};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use super::admission::Caller;
+use crate::keyspace::KeyspaceReplica;
+
+pub type LoadStream = ReceiverStream<Result<pb::KeyspaceLoadResponse, Status>>;
+
+/// The maximum number of unread answers. A slow client may miss some progress messages.
+const MAX_UNREAD: usize = 16;
+
+/// A client that sends nothing for this long counts as gone.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The longest pause between two commands.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// Limits the number of snapshots received at the same time; others wait.
+static RECEIVING: Semaphore = Semaphore::const_new(4);
+
+/// The allowance for free pages in a snapshot file, on top of the limit that follows from the quota.
+const MAX_FREE_BYTES: u64 = 64 << 20;
+
+struct Loading {
+    group: Arc<KeyspaceReplica>,
+    principal: Principal,
+    answers: Sender<Result<pb::KeyspaceLoadResponse, Status>>,
+    records: u64,
+}
+
+/// Returns a command without records. It discards the data of an unfinished load.
+fn nothing() -> Load {
+    Load::Records { after: Revision::default(), records: Vec::new() }
+}
+
+/// # Errors
+/// The caller lacks permission.
+pub fn begin(caller: &Caller<'_>, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<LoadStream, ApiError> {
+    let principal = caller.principal()?.clone();
+    caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
+    let (answers, stream) = mpsc::channel(MAX_UNREAD);
+    let mut loading = Loading { group: Arc::clone(caller.as_node()), principal, answers, records: 0 };
+    tokio::spawn(async move {
+        let permit = RECEIVING.acquire().await;
+        let working = std::thread::Builder::new().name("load".to_owned()).spawn(move || {
+            let _permit = permit;
+            let answer = loading.run(parts);
+            let runtime = loading.group.node.runtime.clone();
+            let _ = runtime.block_on(loading.answers.send(answer));
+        });
+        if let Err(error) = working {
+            tracing::warn!("no thread for a client's snapshot: {error}");
+        }
+    });
+    Ok(ReceiverStream::new(stream))
+}
+
+fn failed(error: io::Error) -> Status {
+    Status::internal(format!("quorate: the snapshot cannot be kept until it is loaded: {error}"))
+}
+
+impl Loading {
+    fn run(&mut self, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<pb::KeyspaceLoadResponse, Status> {
+        // Propose an empty load before receiving anything, to fail early if the keyspace is not empty.
+        self.group
+            .node
+            .runtime
+            .block_on(self.group.cluster.wait_for_level(&Command::Load(Box::new(nothing()))));
+        self.propose(nothing())?;
+        let file = self.receive(parts)?;
+        let mut refused = None;
+        let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), &mut |load| {
+            self.load(load).map_err(|error| {
+                refused = Some(error);
+                SnapshotError::Refused
+            })
+        });
+        match (loaded, refused) {
+            (Ok(()), _) => {
+                let (records, revision) = (self.records, self.group.revision());
+                tracing::info!(records, revision, "a snapshot is loaded");
+                Ok(pb::KeyspaceLoadResponse { records, revision })
+            }
+            (Err(error), refused) => {
+                // If this cleanup fails too, the next load or write does it.
+                let _ = self.propose(nothing());
+                Err(refused
+                    .map_or_else(|| Status::invalid_argument(format!("quorate: {error}")), Status::from))
+            }
+        }
+    }
+
+    /// Receives the snapshot into an unnamed file, which disappears when it is closed.
+    fn receive(&self, mut parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<File, Status> {
+        let mut file = tempfile::tempfile_in(&self.group.replica.files.directory).map_err(failed)?;
+        let quota = self.group.capacity.get().limit;
+        let most = quota.map_or(u64::MAX, |quota| quota.saturating_mul(2).saturating_add(MAX_FREE_BYTES));
+        let mut received = 0;
+        while let Some(pb::KeyspaceLoadRequest { blob }) = self.next(&mut parts)? {
+            received += blob.len() as u64;
+            if received > most {
+                return Err(Status::resource_exhausted(format!(
+                    "quorate: the snapshot is larger than {most} bytes, and the quota is half of that: defragment the source \
+                     before, or raise the quota"
+                )));
+            }
+            file.write_all(&blob).map_err(failed)?;
+        }
+        Ok(file)
+    }
+
+    fn next(
+        &self,
+        parts: &mut Streaming<pb::KeyspaceLoadRequest>,
+    ) -> Result<Option<pb::KeyspaceLoadRequest>, Status> {
+        self.group.node.runtime.block_on(async {
+            tokio::select! {
+                part = tokio::time::timeout(STALL_TIMEOUT, parts.message()) => {
+                    part.unwrap_or_else(|_| Err(ApiError::DeadlineExceeded.into()))
+                }
+                () = self.group.replica.shutdown.draining() => Err(ApiError::Stopped.into()),
+            }
+        })
+    }
+
+    fn load(&mut self, load: Load) -> Result<(), ApiError> {
+        let more = if let Load::Records { records, .. } = &load { records.len() as u64 } else { 0 };
+        let begun = Instant::now();
+        self.propose(load)?;
+        // Leave the log and the disk to others half of the time.
+        std::thread::sleep(begun.elapsed().min(MAX_PAUSE));
+        self.records += more;
+        let _ = self.answers.try_send(Ok(pb::KeyspaceLoadResponse { records: self.records, revision: 0 }));
+        Ok(())
+    }
+
+    fn propose(&self, load: Load) -> Result<(), ApiError> {
+        let (command, group) = (Command::Load(Box::new(load)), &self.group);
+        let proposed = group.propose_by(&self.principal, &command, group.replica.deadline(None));
+        group.node.runtime.block_on(proposed)?.outcome?;
+        Ok(())
+    }
+}

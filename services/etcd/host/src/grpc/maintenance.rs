@@ -1,0 +1,230 @@
+//! Maintenance: the state of a member, alarms, snapshots, and whether members agree.
+
+use std::sync::atomic::Ordering;
+
+use quorate_api::ApiError;
+use quorate_api::convert::alarm::alarm_kind;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION, downgrade_target};
+use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Outcome};
+use quorate_protocol::NodeId;
+use tonic::{Request, Response, Status, async_trait};
+
+use super::admission::{Caller, Service};
+use super::snapshot::{self, SnapshotStream};
+use crate::keyspace::capacity::shown_bytes;
+
+/// How often to check whether the leadership has moved.
+const MOVE_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
+
+impl Caller<'_> {
+    fn status(&self) -> pb::StatusResponse {
+        let (size, revision) = {
+            let state = self.state();
+            (shown_bytes(&state), state.revision())
+        };
+        let leader = self.leadership().leader();
+        let mut errors = Vec::new();
+        if leader.is_none() {
+            errors.push(ApiError::NoLeader.text().to_owned());
+        }
+        let maintenance = self.as_node().maintenance();
+        errors.extend(maintenance.alarms.keys().map(alarm_text));
+        if self.as_node().replica.view.is_repairing() {
+            errors.push("quorate: this member is fetching what its log has lost".to_owned());
+        }
+        pb::StatusResponse {
+            header: Some(self.answering().header(revision)),
+            version: VERSION.to_owned(),
+            db_size: size,
+            leader: leader.unwrap_or(0),
+            raft_index: self
+                .as_node()
+                .replica
+                .committed
+                .load(Ordering::SeqCst)
+                .max(self.as_node().replica.applied.load(Ordering::SeqCst)),
+            raft_term: self.leadership().round(),
+            raft_applied_index: self.as_node().replica.applied.load(Ordering::SeqCst),
+            errors,
+            db_size_in_use: size,
+            is_learner: self.as_node().replica.is_learner(),
+            storage_version: STORAGE_VERSION.to_owned(),
+            db_size_quota: self.as_node().capacity.get().limit.map_or(0, |quota| quota as i64),
+            downgrade_info: Some(pb::DowngradeInfo {
+                enabled: maintenance.downgrade.is_some(),
+                target_version: maintenance.downgrade.unwrap_or_default(),
+            }),
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            level: self.as_node().node.level.get(),
+            max_level: self.as_node().cluster.levels().max,
+        }
+    }
+
+    /// Transfers the leadership, and waits until that is done.
+    async fn move_leader_to(&self, target: u64) -> Result<(), ApiError> {
+        if !self.leadership().is_leader() {
+            return Err(ApiError::NotLeader);
+        }
+        let is_voter = self.members().get(target).is_some_and(|member| !member.is_learner);
+        if !is_voter {
+            return Err(ApiError::BadLeaderTransferee);
+        }
+        while self.leadership().leader() != Some(target) {
+            // Repeat the request: a core abandons a transfer after an election timeout.
+            self.as_node().replica.orderer().transfer_leadership(NodeId(target));
+            self.pause(MOVE_CHECK_INTERVAL).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Formats an alarm as etcd's `Status` does, including the trailing space.
+fn alarm_text(alarm: &Alarm) -> String {
+    let member = if alarm.member == 0 { String::new() } else { format!("memberID:{} ", alarm.member) };
+    format!("{member}alarm:{} ", alarm.kind.name())
+}
+
+impl Caller<'_> {
+    async fn list_alarms(&self, kind: Option<AlarmKind>) -> Result<Vec<pb::AlarmMember>, ApiError> {
+        // A client that was refused for space must find the reason.
+        if self.as_node().capacity.get().needs_alarm() {
+            self.as_node().update_alarm(self.deadline()).await;
+        }
+        self.confirm_read().await?;
+        let maintenance = self.as_node().maintenance();
+        let is_asked = |alarm: &&Alarm| kind.is_none_or(|kind| kind == alarm.kind);
+        Ok(maintenance.alarms.keys().filter(is_asked).map(Into::into).collect())
+    }
+
+    /// Raises or clears an alarm. Returns the alarm, unless it was to be cleared and was not active.
+    async fn change_alarm(&self, alarm: Alarm, raise: bool) -> Result<Vec<pb::AlarmMember>, ApiError> {
+        let change = AlarmChange { alarm, raise, automatic: false };
+        let was_active = match self.propose(&Command::Alarm(change)).await?.outcome? {
+            Outcome::Alarm { was_active } => was_active,
+            _ => false,
+        };
+        Ok(if raise || was_active { vec![(&alarm).into()] } else { Vec::new() })
+    }
+
+    /// # Errors
+    /// `version` is not the minor release before this one, or there is a downgrade already.
+    async fn check_downgrade(&self, version: &str) -> Result<String, ApiError> {
+        let target = downgrade_target(version)?;
+        self.confirm_read().await?;
+        match self.as_node().maintenance().downgrade {
+            Some(_) => Err(ApiError::DowngradeInProgress),
+            None => Ok(target),
+        }
+    }
+
+    async fn change_downgrade(&self, target: Option<String>) -> Result<(), ApiError> {
+        self.propose(&Command::Downgrade(target)).await?.outcome?;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl pb::maintenance_server::Maintenance for Service {
+    type SnapshotStream = SnapshotStream;
+
+    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
+        let (caller, request) = self.admit(request)?;
+        use pb::alarm_request::AlarmAction;
+        let action = AlarmAction::try_from(request.action);
+        let action = action.map_err(|_| Status::invalid_argument("etcdserver: unknown alarm action"))?;
+        let kind = alarm_kind(request.alarm)
+            .map_err(|_| Status::invalid_argument("etcdserver: unknown alarm type"))?;
+        let alarms = match (action, kind) {
+            (AlarmAction::Get, kind) => caller.list_alarms(kind).await?,
+            (_, None) => Vec::new(),
+            (action, Some(kind)) => {
+                let alarm = Alarm { kind, member: request.member_id };
+                caller.change_alarm(alarm, action == AlarmAction::Activate).await?
+            }
+        };
+        let header = Some(caller.answering().header(caller.revision()));
+        Ok(Response::new(pb::AlarmResponse { header, alarms }))
+    }
+
+    async fn status(
+        &self,
+        request: Request<pb::StatusRequest>,
+    ) -> Result<Response<pb::StatusResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        Ok(Response::new(caller.status()))
+    }
+
+    /// Does nothing, because the state's file needs no defragmentation. Operators of etcd expect success.
+    async fn defragment(
+        &self,
+        request: Request<pb::DefragmentRequest>,
+    ) -> Result<Response<pb::DefragmentResponse>, Status> {
+        self.admit(request)?;
+        Ok(Response::new(pb::DefragmentResponse { header: None }))
+    }
+
+    /// Returns the hash of all records, not of the file as in etcd.
+    async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
+        let (caller, _) = self.admit(request)?;
+        let state = caller.state();
+        let hash = state.hash_kv(0).map_err(ApiError::from)?.hash;
+        let header = Some(caller.answering().header(state.revision()));
+        Ok(Response::new(pb::HashResponse { header, hash }))
+    }
+
+    async fn hash_kv(
+        &self,
+        request: Request<pb::HashKvRequest>,
+    ) -> Result<Response<pb::HashKvResponse>, Status> {
+        let (caller, request) = self.admit(request)?;
+        let state = caller.state();
+        let hash = state.hash_kv(request.revision).map_err(ApiError::from)?;
+        Ok(Response::new(pb::HashKvResponse {
+            header: Some(caller.answering().header(state.revision())),
+            hash: hash.hash,
+            compact_revision: hash.compact_revision,
+            hash_revision: hash.hash_revision,
+        }))
+    }
+
+    async fn snapshot(
+        &self,
+        request: Request<pb::SnapshotRequest>,
+    ) -> Result<Response<Self::SnapshotStream>, Status> {
+        let (caller, _) = self.admit(request)?;
+        Ok(Response::new(snapshot::begin(caller.as_node())))
+    }
+
+    async fn move_leader(
+        &self,
+        request: Request<pb::MoveLeaderRequest>,
+    ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
+        let (caller, request) = self.admit(request)?;
+        caller.move_leader_to(request.target_id).await?;
+        Ok(Response::new(pb::MoveLeaderResponse { header: None }))
+    }
+
+    async fn downgrade(
+        &self,
+        request: Request<pb::DowngradeRequest>,
+    ) -> Result<Response<pb::DowngradeResponse>, Status> {
+        let (caller, request) = self.admit(request)?;
+        use pb::downgrade_request::DowngradeAction;
+        match DowngradeAction::try_from(request.action) {
+            Ok(DowngradeAction::Validate) => drop(caller.check_downgrade(&request.version).await?),
+            Ok(DowngradeAction::Enable) => {
+                let target = caller.check_downgrade(&request.version).await?;
+                caller.change_downgrade(Some(target)).await?;
+            }
+            Ok(DowngradeAction::Cancel) => {
+                caller.confirm_read().await?;
+                caller.as_node().maintenance().downgrade.ok_or(ApiError::NoDowngrade)?;
+                caller.change_downgrade(None).await?;
+            }
+            Err(_) => return Err(Status::invalid_argument("etcdserver: unknown method")),
+        }
+        let header = Some(caller.answering().header(caller.revision()));
+        Ok(Response::new(pb::DowngradeResponse { header, version: CLUSTER_VERSION.to_owned() }))
+    }
+}

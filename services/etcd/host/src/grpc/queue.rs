@@ -1,0 +1,289 @@
+//! The queue of keys that locks and elections consist of.
+//!
+//! A waiter is a key `<name>/<lease in hexadecimal>` that is attached to its lease. The one with the smallest
+//! creation revision holds the lock, or leads. Every other waiter waits until the key before its own is
+//! deleted, so that a release wakes one waiter and not all. etcd's client libraries make the same queues out
+//! of `Txn`, `Range` and `Watch`, and interoperate with these.
+//!
+//! All requests are made for the caller of the RPC, through the same functions as its own. A caller that goes
+//! away while it waits loses its place.
+//!
+//! Source: etcd's `client/v3/concurrency` (`mutex.go`, `election.go`, `key.go`) and
+//! `server/etcdserver/api/v3lock`, `v3election`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_api::ApiError;
+use quorate_api::proto::{etcdserverpb as pb, mvccpb};
+use quorate_kv::{
+    Applied, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, KeyValue, LeaseId, Op,
+    OpResult, Outcome, Put, Range, SortOrder, SortTarget, Txn, TxnOutcome, WatchCreate, validate,
+    validate_range,
+};
+use tokio::task::JoinHandle;
+use tonic::{Code, Status};
+
+use super::admission::{Caller, Service};
+use super::operation::{KvResponse, Read};
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::watch_stream::WatchStream;
+
+/// The time to live of the lease granted to a caller that has none. It is never renewed.
+const LEASE_TTL_SECONDS: i64 = 60;
+
+/// Converts the error of a lock or an election. etcd's services pass on errors of its client library, which
+/// have no code.
+pub fn without_code(error: ApiError) -> Status {
+    match error.code() {
+        Code::DeadlineExceeded | Code::Cancelled => error.status(),
+        // The member is stopping: its clients must try another.
+        _ if error == ApiError::Stopped => error.status(),
+        _ => Status::unknown(error.text()),
+    }
+}
+
+/// Returns the keys of all waiters for `name`.
+pub fn waiters(name: &[u8]) -> KeyRange {
+    // `0` follows `/`: together they are the range of a prefix.
+    KeyRange { key: [name, b"/"].concat().into(), end: [name, b"0"].concat().into() }
+}
+
+/// Returns the key of a waiter, as Go prints the lease's number.
+fn waiter_key(waiters: &KeyRange, lease: LeaseId) -> Bytes {
+    let sign = if lease < 0 { "-" } else { "" };
+    let number = format!("{sign}{:x}", lease.unsigned_abs());
+    Bytes::from([&waiters.key, number.as_bytes()].concat())
+}
+
+/// Returns the query for the first waiter, which holds the lock or leads.
+pub fn first_of(waiters: &KeyRange) -> Range {
+    let (sort_target, sort_order) = (SortTarget::Create, SortOrder::Ascend);
+    Range { range: waiters.clone(), sort_target, sort_order, limit: 1, ..Range::default() }
+}
+
+/// Returns the query for the last waiter up to a creation revision.
+fn last_until(waiters: &KeyRange, revision: i64) -> Range {
+    Range { sort_order: SortOrder::Descend, max_create_revision: revision, ..first_of(waiters) }
+}
+
+pub fn single(key: &Bytes) -> KeyRange {
+    KeyRange { key: key.clone(), end: Bytes::new() }
+}
+
+/// Returns the condition that a key exists since `revision`; with 0, that it does not exist.
+pub fn created_at(key: &Bytes, revision: i64) -> Compare {
+    let target = CompareTarget::Create(revision);
+    Compare { range: single(key), result: CompareResult::Equal, target }
+}
+
+/// Returns a transaction that deletes the key if it still is the one created at `revision`.
+pub fn delete_if(key: &Bytes, revision: i64) -> Txn {
+    let delete = Op::DeleteRange(DeleteRange { range: single(key), prev_kv: false });
+    Txn { compare: vec![created_at(key, revision)], success: vec![delete], failure: Vec::new() }
+}
+
+/// Returns the first record that an operation of a transaction has found.
+fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
+    match &outcome.responses.get(at)?.outcome {
+        OpResult::Range(range) => range.kvs.first(),
+        _ => None,
+    }
+}
+
+/// A caller's place in a queue.
+pub struct QueuePosition {
+    group: Arc<KeyspaceReplica>,
+    pub key: Bytes,
+    pub lease: LeaseId,
+    pub create_revision: i64,
+    /// The revision of the response that reported this position.
+    pub revision: i64,
+    /// The key's value, if the key already existed.
+    pub found_value: Option<Bytes>,
+    /// No other waiter was ahead in the queue.
+    pub is_first: bool,
+    /// Delete the key when this is dropped.
+    ends_with_call: bool,
+}
+
+impl QueuePosition {
+    /// Keeps the key after the call, because the caller now has the lock or leads.
+    pub fn keep(mut self) {
+        self.ends_with_call = false;
+    }
+
+    /// Deletes the key, unless it is to be kept.
+    fn leave(&mut self) -> Option<JoinHandle<()>> {
+        if !std::mem::take(&mut self.ends_with_call) {
+            return None;
+        }
+        let (group, delete) = (Arc::clone(&self.group), delete_if(&self.key, self.create_revision));
+        Some(self.group.node.runtime.spawn(async move {
+            // If this fails, the key ends with its lease.
+            let _ = group.propose_as_node(&Command::Txn(Box::new(delete))).await;
+        }))
+    }
+}
+
+impl Drop for QueuePosition {
+    fn drop(&mut self) {
+        drop(self.leave());
+    }
+}
+
+impl Service {
+    /// Enters the queue, or finds the position that the lease already has. A `lease` of 0 requests a new
+    /// lease.
+    ///
+    /// This runs in its own task, so that if the caller goes away meanwhile, the position is still known and
+    /// is given up.
+    pub async fn enter(
+        &self,
+        caller: &Caller<'_>,
+        waiters: &KeyRange,
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<QueuePosition, ApiError> {
+        let (service, admission, waiters) = (self.clone(), caller.admission().clone(), waiters.clone());
+        let task = tokio::spawn(async move { service.resume(admission).enter(&waiters, lease, value).await });
+        task.await.unwrap_or(Err(ApiError::Stopped))
+    }
+}
+
+impl Caller<'_> {
+    async fn enter(
+        &self,
+        waiters: &KeyRange,
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<QueuePosition, ApiError> {
+        let lease = match lease {
+            0 => self.grant(&pb::LeaseGrantRequest { ttl: LEASE_TTL_SECONDS, id: 0 }).await?.id,
+            lease => lease,
+        };
+        let key = waiter_key(waiters, lease);
+        let put = Put { key: key.clone(), value, lease, ..Put::default() };
+        let present = Range { range: single(&key), ..Range::default() };
+        let first = Op::Range(first_of(waiters));
+        let txn = Txn {
+            compare: vec![created_at(&key, 0)],
+            success: vec![Op::Put(put), first.clone()],
+            failure: vec![Op::Range(present), first],
+        };
+        let (revision, outcome) = self.transact(txn).await?;
+        let before = found(&outcome, 0);
+        let create_revision = before.map_or(revision, |kv| kv.create_revision);
+        Ok(QueuePosition {
+            group: Arc::clone(self.as_node()),
+            lease,
+            create_revision,
+            revision,
+            is_first: found(&outcome, 1).is_none_or(|first| first.create_revision == create_revision),
+            found_value: before.map(|kv| kv.value.clone()),
+            // A position from before this call is given up only if the call waits.
+            ends_with_call: outcome.succeeded,
+            key,
+        })
+    }
+
+    pub async fn write(&self, command: Command) -> Result<(i64, Outcome), ApiError> {
+        validate(&command, self.config().max_txn_ops)?;
+        let Applied { revision, outcome, .. } = self.propose(&command).await?;
+        Ok((revision, outcome?))
+    }
+
+    /// Returns the first record of a range, and the revision.
+    pub async fn find(&self, range: Range) -> Result<(i64, Option<mvccpb::KeyValue>), ApiError> {
+        validate_range(&range)?;
+        self.confirm_read().await?;
+        match Read::Range(range).answer(self.principal()?, self.as_node(), &self.state())? {
+            KvResponse::Range(found) => {
+                let revision = found.header.map_or(0, |header| header.revision);
+                Ok((revision, found.kvs.into_iter().next()))
+            }
+            _ => Ok((self.revision(), None)),
+        }
+    }
+
+    pub async fn transact(&self, txn: Txn) -> Result<(i64, TxnOutcome), ApiError> {
+        match self.write(Command::Txn(Box::new(txn))).await? {
+            (revision, Outcome::Txn(outcome)) => Ok((revision, outcome)),
+            (revision, _) => Ok((revision, TxnOutcome::default())),
+        }
+    }
+
+    /// Waits until all waiters ahead of `place` are gone.
+    pub async fn wait_for_turn(
+        &mut self,
+        waiters: &KeyRange,
+        place: &mut QueuePosition,
+    ) -> Result<(), ApiError> {
+        place.ends_with_call = true;
+        let result = self.wait_until_first(waiters, place.create_revision).await;
+        if result.is_err()
+            && let Some(left) = place.leave()
+        {
+            // The caller may repeat its call elsewhere. It must not find a position there that is about to be
+            // deleted.
+            let _ = left.await;
+        }
+        result
+    }
+
+    async fn wait_until_first(&mut self, waiters: &KeyRange, create_revision: i64) -> Result<(), ApiError> {
+        loop {
+            let (revision, before) = self.find(last_until(waiters, create_revision - 1)).await?;
+            let Some(kv) = before else { return Ok(()) };
+            let watch = WatchCreate {
+                range: single(&kv.key),
+                start_revision: revision + 1,
+                no_put: true,
+                ..WatchCreate::default()
+            };
+            self.wait_for_event(watch).await?;
+            self.renew_deadline();
+        }
+    }
+
+    /// Waits for an event, or for the end of the watch: its history is compacted, or the state was replaced.
+    /// The range must be one that the caller has just read.
+    ///
+    /// # Errors
+    /// The client's deadline has passed, or this member stops.
+    async fn wait_for_event(&self, watch: WatchCreate) -> Result<(), ApiError> {
+        let mut stream = WatchStream::with_watcher(self.as_node(), watch);
+        let event = async {
+            while let Some(message) = stream.next().await {
+                if message.canceled || !message.events.is_empty() {
+                    return Ok(());
+                }
+            }
+            Err(ApiError::Stopped)
+        };
+        let call_ends = async {
+            match self.admission().call_ends {
+                Some(end) => tokio::time::sleep_until(end).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            result = event => result,
+            () = call_ends => Err(ApiError::DeadlineExceeded),
+            () = self.as_node().replica.shutdown.draining() => Err(ApiError::Stopped),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_those_of_etcds_libraries() {
+        let waiters = waiters(b"name");
+        assert_eq!((&waiters.key[..], &waiters.end[..]), (&b"name/"[..], &b"name0"[..]));
+        let keys = [0x694d_7a3b, -7, i64::MIN].map(|lease| waiter_key(&waiters, lease));
+        assert_eq!(keys, ["name/694d7a3b", "name/-7", "name/-8000000000000000"]);
+    }
+}

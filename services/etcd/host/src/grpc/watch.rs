@@ -1,0 +1,201 @@
+//! Watch: one stream, many watchers.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_api::convert::watch::{DUPLICATE_ID, EMPTY_RANGE, event, filters, range};
+use quorate_api::limits::in_etcds_words;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_kv::{CancelReason, KeyRange, StreamId, WatchCreate, WatchMessage};
+use tokio_stream::{Stream, StreamExt};
+use tonic::{Request, Response, Status, Streaming, async_trait};
+
+use super::admission::Service;
+use super::credentials::StreamCredentials;
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::inputs::WatchInput;
+use crate::keyspace::watch_stream::WatchStream;
+
+/// A stream's requests are not read while its client has more than this many messages unread.
+const MAX_UNREAD: usize = 4096;
+
+/// How often a stream checks whether it must end.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The responses of one stream. Its watchers end when this is dropped.
+pub struct Responses {
+    stream: WatchStream,
+    unread: Arc<AtomicU64>,
+    /// Ends the stream with an error.
+    end: tokio::sync::oneshot::Receiver<Status>,
+    ended: bool,
+}
+
+impl Stream for Responses {
+    type Item = Result<pb::WatchResponse, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        if let Poll::Ready(Some(message)) = self.stream.poll_next(context) {
+            self.unread.store(self.stream.unread() as u64, Ordering::Relaxed);
+            return Poll::Ready(Some(Ok(response(&self.stream.group, message))));
+        }
+        match Pin::new(&mut self.end).poll(context) {
+            Poll::Ready(Ok(status)) => {
+                self.ended = true;
+                Poll::Ready(Some(Err(status)))
+            }
+            _ => Poll::Pending,
+        }
+    }
+}
+
+#[async_trait]
+impl pb::watch_server::Watch for Service {
+    type WatchStream = Responses;
+
+    async fn watch(
+        &self,
+        request: Request<Streaming<pb::WatchRequest>>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let credentials = StreamCredentials::of(&request);
+        let (caller, requests) = self.admit_stream(request)?;
+        let (ender, end) = tokio::sync::oneshot::channel();
+        let unread = Arc::new(AtomicU64::new(0));
+        let group = Arc::clone(caller.as_node());
+        let stream = WatchStream::open(&group);
+        let id = stream.id;
+        let responses = Responses { stream, unread: Arc::clone(&unread), end, ended: false };
+        let client = Client { credentials, requires_leader: caller.requires_leader() };
+        tokio::spawn(serve_requests(group, client, id, requests, unread, ender));
+        Ok(Response::new(responses))
+    }
+}
+
+/// The client that has opened a stream.
+struct Client {
+    credentials: StreamCredentials,
+    /// The client wants the stream to end when there is no leader.
+    requires_leader: bool,
+}
+
+impl Client {
+    /// Checks that the client currently may read a range of keys.
+    fn check_read(&self, group: &KeyspaceReplica, range: &KeyRange) -> Result<(), ApiError> {
+        if !group.authenticator.is_enabled() {
+            return Ok(());
+        }
+        let principal = self.credentials.identify(group)?;
+        Ok(group.authenticator.auth().access(&principal)?.read(range)?)
+    }
+}
+
+/// Process a stream's requests until it ends, or must be ended.
+async fn serve_requests(
+    group: Arc<KeyspaceReplica>,
+    client: Client,
+    stream: StreamId,
+    mut requests: Streaming<pb::WatchRequest>,
+    unread: Arc<AtomicU64>,
+    mut ender: tokio::sync::oneshot::Sender<Status>,
+) {
+    let no_leader_timeout = Duration::from_millis(3 * group.node.config.election_timeout_ms);
+    let mut had_leader = tokio::time::Instant::now();
+    let mut check = tokio::time::interval(CHECK_INTERVAL);
+    let mut half_closed = false;
+    let mut draining = std::pin::pin!(group.replica.shutdown.draining());
+    loop {
+        let takes_more = !half_closed && unread.load(Ordering::Relaxed) < MAX_UNREAD as u64;
+        tokio::select! {
+            // The client has gone.
+            () = ender.closed() => return,
+            request = requests.next(), if takes_more => match request {
+                Some(Ok(request)) => take(&group, &client, stream, request),
+                Some(Err(status)) => {
+                    let _ = ender.send(in_etcds_words(status));
+                    return;
+                }
+                // A client that has closed its side still watches.
+                None => half_closed = true,
+            },
+            () = &mut draining => {
+                let _ = ender.send(ApiError::Stopped.status());
+                return;
+            }
+            _ = check.tick() => {
+                if group.replica.leadership.leader().is_some() {
+                    had_leader = tokio::time::Instant::now();
+                }
+                if client.requires_leader && had_leader.elapsed() > no_leader_timeout {
+                    let _ = ender.send(ApiError::NoLeader.status());
+                    return;
+                }
+            }
+        }
+    }
+}
+
+fn take(group: &KeyspaceReplica, client: &Client, stream: StreamId, request: pb::WatchRequest) {
+    use pb::watch_request::RequestUnion;
+    let input = match request.request_union {
+        Some(RequestUnion::CreateRequest(request)) => {
+            let request = create(request);
+            match client.check_read(group, &request.range) {
+                Ok(()) => WatchInput::Create(stream, request),
+                Err(error) => WatchInput::Refuse(stream, in_gos_words(error)),
+            }
+        }
+        Some(RequestUnion::CancelRequest(request)) => WatchInput::Cancel(stream, request.watch_id),
+        Some(RequestUnion::ProgressRequest(_)) => WatchInput::Progress(stream),
+        None => return,
+    };
+    group.watches.send(input);
+}
+
+/// Formats an error as Go prints it, because clients look for the code in the text.
+fn in_gos_words(error: ApiError) -> String {
+    format!("rpc error: code = {:?} desc = {}", error.code(), error.text())
+}
+
+fn create(mut request: pb::WatchCreateRequest) -> WatchCreate {
+    let filters = filters(&request);
+    WatchCreate {
+        range: range(&mut request),
+        start_revision: request.start_revision,
+        progress_notify: request.progress_notify,
+        no_put: filters.no_put,
+        no_delete: filters.no_delete,
+        prev_kv: request.prev_kv,
+        watch_id: request.watch_id,
+        fragment: request.fragment,
+    }
+}
+
+fn response(group: &KeyspaceReplica, message: WatchMessage) -> pb::WatchResponse {
+    pb::WatchResponse {
+        header: Some(group.answering().header(message.revision)),
+        watch_id: message.watch_id,
+        created: message.created,
+        canceled: message.canceled,
+        compact_revision: message.compact_revision,
+        cancel_reason: message.cancel_reason.map_or(String::new(), reason),
+        fragment: message.fragment,
+        events: message.events.into_iter().map(|(change, previous)| event(&change, previous)).collect(),
+    }
+}
+
+fn reason(reason: CancelReason) -> String {
+    match reason {
+        CancelReason::DuplicateId => DUPLICATE_ID.to_owned(),
+        CancelReason::EmptyRange => EMPTY_RANGE.to_owned(),
+        CancelReason::Compacted => ApiError::Compacted.text().to_owned(),
+        CancelReason::Host(text) => text,
+    }
+}

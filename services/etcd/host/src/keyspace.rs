@@ -1,0 +1,156 @@
+//! A keyspace on a member: its [`Replica`] and everything that serves etcd's clients. The decision logic is
+//! in `quorate-keyspace`.
+
+pub mod authenticator;
+pub mod capacity;
+pub mod compaction;
+pub mod corruption;
+pub mod inputs;
+pub mod leases;
+pub mod members;
+pub mod quota;
+pub mod requests;
+pub mod routes;
+pub mod shared;
+mod state_machine;
+pub mod transactions;
+mod waits;
+pub mod watch_stream;
+pub mod watches;
+pub mod write_limit;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+
+use parking_lot::RwLock;
+use quorate_api::convert::Answering;
+use quorate_keyspace::transactions::TxnResult;
+use quorate_keyspace::{Config, Executor, Keyspace};
+use quorate_kv::Applied;
+use quorate_storage::Store;
+use tokio::sync::Notify;
+
+use authenticator::Authenticator;
+use capacity::Capacity;
+use inputs::WatchInput;
+use quorate_node::mailbox::Sender;
+use quorate_node::replica::apply::SharedMachine;
+use quorate_node::replica::proposals::Proposer;
+use quorate_node::replica::waiters::Waiters;
+use quorate_node::replica::{MAX_REQUESTS, Replica};
+use quorate_node::{Cluster, NodeContext, entropy};
+use shared::Shared;
+pub use waits::api_error;
+use write_limit::WriteLimit;
+
+pub type StateMachine = Keyspace<Store>;
+
+/// The keyspace whose data a group holds.
+pub enum Scope {
+    /// The default keyspace, which is the first group.
+    Default,
+    Keyspace {
+        name: String,
+        default: Arc<KeyspaceReplica>,
+        /// The keyspace's own quota; 0 uses the member's configured quota.
+        quota_bytes: u64,
+    },
+}
+
+pub struct KeyspaceReplica {
+    pub replica: Arc<Replica>,
+    pub scope: Scope,
+    pub node: Arc<NodeContext>,
+    pub cluster: Arc<Cluster>,
+    pub shared: Arc<Shared>,
+    /// The replicated state. It is written when entries are applied, and in steps by compaction and
+    /// checkpoints.
+    pub state: RwLock<StateMachine>,
+    pub machine: SharedMachine<KeyspaceReplica>,
+    revision: AtomicI64,
+    /// Identifies callers.
+    pub authenticator: Authenticator,
+    /// Signals that the lessor may have leases.
+    leases_due: Notify,
+    /// Clients that wait for their commands to be applied.
+    pub proposer: Proposer<Applied>,
+    /// Clients that wait for their transactions across keyspaces.
+    transactions: Waiters<TxnResult>,
+    pub watches: Sender<WatchInput>,
+    /// The number of open watch streams. While it is 0, the watch thread gets no events.
+    pub watch_streams: AtomicUsize,
+    /// The number of watchers on those streams.
+    pub watchers: AtomicI64,
+    /// The number of watchers that have fallen behind.
+    pub lagging_watchers: AtomicI64,
+    pub capacity: Capacity,
+    pub write_limit: WriteLimit,
+}
+
+impl KeyspaceReplica {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        shared: &Arc<Shared>,
+        replica: &Arc<Replica>,
+        state: StateMachine,
+        scope: Scope,
+        watches: Sender<WatchInput>,
+    ) -> Self {
+        let (config, capacity) = (&replica.node.config, Capacity::default());
+        capacity.set_limit(match &scope {
+            Scope::Default => config.quota_bytes(),
+            Scope::Keyspace { quota_bytes, .. } => config.keyspace_quota_bytes(*quota_bytes),
+        });
+        capacity.update(&state);
+        KeyspaceReplica {
+            scope,
+            node: Arc::clone(&replica.node),
+            cluster: Arc::clone(cluster),
+            shared: Arc::clone(shared),
+            machine: SharedMachine::new(
+                Executor::new(Config::new(replica.id, config.election_timeout_ms)),
+                &state,
+            ),
+            revision: state.revision().into(),
+            authenticator: Authenticator::new(
+                config,
+                shared.signer.as_ref(),
+                replica.id,
+                Arc::clone(state.auth()),
+            ),
+            state: RwLock::new(state),
+            leases_due: Notify::new(),
+            proposer: Proposer::new(replica),
+            transactions: Waiters::new(entropy() | 1, MAX_REQUESTS),
+            watches,
+            watch_streams: 0.into(),
+            watchers: 0.into(),
+            lagging_watchers: 0.into(),
+            capacity,
+            write_limit: WriteLimit::default(),
+            replica: Arc::clone(replica),
+        }
+    }
+
+    /// Returns the default keyspace, or `None` if this is the default keyspace.
+    pub fn default_keyspace(&self) -> Option<&Arc<KeyspaceReplica>> {
+        match &self.scope {
+            Scope::Default => None,
+            Scope::Keyspace { default, .. } => Some(default),
+        }
+    }
+
+    /// Returns the part of a response header that does not depend on the request.
+    pub fn answering(&self) -> Answering {
+        Answering {
+            cluster_id: self.node.identity.cluster,
+            member_id: self.replica.member(),
+            raft_term: self.replica.leadership.round(),
+        }
+    }
+
+    /// Returns the store's current revision.
+    pub fn revision(&self) -> i64 {
+        self.revision.load(Ordering::SeqCst)
+    }
+}

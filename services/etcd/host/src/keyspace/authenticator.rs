@@ -1,0 +1,109 @@
+//! Identifies callers.
+//!
+//! Users, roles and permissions are part of the replicated state (`quorate_kv::Auth`), which also checks what
+//! a caller may do. This module holds what cannot be in the state: password comparison, tokens, and the names
+//! of certificates.
+//!
+//! | a caller has | and is |
+//! |---|---|
+//! | a token (metadata `token` or `authorization`) | the user who obtained it with a password |
+//! | a verified client certificate | the user named by its common name |
+//! | neither | [`Principal::Anonymous`] |
+//!
+//! While authentication is off, all this costs one atomic load. The order and the errors are etcd's
+//! (`AuthInfoFromCtx`).
+
+mod fair_semaphore;
+mod passwords;
+mod tokens;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use quorate_api::ApiError;
+use quorate_kv::{Auth, AuthChange, Outcome, Principal};
+
+use crate::jwt::Jwt;
+pub use passwords::Passwords;
+use quorate_config::Config;
+use quorate_node::groups::GroupId;
+pub use tokens::{Tokens, random_letters};
+
+/// The credentials that a call carries.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Credentials<'a> {
+    pub token: Option<&'a [u8]>,
+    pub certificate_name: Option<&'a str>,
+}
+
+pub struct Authenticator {
+    /// A copy of [`Auth::is_enabled`] that can be read without a lock.
+    is_enabled: AtomicBool,
+    /// Users and roles as last applied.
+    auth: RwLock<Arc<Auth>>,
+    pub tokens: Tokens,
+    pub passwords: Passwords,
+}
+
+impl Authenticator {
+    pub fn new(config: &Config, signer: Option<&Arc<Jwt>>, group: GroupId, auth: Arc<Auth>) -> Self {
+        let tokens = match signer {
+            Some(signer) => Tokens::signed(Arc::clone(signer), group),
+            None => Tokens::simple(config.auth_token_ttl),
+        };
+        let passwords = Passwords::new(config.bcrypt_cost);
+        Authenticator { is_enabled: auth.is_enabled().into(), auth: RwLock::new(auth), tokens, passwords }
+    }
+
+    /// Returns true if callers must authenticate.
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Ordering::SeqCst)
+    }
+
+    /// Returns the users and roles as last applied here.
+    pub fn auth(&self) -> Arc<Auth> {
+        Arc::clone(&self.auth.read())
+    }
+
+    /// # Errors
+    /// [`ApiError::InvalidAuthToken`].
+    pub fn identify(&self, credentials: Credentials<'_>, now_ms: u64) -> Result<Principal, ApiError> {
+        if !self.is_enabled() {
+            return Ok(Principal::Anonymous);
+        }
+        let auth = self.auth();
+        match (credentials.token, credentials.certificate_name) {
+            (Some(token), _) => self.tokens.identify(token, &auth, now_ms).ok_or(ApiError::InvalidAuthToken),
+            (None, Some(name)) => {
+                let name = Bytes::copy_from_slice(name.as_bytes());
+                Ok(Principal::User { name, revision: auth.revision() })
+            }
+            (None, None) => Ok(Principal::Anonymous),
+        }
+    }
+
+    /// Returns the principal for the member's own requests. While authentication is off they are anonymous,
+    /// which earlier releases can decode.
+    pub fn own_principal(&self) -> Principal {
+        if self.is_enabled() { Principal::Node } else { Principal::Anonymous }
+    }
+
+    /// Updates the authenticator after `change` was applied.
+    pub fn follow(&self, change: &AuthChange, outcome: &Outcome, auth: &Arc<Auth>, now_ms: u64) {
+        if let (AuthChange::Authenticate { name, .. }, Outcome::Authenticated { token }) = (change, outcome) {
+            return self.tokens.remember(token, name, auth.revision(), now_ms);
+        }
+        self.replace(auth);
+    }
+
+    /// Replaces the users and roles with those of the state.
+    pub fn replace(&self, auth: &Arc<Auth>) {
+        *self.auth.write() = Arc::clone(auth);
+        self.is_enabled.store(auth.is_enabled(), Ordering::SeqCst);
+        if !auth.is_enabled() {
+            self.tokens.forget_all();
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Hashes and compares passwords with bcrypt, on separate threads.
+
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_kv::Secret;
+use tonic::Status;
+
+use super::fair_semaphore::FairSemaphore;
+
+/// The maximum length of a password. bcrypt ignores further bytes.
+const MAX_BYTES: usize = 72;
+
+/// The costs that bcrypt knows. Each step takes twice the time.
+const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
+
+const DEFAULT_COST: u32 = 10;
+
+pub struct Passwords {
+    cost: u32,
+    pub turns: FairSemaphore,
+}
+
+impl Passwords {
+    /// Creates the hasher. As in etcd, an invalid cost is replaced by the default.
+    pub fn new(cost: u32) -> Self {
+        let cost = if COSTS.contains(&cost) { cost } else { DEFAULT_COST };
+        // The other half of the processors serves requests.
+        let processors = std::thread::available_parallelism().map_or(1, |count| count.get());
+        Passwords { cost, turns: FairSemaphore::new((processors / 2).max(1)) }
+    }
+
+    /// Hashes a user's new password.
+    ///
+    /// # Errors
+    /// The password is too long, or too many others are being hashed.
+    pub async fn hash(&self, user: &str, password: String) -> Result<Secret, Status> {
+        if password.len() > MAX_BYTES {
+            return Err(ApiError::PasswordTooLong.into());
+        }
+        let cost = self.cost;
+        let hash = self.work(user, move || bcrypt::hash(password, cost)).await?;
+        hash.map(|hash| Secret(hash.into())).map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// Returns true if the hash is that of the password.
+    ///
+    /// # Errors
+    /// Too many callers are waiting to authenticate as this user.
+    pub async fn is_correct(&self, user: &str, hash: &Secret, password: &str) -> Result<bool, ApiError> {
+        let Ok(hash) = String::from_utf8(hash.0.to_vec()) else { return Ok(false) };
+        // Keep only the bytes that bcrypt uses while waiting for a turn.
+        let password = password.as_bytes()[..password.len().min(MAX_BYTES)].to_vec();
+        let verified = self.work(user, move || bcrypt::verify(password, &hash)).await?;
+        // A malformed hash matches no password.
+        Ok(verified.unwrap_or(false))
+    }
+
+    /// Sleeps for as long as a comparison would take. Used for users that do not exist, so that timing does
+    /// not reveal them.
+    pub async fn pretend(&self) {
+        // At cost 10 a comparison takes about this long.
+        let millis = 50.0 * 2f64.powi(self.cost as i32 - DEFAULT_COST as i32);
+        tokio::time::sleep(Duration::from_secs_f64((millis / 1000.0).min(5.0))).await;
+    }
+
+    async fn work<T: Send + 'static>(
+        &self,
+        user: &str,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let turn = self.turns.wait(user).await.ok_or(ApiError::TooManyRequests)?;
+        // The turn lasts as long as the work, even if the caller is gone.
+        let done = tokio::task::spawn_blocking(move || {
+            let result = work();
+            drop(turn);
+            result
+        });
+        done.await.map_err(|_| ApiError::Stopped)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_hash_belongs_to_one_password() {
+        let passwords = Passwords::new(4);
+        let hash = passwords.hash("u", "secret".into()).await.expect("a hash");
+        assert!(hash.0.starts_with(b"$2"));
+        assert_eq!(passwords.is_correct("u", &hash, "secret").await, Ok(true));
+        assert_eq!(passwords.is_correct("u", &hash, "Secret").await, Ok(false));
+        assert_eq!(passwords.is_correct("u", &Secret::default(), "").await, Ok(false), "no hash at all");
+        let empty = passwords.hash("u", String::new()).await.expect("a hash");
+        assert_eq!(passwords.is_correct("u", &empty, "").await, Ok(true));
+        let long = passwords.hash("u", "x".repeat(MAX_BYTES + 1)).await.expect_err("too long");
+        assert_eq!(long.message(), "bcrypt: password length exceeds 72 bytes");
+    }
+
+    /// The hash was made by Go's `golang.org/x/crypto/bcrypt`, as in a snapshot of etcd.
+    #[tokio::test]
+    async fn hashes_of_etcd_are_understood() {
+        let hash = Secret("$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga".into());
+        let passwords = Passwords::new(4);
+        assert_eq!(passwords.is_correct("u", &hash, "allmine").await, Ok(true));
+    }
+}

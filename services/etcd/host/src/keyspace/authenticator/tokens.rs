@@ -1,0 +1,236 @@
+//! The tokens of callers.
+//!
+//! A *simple* token is random, with the index of the log entry that issued it: `GrTaVmPuiQzMyLuv.64`. Every
+//! member remembers it once it has applied that entry, for a while after its last use there. A *signed* token
+//! ([`Jwt`]) names its user; it is cached so that its signature is verified once, not for every request.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use quorate_api::ApiError;
+use quorate_kv::{Auth, Principal, Secret};
+use ring::rand::{SecureRandom, SystemRandom};
+
+use crate::jwt::{Claims, Jwt};
+use quorate_node::groups::GroupId;
+
+/// The number of random letters in a simple token.
+const LETTERS: usize = 16;
+
+const DEFAULT_TTL: Duration = Duration::from_secs(300);
+
+/// The smallest number of tokens at which expired ones are removed.
+const MIN_SWEEP: usize = 1024;
+
+/// The maximum number of cached signed tokens.
+const MAX_SIGNED: usize = 100_000;
+
+/// How long a signed token without an expiry is cached.
+const MAX_SIGNED_MS: u64 = 300_000;
+
+pub struct Tokens {
+    kind: Kind,
+    known: RwLock<IssuedToken>,
+}
+
+enum Kind {
+    Simple {
+        ttl_ms: u64,
+    },
+    /// Signed tokens, for the users of this group.
+    Signed(Arc<Jwt>, GroupId),
+}
+
+#[derive(Default)]
+struct IssuedToken {
+    tokens: HashMap<Bytes, Token>,
+    /// The number of tokens at which expired ones are removed.
+    sweep_at: usize,
+}
+
+struct Token {
+    user: Bytes,
+    /// The auth revision at which the token was issued.
+    revision: u64,
+    expires_ms: AtomicU64,
+}
+
+impl IssuedToken {
+    fn insert(&mut self, token: Bytes, known: Token, now_ms: u64) {
+        if self.tokens.len() >= self.sweep_at.max(MIN_SWEEP) {
+            self.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now_ms);
+            self.sweep_at = 2 * self.tokens.len();
+        }
+        self.tokens.insert(token, known);
+    }
+}
+
+impl Tokens {
+    /// Creates a table of simple tokens, which expire `ttl` after their last use. As in etcd, 0 selects the
+    /// default.
+    pub fn simple(ttl: Duration) -> Self {
+        let ttl = if ttl.is_zero() { DEFAULT_TTL } else { ttl };
+        Tokens { kind: Kind::Simple { ttl_ms: ttl.as_millis() as u64 }, known: RwLock::default() }
+    }
+
+    pub fn signed(jwt: Arc<Jwt>, group: GroupId) -> Self {
+        Tokens { kind: Kind::Signed(jwt, group), known: RwLock::default() }
+    }
+
+    /// Returns the user that a token belongs to.
+    pub fn identify(&self, token: &[u8], auth: &Auth, now_ms: u64) -> Option<Principal> {
+        match &self.kind {
+            Kind::Simple { ttl_ms } => {
+                let known = self.known.read();
+                let token = known.tokens.get(token)?;
+                if token.expires_ms.load(Ordering::Relaxed) <= now_ms {
+                    return None;
+                }
+                // A user who was deleted, or has another password now, has to authenticate again.
+                let user = auth.user(str::from_utf8(&token.user).ok()?)?;
+                if token.revision < user.password_revision {
+                    return None;
+                }
+                token.expires_ms.store(now_ms + ttl_ms, Ordering::Relaxed);
+                Some(Principal::User { name: token.user.clone(), revision: auth.revision() })
+            }
+            Kind::Signed(jwt, group) => self.verify(jwt, *group, token, now_ms),
+        }
+    }
+
+    fn verify(&self, jwt: &Jwt, own: GroupId, token: &[u8], now_ms: u64) -> Option<Principal> {
+        if let Some(known) = self.known.read().tokens.get(token)
+            && known.expires_ms.load(Ordering::Relaxed) > now_ms
+        {
+            return Some(Principal::User { name: known.user.clone(), revision: known.revision });
+        }
+        let now = unix_seconds();
+        let Claims { user, revision, group, expires } = jwt.verify(token, now)?;
+        if group != own {
+            return None;
+        }
+        let left_ms =
+            expires.map_or(MAX_SIGNED_MS, |expires| expires.saturating_sub(now).saturating_mul(1000));
+        let expires_ms = AtomicU64::new(now_ms + left_ms.min(MAX_SIGNED_MS));
+        let mut known = self.known.write();
+        if known.tokens.len() < MAX_SIGNED {
+            known.insert(
+                Bytes::copy_from_slice(token),
+                Token { user: user.clone(), revision, expires_ms },
+                now_ms,
+            );
+        }
+        Some(Principal::User { name: user, revision })
+    }
+
+    /// Returns the index of the log entry that a simple token claims to be issued by.
+    pub fn issued_by(&self, token: &[u8]) -> Option<u64> {
+        let Kind::Simple { .. } = self.kind else { return None };
+        let digits = token.get(LETTERS..)?.strip_prefix(b".")?;
+        str::from_utf8(digits).ok()?.parse().ok()
+    }
+
+    /// Signs a token for a user whose password was correct at an auth revision. Returns `None` if tokens are
+    /// simple, and so are issued through the log.
+    ///
+    /// # Errors
+    /// [`ApiError::TokenVerifyOnly`].
+    pub fn sign(&self, user: &str, revision: u64) -> Result<Option<String>, ApiError> {
+        match &self.kind {
+            Kind::Simple { .. } => Ok(None),
+            Kind::Signed(jwt, group) => jwt.sign(*group, user, revision, unix_seconds()).map(Some),
+        }
+    }
+
+    /// Remembers a token that a log entry has issued.
+    pub fn remember(&self, token: &Secret, user: &str, revision: u64, now_ms: u64) {
+        if let Kind::Simple { ttl_ms } = self.kind {
+            let user = Bytes::copy_from_slice(user.as_bytes());
+            let known = Token { user, revision, expires_ms: (now_ms + ttl_ms).into() };
+            self.known.write().insert(token.0.clone(), known, now_ms);
+        }
+    }
+
+    pub fn forget_all(&self) {
+        self.known.write().tokens.clear();
+    }
+}
+
+/// Returns the letters of a new simple token.
+///
+/// # Errors
+/// The operating system gives no random numbers.
+pub fn random_letters() -> Result<Secret, ApiError> {
+    const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+    let mut letters = Vec::with_capacity(LETTERS);
+    while letters.len() < LETTERS {
+        let mut random = [0; 2 * LETTERS];
+        SystemRandom::new().fill(&mut random).map_err(|_| ApiError::Stopped)?;
+        // Only bytes below a multiple of 52 give every letter the same probability.
+        let fair = random.iter().filter(|byte| **byte < 208).map(|byte| ALPHABET[usize::from(*byte) % 52]);
+        letters.extend(fair.take(LETTERS - letters.len()));
+    }
+    Ok(Secret(letters.into()))
+}
+
+fn unix_seconds() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use quorate_kv::User;
+
+    use super::*;
+
+    fn auth(password_revision: u64) -> Auth {
+        let user = User::new(Some(Secret::default()), password_revision, BTreeSet::new());
+        Auth::from_parts(false, 9, BTreeMap::from([(Arc::from("u"), user)]), BTreeMap::new()).expect("sound")
+    }
+
+    #[test]
+    fn a_simple_token_lives_as_long_as_it_is_used() {
+        let tokens = Tokens::simple(Duration::from_secs(10));
+        let (token, auth) = (Secret("abcdefghijklmnop.7".into()), auth(3));
+        tokens.remember(&token, "u", 5, 1_000);
+        let user = Some(Principal::User { name: "u".into(), revision: 9 });
+        assert_eq!(tokens.identify(&token.0, &auth, 10_999), user);
+        assert_eq!(tokens.identify(&token.0, &auth, 20_998), user, "renewed by use");
+        assert_eq!(tokens.identify(b"abcdefghijklmnop.8", &auth, 20_998), None, "forged");
+        assert_eq!(tokens.identify(&token.0, &self::auth(6), 20_998), None, "the password has changed");
+        assert_eq!(tokens.identify(&token.0, &Auth::default(), 20_998), None, "the user was deleted");
+        assert_eq!(tokens.identify(&token.0, &auth, 30_998), None, "expired");
+    }
+
+    #[test]
+    fn expired_tokens_are_removed() {
+        let tokens = Tokens::simple(Duration::from_secs(1));
+        for at in 0..10 * MIN_SWEEP as u64 {
+            tokens.remember(&Secret(format!("t.{at}").into()), "u", 5, at);
+        }
+        let known = tokens.known.read().tokens.len();
+        assert!((1_000..=2 * MIN_SWEEP + 1).contains(&known), "{known}");
+    }
+
+    #[test]
+    fn a_token_names_its_entry() {
+        let tokens = Tokens::simple(Duration::from_secs(1));
+        assert_eq!(tokens.issued_by(b"abcdefghijklmnop.8"), Some(8));
+        for other in ["", "abcdefghijklmnop", "abcdefghijklmnop.", "abcdefghijklmnop.x", "short.9", "\u{e9}"]
+        {
+            assert_eq!(tokens.issued_by(other.as_bytes()), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn letters_are_etcds() {
+        let (one, two) = (random_letters().expect("random"), random_letters().expect("random"));
+        assert!(one.0.len() == LETTERS && one.0.iter().all(u8::is_ascii_alphabetic) && one != two);
+    }
+}

@@ -1,0 +1,73 @@
+//! Automatic compaction.
+//!
+//! Both modes and their rules are etcd's (`docs/etcd/reference.md`, Compaction). *Periodic* keeps a span of
+//! time: the revision is sampled, and history older than the sample from that long ago is compacted.
+//! *Revision* keeps a number of revisions. Only the leader proposes, and a compaction that has already
+//! happened counts as done.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv::Command;
+use quorate_node::workers::report_failure;
+use tokio::time::Instant;
+
+use super::KeyspaceReplica;
+use quorate_config::AutoCompaction;
+
+/// The longest interval between two periodic compactions.
+const MAX_INTERVAL: Duration = Duration::from_secs(3600);
+
+const REVISION_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Compacts for as long as the member runs.
+pub async fn run(group: Arc<KeyspaceReplica>) {
+    match group.node.config.auto_compaction {
+        AutoCompaction::Off => {}
+        AutoCompaction::Periodic(age) => periodic(&group, age).await,
+        AutoCompaction::Revision(kept) => loop {
+            tokio::time::sleep(REVISION_INTERVAL).await;
+            compact(&group, group.revision() - kept).await;
+        },
+    }
+}
+
+async fn periodic(group: &KeyspaceReplica, age: Duration) {
+    let every = age.min(MAX_INTERVAL);
+    let sample_interval = every / 10;
+    let mut samples: VecDeque<(Instant, i64)> = VecDeque::new();
+    let mut last = Instant::now() + age - every;
+    loop {
+        tokio::time::sleep(sample_interval).await;
+        let now = Instant::now();
+        samples.push_back((now, group.revision()));
+        if now.duration_since(last) < every {
+            continue;
+        }
+        last = now;
+        let mut old = None;
+        while let Some((_, revision)) = samples.pop_front_if(|(at, _)| now.duration_since(*at) >= age) {
+            old = Some(revision);
+        }
+        if let Some(revision) = old {
+            compact(group, revision).await;
+        }
+    }
+}
+
+async fn compact(group: &KeyspaceReplica, revision: i64) {
+    if !group.replica.leadership.is_leader()
+        || revision <= group.state.read().compact_revision()
+        || revision < 1
+    {
+        return;
+    }
+    match group.propose_as_node(&Command::Compact { revision }).await {
+        Ok(_) => tracing::info!(revision, "compacted automatically"),
+        Err(error) => report_failure(format_args!(
+            "the compaction to revision {revision} failed and will be tried again: {}",
+            error.text()
+        )),
+    }
+}

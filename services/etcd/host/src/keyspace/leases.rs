@@ -1,0 +1,113 @@
+//! Leases: the leader tracks their deadlines, and revokes them when they expire.
+//!
+//! Only the leader has the deadlines (see [`Lessor`](quorate_keyspace::Lessor)). The other members forward
+//! keep-alives and questions to it. The leader revokes expired leases by commands through the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_keyspace::Input;
+use quorate_kv::LeaseId;
+use quorate_wire::{PeerRequest, PeerResponse};
+
+use super::{KeyspaceReplica, api_error};
+use quorate_node::replica::conditions::Deadline;
+
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The maximum number of leases revoked in one interval.
+const MAX_REVOKED: usize = 1000;
+
+/// The delay between two attempts to ask the leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+impl KeyspaceReplica {
+    /// Returns the leader's answer to [`PeerRequest::LeaseRenew`].
+    pub fn renew_here(&self, id: LeaseId) -> PeerResponse {
+        let lessor = &mut self.machine.lock().kind.lessor;
+        if !lessor.is_leading() {
+            return PeerResponse::NotLeader;
+        }
+        match lessor.renew(id, self.node.now_ms()) {
+            Some(ttl) => {
+                self.shared.metrics.leases_renewed.inc();
+                PeerResponse::Renewed { ttl }
+            }
+            None => PeerResponse::NotFound,
+        }
+    }
+
+    /// Returns the leader's answer to [`PeerRequest::LeaseRemaining`].
+    pub fn remaining_here(&self, id: LeaseId) -> PeerResponse {
+        let lessor = &self.machine.lock().kind.lessor;
+        if !lessor.is_leading() {
+            return PeerResponse::NotLeader;
+        }
+        match lessor.remaining(id, self.node.now_ms()) {
+            Some((remaining, granted)) => PeerResponse::Remaining { remaining, granted },
+            None => PeerResponse::NotFound,
+        }
+    }
+
+    /// Renews a lease. Returns its time to live in seconds, or `None` if there is no such lease.
+    ///
+    /// # Errors
+    /// There was no leader for as long as a request may take.
+    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, ApiError> {
+        let (ask, deadline) = (PeerRequest::LeaseRenew { id }, self.replica.deadline(None));
+        match self.ask_lessor(id, &ask, |group| group.renew_here(id), deadline).await? {
+            PeerResponse::Renewed { ttl } => Ok(Some(ttl)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the seconds that a lease has left and those it was granted, or `None` if there is no such
+    /// lease.
+    ///
+    /// # Errors
+    /// There was no leader until the deadline.
+    pub async fn remaining(&self, id: LeaseId, deadline: Deadline) -> Result<Option<(i64, i64)>, ApiError> {
+        let ask = PeerRequest::LeaseRemaining { id };
+        match self.ask_lessor(id, &ask, |group| group.remaining_here(id), deadline).await? {
+            PeerResponse::Remaining { remaining, granted } => Ok(Some((remaining, granted))),
+            _ => Ok(None),
+        }
+    }
+
+    /// Asks the leader about a lease, and confirms that it was still the leader when it answered: a deposed
+    /// leader would renew a lease that its successor lets expire. A lease that the leader does not have may
+    /// be one whose grant it has not applied yet; that answer counts only once the lease is gone here too.
+    async fn ask_lessor(
+        &self,
+        id: LeaseId,
+        ask: &PeerRequest,
+        here: impl Fn(&KeyspaceReplica) -> PeerResponse,
+        deadline: Deadline,
+    ) -> Result<PeerResponse, ApiError> {
+        loop {
+            let leadership = (self.replica.leadership.round(), self.replica.leadership.leader());
+            let answer = self.replica.ask_leader(ask, || here(self), deadline).await.map_err(api_error)?;
+            self.confirm_read_by(deadline).await?;
+            let is_same_leader =
+                leadership == (self.replica.leadership.round(), self.replica.leadership.leader());
+            let is_uncertain = answer == PeerResponse::NotFound && self.state.read().lease_ttl(id).is_some();
+            if is_same_leader && !is_uncertain {
+                return Ok(answer);
+            }
+            self.pause(RETRY_INTERVAL, deadline).await?;
+        }
+    }
+}
+
+/// Revokes expired leases for as long as the member runs.
+pub async fn run_expiry(group: Arc<KeyspaceReplica>) {
+    let mut interval = tokio::time::interval(EXPIRY_INTERVAL);
+    loop {
+        if !group.machine.lock().kind.lessor.has_leases() {
+            group.leases_due.notified().await;
+        }
+        interval.tick().await;
+        group.machine.submit(Input::ExpireLeases(MAX_REVOKED));
+    }
+}

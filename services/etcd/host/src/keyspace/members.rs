@@ -1,0 +1,125 @@
+//! Changes of the members table, which is replicated like any data. A request is answered once its membership
+//! is in force.
+
+use std::time::{Duration, Instant};
+
+use quorate_api::ApiError;
+use quorate_kv::{Command, Member, MemberChange};
+use quorate_protocol::NodeId;
+use quorate_wire::{PeerRequest, PeerResponse};
+
+use super::{KeyspaceReplica, api_error};
+
+/// How long a member must have been connected to count as healthy. etcd requires five seconds and refuses
+/// changes until then. Here the change waits instead, so the time must be below etcdctl's timeout of five
+/// seconds.
+const HEALTHY_AFTER: Duration = Duration::from_secs(4);
+
+impl KeyspaceReplica {
+    /// Changes the members, and waits until the change is in force. Returns all members.
+    ///
+    /// # Errors
+    /// The table refuses the change, or it was not carried out (or may not have been).
+    pub async fn change_members(&self, change: MemberChange) -> Result<Vec<Member>, ApiError> {
+        let added = matches!(change, MemberChange::Add { .. });
+        let command = Command::Member(change);
+        quorate_kv::validate(&command, self.node.config.max_txn_ops)?;
+        let outcome = self.propose_as_node(&command).await?.outcome?;
+        self.cluster.wait_reconciled(added).await.map_err(api_error)?;
+        match outcome {
+            quorate_kv::Outcome::Members(members) => Ok(members),
+            _ => Ok(self.replica.view.table().iter().cloned().collect()),
+        }
+    }
+
+    /// Waits until recently connected voters count as healthy, so that a client that changes members soon
+    /// after a start need not retry. Does not wait for disconnected voters.
+    pub async fn wait_for_new_connections(&self) {
+        let newest = self
+            .replica
+            .view
+            .table()
+            .voters()
+            .filter_map(|voter| self.node.peers.connected_since(NodeId(voter)))
+            .max();
+        if let Some(since) = newest.filter(|_| self.node.config.strict_reconfig_check) {
+            let _ = tokio::time::timeout_at((since + HEALTHY_AFTER).into(), self.replica.shutdown.draining())
+                .await;
+        }
+    }
+
+    /// Returns the number of voters that have been connected for a while, this member included.
+    fn healthy_voters(&self) -> usize {
+        let since = |id: u64| self.node.peers.connected_since(NodeId(id));
+        let is_healthy = |&id: &u64| {
+            id == self.replica.member()
+                || since(id).is_some_and(|since: Instant| since.elapsed() >= HEALTHY_AFTER)
+        };
+        self.replica.view.table().voters().filter(is_healthy).count()
+    }
+
+    /// Checks, as etcd does before a member is added, that all voters are healthy. (The table itself checks
+    /// whether enough have started; that is repeated here only to refuse in etcd's order.)
+    ///
+    /// # Errors
+    /// A voter is not healthy, or too few have started.
+    pub fn check_add(&self, is_learner: bool) -> Result<(), ApiError> {
+        if !self.node.config.strict_reconfig_check {
+            return Ok(());
+        }
+        let table = self.replica.view.table();
+        if !is_learner {
+            let voters: Vec<&Member> = table.iter().filter(|member| !member.is_learner).collect();
+            let started = voters.iter().filter(|member| member.is_started()).count();
+            if (voters.len(), started) != (1, 1) && started <= voters.len().div_ceil(2) {
+                return Err(ApiError::NotEnoughStarted);
+            }
+        }
+        match self.healthy_voters() == table.voters().count() {
+            true => Ok(()),
+            false => Err(ApiError::UnhealthyCluster),
+        }
+    }
+
+    /// Checks, as etcd does before a member is removed, that the remaining voters are a healthy quorum,
+    /// unless the removed member is down.
+    ///
+    /// # Errors
+    /// The remaining voters are not a healthy quorum.
+    pub fn check_remove(&self, id: u64) -> Result<(), ApiError> {
+        let table = self.replica.view.table();
+        let learner = table.get(id).is_some_and(|member| member.is_learner);
+        if !self.node.config.strict_reconfig_check || learner {
+            return Ok(());
+        }
+        let remaining: Vec<&Member> =
+            table.iter().filter(|member| !member.is_learner && member.id != id).collect();
+        if remaining.iter().filter(|member| member.is_started()).count() < remaining.len() / 2 + 1 {
+            return Err(ApiError::NotEnoughStarted);
+        }
+        let is_down = id != self.replica.member() && !self.node.peers.is_connected(NodeId(id));
+        let voters = table.voters().count();
+        match is_down || self.healthy_voters() > 1 + (voters - 1) / 2 {
+            true => Ok(()),
+            false => Err(ApiError::UnhealthyCluster),
+        }
+    }
+
+    /// Asks the leader whether a member has caught up.
+    ///
+    /// # Errors
+    /// The member has not caught up, there is no such member, or no leader answers.
+    pub async fn check_in_sync(&self, id: u64) -> Result<(), ApiError> {
+        let (ask, deadline) = (PeerRequest::InSync { id }, self.replica.deadline(None));
+        match self
+            .replica
+            .ask_leader(&ask, || self.cluster.in_sync_here(id), deadline)
+            .await
+            .map_err(api_error)?
+        {
+            PeerResponse::InSync { ready: true } => Ok(()),
+            PeerResponse::InSync { ready: false } => Err(ApiError::LearnerNotReady),
+            _ => Err(ApiError::MemberNotFound),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Replicates a command of a keyspace, and waits for its outcome.
+//!
+//! A write without an answer in time may still be committed later. The error's text tells the client so, as
+//! etcd's does.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_api::ApiError;
+use quorate_keyspace::request::{EncodeError, encode_request_by};
+use quorate_kv::{Applied, Command, Principal};
+
+use super::{KeyspaceReplica, StateMachine, api_error};
+use quorate_node::Task;
+use quorate_node::cluster::{FirstGroup, NotApplied};
+use quorate_node::replica::conditions::{Deadline, Waited};
+use quorate_node::replica::proposals::{self, Origin};
+use quorate_node::replica::waiters::Inbox;
+
+pub type Proposed = proposals::Proposed<Applied>;
+
+impl FirstGroup for KeyspaceReplica {
+    fn propose<'a>(&'a self, command: &'a Command) -> Task<'a, Result<Applied, NotApplied>> {
+        Box::pin(async { self.propose_as_node(command).await.map_err(|error| NotApplied(error.text())) })
+    }
+}
+
+impl KeyspaceReplica {
+    /// Like [`propose_by`](Self::propose_by), with the member's own rights. Used for commands that no client
+    /// has requested.
+    pub async fn propose_as_node(&self, command: &Command) -> Result<Applied, ApiError> {
+        self.propose_by(&self.authenticator.own_principal(), command, self.replica.deadline(None)).await
+    }
+
+    /// Replicates a command and waits until it is applied here.
+    ///
+    /// # Errors
+    /// The principal lacks permission, or the command was not executed, or may not have been. The command's
+    /// own errors are in [`Applied::outcome`].
+    pub async fn propose_by(
+        &self,
+        principal: &Principal,
+        command: &Command,
+        deadline: Deadline,
+    ) -> Result<Applied, ApiError> {
+        self.check_permission(principal, command)?;
+        let growth = self.check_capacity(command)?;
+        self.replicate(principal, command, growth, deadline).await
+    }
+
+    /// Like [`propose_by`](Self::propose_by), without checking permissions, the quota and the alarms.
+    /// `growth` is the bytes of the quota that the command takes.
+    pub async fn replicate(
+        &self,
+        principal: &Principal,
+        command: &Command,
+        growth: u64,
+        deadline: Deadline,
+    ) -> Result<Applied, ApiError> {
+        let ticket =
+            self.proposer.reserve((growth > 0).then_some(growth), deadline).await.map_err(api_error)?;
+        let entry = self.encode(principal, ticket.origin(), command)?;
+        ticket.propose(entry).await.map_err(|error| api_error(error.cause()))
+    }
+
+    /// Prepares a command for [`AnyOrderer::propose`](quorate_node::replica::handles::AnyOrderer::propose).
+    /// Returns the request's number and its bytes. Its outcome goes to `inbox`, and then to
+    /// [`proposal_result`](Self::proposal_result).
+    ///
+    /// # Errors
+    /// The command must not be proposed.
+    pub fn prepare_proposal(
+        &self,
+        principal: &Principal,
+        command: &Command,
+        inbox: &Arc<Inbox<Proposed>>,
+    ) -> Result<(u64, Bytes), ApiError> {
+        self.check_permission(principal, command)?;
+        let origin =
+            self.proposer.reserve_batched(self.check_capacity(command)?, inbox).map_err(api_error)?;
+        let entry =
+            self.encode(principal, origin, command).inspect_err(|_| self.proposer.forget(origin.request))?;
+        Ok((origin.request, entry))
+    }
+
+    pub(super) fn encode(
+        &self,
+        principal: &Principal,
+        origin: Origin,
+        command: &Command,
+    ) -> Result<Bytes, ApiError> {
+        let level = self.node.level.get();
+        encode_request_by(level, principal, origin.member, origin.request, command).map_err(|error| {
+            match error {
+                EncodeError::Depth => ApiError::TooManyOps,
+                EncodeError::Level { needs: ..=4, .. } => ApiError::NeedsLevel4,
+                EncodeError::Level { needs: 5, .. } => ApiError::NeedsLevel5,
+                EncodeError::Level { .. } => ApiError::NeedsLevel6,
+            }
+        })
+    }
+
+    /// Converts the end of a wait for a proposal into the client's result.
+    ///
+    /// # Errors
+    /// The command was not carried out, or may not have been.
+    pub fn proposal_result(&self, waited: Waited<Proposed>, deadline: Deadline) -> Result<Applied, ApiError> {
+        self.proposer.result(waited, deadline).map_err(|error| api_error(error.cause()))
+    }
+
+    /// Refuses a command that would be refused when it is applied, so that it does not fill the log. Costs
+    /// one atomic load while authentication is off.
+    ///
+    /// # Errors
+    /// The principal may not execute the command.
+    pub fn check_permission(&self, principal: &Principal, command: &Command) -> Result<(), ApiError> {
+        if self.authenticator.is_enabled() {
+            self.authenticator.auth().check_command(principal, command)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the state as soon as no transaction blocks the read. `read` returns `None` while one does.
+    ///
+    /// # Errors
+    /// The blocking transaction was not decided in time.
+    pub async fn read_unlocked<T>(
+        &self,
+        deadline: Deadline,
+        mut read: impl FnMut(&StateMachine) -> Option<T>,
+    ) -> Result<T, ApiError> {
+        let mut found = None;
+        let has_read = || {
+            found = read(&self.state.read());
+            found.is_some()
+        };
+        self.wait_until(deadline, has_read)
+            .await
+            .inspect_err(|_| _ = self.node.metrics.reads_failed.inc())?;
+        Ok(found.expect("the condition was met"))
+    }
+
+    /// Refuses a write that would only queue up, or that a limit, the quota or an alarm forbids. Returns the
+    /// bytes of the quota that it takes.
+    fn check_capacity(&self, command: &Command) -> Result<u64, ApiError> {
+        self.proposer.check().map_err(api_error)?;
+        if !self.write_limit.allows(command, self.node.started.elapsed()) {
+            return Err(ApiError::TooManyRequests);
+        }
+        self.capacity.check(command, self.proposer.bytes())
+    }
+}

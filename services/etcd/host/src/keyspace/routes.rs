@@ -1,0 +1,108 @@
+//! The keyspaces that this member knows, and where their clients are served. The default keyspace is not
+//! in this table.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use quorate_protocol::NodeId;
+use tokio::sync::watch;
+
+use super::KeyspaceReplica;
+use quorate_node::groups::GroupId;
+
+/// A keyspace whose clients are served by other members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteKeyspace {
+    pub id: GroupId,
+    pub name: String,
+    /// The members that serve it, in this member's order of preference.
+    pub members: Vec<NodeId>,
+}
+
+/// The place where the clients of a keyspace are served.
+#[derive(Clone)]
+pub enum Route {
+    Here(Arc<KeyspaceReplica>),
+    RemoteKeyspace(Arc<RemoteKeyspace>),
+}
+
+impl Route {
+    pub fn id(&self) -> GroupId {
+        match self {
+            Route::Here(group) => group.replica.id,
+            Route::RemoteKeyspace(remote) => remote.id,
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Keyspaces {
+    known: RwLock<Routes>,
+    /// Signals every change.
+    pub changed: watch::Sender<()>,
+}
+
+/// The routes, by keyspace name.
+#[derive(Default)]
+struct Routes {
+    /// The keyspaces with a replica on this member.
+    running: HashMap<String, Arc<KeyspaceReplica>>,
+    /// The keyspaces that other members serve. This includes those whose local replica is joining or leaving.
+    remote: HashMap<String, Arc<RemoteKeyspace>>,
+}
+
+impl Keyspaces {
+    pub fn route(&self, name: &str) -> Option<Route> {
+        let known = self.known.read();
+        let remote = known.remote.get(name).cloned().map(Route::RemoteKeyspace);
+        remote.or_else(|| known.running.get(name).cloned().map(Route::Here))
+    }
+
+    /// Returns the replica of a keyspace, if there is one here.
+    pub fn get(&self, name: &str) -> Option<Arc<KeyspaceReplica>> {
+        self.known.read().running.get(name).cloned()
+    }
+
+    /// Returns all groups that run here.
+    pub fn all(&self) -> Vec<Arc<KeyspaceReplica>> {
+        self.known.read().running.values().cloned().collect()
+    }
+
+    /// Returns where a keyspace without a replica here can be reached.
+    pub fn remote(&self, id: GroupId) -> Option<Arc<RemoteKeyspace>> {
+        self.known.read().remote.values().find(|remote| remote.id == id).cloned()
+    }
+
+    pub fn insert(&self, name: &str, group: Arc<KeyspaceReplica>) {
+        self.known.write().running.insert(name.to_owned(), group);
+        self.changed.send_replace(());
+    }
+
+    /// Sets the members that serve a keyspace. `None` means that its clients are served here.
+    pub fn set_remote(&self, name: &str, remote: Option<RemoteKeyspace>) {
+        let mut known = self.known.write();
+        if known.remote.get(name).map(|known| &**known) == remote.as_ref() {
+            return;
+        }
+        match remote {
+            Some(remote) => known.remote.insert(name.to_owned(), Arc::new(remote)),
+            None => known.remote.remove(name),
+        };
+        drop(known);
+        self.changed.send_replace(());
+    }
+
+    /// Removes a local replica that is stopping.
+    pub fn remove(&self, id: GroupId) {
+        let removed = self.known.write().running.extract_if(|_, group| group.replica.id == id).next();
+        drop(removed);
+        self.changed.send_replace(());
+    }
+
+    /// Forgets all keyspaces, so that they can be freed: each holds this table.
+    pub fn clear(&self) {
+        let removed = std::mem::take(&mut *self.known.write());
+        drop(removed);
+    }
+}

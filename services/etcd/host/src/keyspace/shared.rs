@@ -1,0 +1,22 @@
+//! What all keyspaces of a member share.
+
+use std::sync::Arc;
+
+use quorate_api::rpc::{Call, ResponseFuture};
+
+use super::KeyspaceReplica;
+use super::routes::Keyspaces;
+use crate::jwt::Jwt;
+use crate::metrics::Metrics;
+
+pub struct Shared {
+    pub keyspaces: Keyspaces,
+    pub metrics: Metrics,
+    /// Signs and verifies the tokens of clients, if they are signed.
+    pub signer: Option<Arc<Jwt>>,
+    pub admin: &'static [AdminService],
+}
+
+/// The name of a gRPC service by which operators manage another kind of group, and the function that finds
+/// its handlers. That gets the keyspace to which the call is addressed.
+pub type AdminService = (&'static str, fn(Arc<KeyspaceReplica>, Call) -> ResponseFuture);

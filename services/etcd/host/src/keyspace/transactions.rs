@@ -1,0 +1,128 @@
+//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and repeats the
+//! requests of this member's clients.
+//!
+//! A result leaves the member as the protobuf that its client gets, which every release can pass on. That
+//! form is never stored in a state.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_api::convert::response;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_commit::{Age, Body, Message, Protocol, SiteId, TxnId, Work};
+use quorate_keyspace::transactions::{Begin, Outgoing, TxnMessage, TxnResult, epoch, group_of};
+use quorate_keyspace::{Input, decode_result};
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::Writer;
+use quorate_wire::PeerRequest;
+use tokio::time::{Instant, timeout_at};
+
+use super::KeyspaceReplica;
+use quorate_node::groups::{FIRST_GROUP, GroupId};
+use quorate_node::replica::ticks::wall_us;
+
+/// The delay before an unanswered request is repeated.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
+
+impl KeyspaceReplica {
+    /// Carries out a transaction that a keyspace coordinates. Returns `None` if the outcome is still unknown
+    /// at the deadline. Called on the default keyspace.
+    pub async fn transact(
+        &self,
+        coordinator: SiteId,
+        age: Age,
+        protocol: Protocol,
+        works: Vec<(SiteId, Work)>,
+        is_outcome_enough: bool,
+        deadline: Instant,
+    ) -> Option<TxnResult> {
+        let Some(waiter) = self.transactions.register(0) else {
+            return Some(TxnResult::Aborted(quorate_commit::Reason::Overloaded));
+        };
+        let txn = TxnId { epoch: epoch(wall_us()), coordinator, number: waiter.number() };
+        let begin =
+            Begin { txn, age, protocol, works, client: NodeId(self.replica.member()), is_outcome_enough };
+        let mut outcome = std::pin::pin!(waiter.wait());
+        loop {
+            self.send_txn(Outgoing::Message(group_of(coordinator), TxnMessage::Begin(begin.clone())));
+            let repeat_at = Instant::now() + REPEAT_INTERVAL;
+            match timeout_at(repeat_at.min(deadline), &mut outcome).await {
+                Ok(result) => return result,
+                Err(_) if repeat_at >= deadline => return None,
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Delivers an outgoing message. A message to a group without a leader is lost.
+    pub(super) fn send_txn(&self, outgoing: Outgoing) {
+        let default = self.default_keyspace().map_or(self, |default| default);
+        match outgoing {
+            // The client's member may have no replica of the coordinator, but it has one of the first group.
+            Outgoing::Outcome(member, txn, result) => {
+                default.send_to(member, TxnMessage::Outcome(txn, result))
+            }
+            Outgoing::Message(FIRST_GROUP, message) => default.receive_txn(message, true),
+            Outgoing::Message(to, message) => {
+                if let Some(remote) = self.shared.keyspaces.remote(to) {
+                    if let Some(member) =
+                        remote.members.iter().find(|member| self.node.peers.is_connected(**member))
+                    {
+                        self.notify(*member, to, message, true);
+                    }
+                } else if let Some(group) = self.cluster.host::<KeyspaceReplica>(to) {
+                    group.receive_txn(message, true);
+                }
+            }
+        }
+    }
+
+    /// Handles a message about a transaction. With `to_leader`, forwards it to the leader.
+    pub(super) fn receive_txn(&self, message: TxnMessage, to_leader: bool) {
+        match (message, self.replica.leadership.leader()) {
+            (TxnMessage::Outcome(txn, result), _) => self.transactions.complete([(txn.number, result)]),
+            (message, Some(leader)) if to_leader => self.send_to(NodeId(leader), message),
+            (message, _) => self.machine.submit(Input::Txn(message)),
+        }
+    }
+
+    fn send_to(&self, member: NodeId, message: TxnMessage) {
+        match member.0 == self.replica.member() {
+            true => self.receive_txn(message, false),
+            false => self.notify(member, self.replica.id, message, false),
+        }
+    }
+
+    fn notify(&self, member: NodeId, group: GroupId, mut message: TxnMessage, to_leader: bool) {
+        let convert = |result: &mut Bytes| {
+            if let Some(response) = of_state(result) {
+                *result = response.encode_to_vec().into();
+            }
+        };
+        match &mut message {
+            TxnMessage::Message(_, Message { body: Body::Ack { result }, .. }) => convert(result),
+            TxnMessage::Outcome(_, TxnResult::Committed { results, .. }) => {
+                results.iter_mut().for_each(|(_, result)| convert(result))
+            }
+            _ => {}
+        }
+        self.node.peers.notify(
+            group,
+            member,
+            &PeerRequest::Commit { message: Writer::whole(&message), to_leader },
+        );
+    }
+}
+
+/// Decodes a keyspace's result for the client, whether it comes from a state here or from another member.
+pub fn response_of(result: &Bytes) -> Option<pb::TxnResponse> {
+    of_state(result).or_else(|| pb::TxnResponse::decode(result.clone()).ok())
+}
+
+/// Converts a result in the state's encoding. It must be the same on all members, so its header has only the
+/// revision.
+fn of_state(result: &Bytes) -> Option<pb::TxnResponse> {
+    let (revision, outcome) = decode_result(result)?;
+    Some(response::txn(pb::ResponseHeader { revision, ..Default::default() }, outcome))
+}

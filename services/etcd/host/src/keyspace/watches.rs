@@ -1,0 +1,127 @@
+//! The watch thread: sends events to watchers, off the apply thread.
+//!
+//! The thread owns the [`Hub`], which decides which watcher sees what. Events, creations, cancellations and
+//! progress requests arrive in one queue, so a progress notification can only follow the events that it
+//! covers. While no stream is open the thread gets no events, and starts at the state's revision with the
+//! next stream. Watchers that have fallen behind are served from the state's history, in batches, with the
+//! state's read lock released in between.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use quorate_kv::{CancelReason, Hub, HubOptions, StreamId, WatchMessage};
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::KeyspaceReplica;
+use super::inputs::WatchInput;
+use quorate_node::mailbox::Receiver;
+
+/// Messages that a stream may have outstanding; beyond that its watchers are served from history.
+const STREAM_CAPACITY: usize = 1024;
+
+/// Records read from history under one hold of the state's read lock.
+const CATCH_UP_RECORDS: usize = 4096;
+
+pub struct Watches {
+    group: Arc<KeyspaceReplica>,
+    inputs: Receiver<WatchInput>,
+    hub: Hub,
+    streams: BTreeMap<StreamId, UnboundedSender<WatchMessage>>,
+    next_progress: Instant,
+}
+
+impl Watches {
+    /// Creates the thread's state, with a hub at the store's current revision.
+    pub fn new(group: Arc<KeyspaceReplica>, inputs: Receiver<WatchInput>) -> Self {
+        let hub = Hub::new(group.state.read().revision(), HubOptions::default());
+        let next_progress = Instant::now() + group.node.config.watch_progress_notify_interval;
+        Watches { group, inputs, hub, streams: BTreeMap::new(), next_progress }
+    }
+
+    /// Runs until told to stop.
+    pub fn run(mut self) {
+        let mut inputs = Vec::new();
+        loop {
+            let wake_at = match self.streams.is_empty() {
+                true => None,
+                // While a watcher is behind there is work without any input.
+                false if self.hub.has_lagging() => Some(Instant::now()),
+                false => Some(self.next_progress),
+            };
+            self.inputs.take_all(&mut inputs, wake_at);
+            for input in inputs.drain(..) {
+                if !self.take(input) {
+                    return;
+                }
+            }
+            self.catch_up();
+            self.tick_progress();
+            self.send();
+            self.group.watchers.store(self.hub.watchers() as i64, Ordering::Relaxed);
+            self.group.lagging_watchers.store(self.hub.lagging() as i64, Ordering::Relaxed);
+        }
+    }
+
+    fn take(&mut self, input: WatchInput) -> bool {
+        match input {
+            WatchInput::Events(batches) => {
+                let state = self.group.state.read();
+                batches.iter().for_each(|(revision, events)| self.hub.publish(*revision, events, &state));
+            }
+            WatchInput::Jump(revision) => self.hub.jump(revision),
+            WatchInput::Open(stream, sender) => {
+                // While no stream was open, no events came.
+                if self.streams.is_empty() {
+                    self.hub.jump(self.group.state.read().revision());
+                }
+                self.hub.open(stream, STREAM_CAPACITY);
+                self.streams.insert(stream, sender);
+            }
+            WatchInput::Close(stream) => self.close(stream),
+            WatchInput::Create(stream, request) => {
+                let compacted = self.group.state.read().compact_revision();
+                self.hub.create(stream, request, compacted);
+            }
+            WatchInput::Refuse(stream, why) => self.hub.refuse(stream, CancelReason::Host(why)),
+            WatchInput::Cancel(stream, id) => self.hub.cancel(stream, id),
+            WatchInput::Progress(stream) => {
+                // A watcher that is only a moment behind must not make the client ask again.
+                self.catch_up();
+                self.hub.progress(stream);
+            }
+            WatchInput::Delivered(stream) => self.hub.delivered(stream, 1),
+            WatchInput::Stop => return false,
+        }
+        true
+    }
+
+    fn close(&mut self, stream: StreamId) {
+        self.hub.close(stream);
+        self.streams.remove(&stream);
+    }
+
+    fn catch_up(&mut self) {
+        if self.hub.has_lagging() {
+            self.hub.catch_up(&self.group.state.read(), CATCH_UP_RECORDS);
+        }
+    }
+
+    fn tick_progress(&mut self) {
+        if Instant::now() >= self.next_progress {
+            self.next_progress = Instant::now() + self.group.node.config.watch_progress_notify_interval;
+            self.hub.tick_progress();
+        }
+    }
+
+    fn send(&mut self) {
+        let mut gone = Vec::new();
+        for (stream, message) in self.hub.drain() {
+            if self.streams.get(&stream).is_some_and(|sender| sender.send(message).is_err()) {
+                gone.push(stream);
+            }
+        }
+        gone.into_iter().for_each(|stream| self.close(stream));
+    }
+}

@@ -1,0 +1,30 @@
+//! Keyspaces on a member: their replicas, and etcd's API over gRPC and HTTP.
+//!
+//! `quorate-keyspace` makes all decisions, and `quorate-api` says what a message means. The default keyspace
+//! is the cluster's first group. Imports point down this list only; `cargo xtask verify` enforces it:
+//!
+//! | folder | what it is |
+//! |---|---|
+//! | `service` | all this as a service of a member: its replicas, routes and ports |
+//! | [`edge`] | client connections: HTTP/2, plain HTTP, metrics |
+//! | [`grpc`] | etcd's gRPC services; every call is admitted at one place |
+//! | [`keyspace`] | a replica with its clients: requests, leases, users, watches, transactions |
+//! | [`jwt`], [`metrics`] | signed tokens, and counters |
+//!
+//! | thread | owns | module |
+//! |---|---|---|
+//! | edge | HTTP/2 connections, and the batch of their frequent calls | [`edge::worker`], [`edge::batch`] |
+//! | watch, one for each keyspace | the hub of watchers | [`keyspace::watches`] |
+#![forbid(unsafe_code)]
+
+pub mod edge;
+pub mod grpc;
+pub mod jwt;
+pub mod keyspace;
+pub mod metrics;
+mod service;
+
+pub use service::EtcdBuilder;
+
+const _: () =
+    assert!(quorate_config::DEFAULT_MAX_REQUEST_BYTES == quorate_api::limits::DEFAULT_MAX_REQUEST_BYTES);

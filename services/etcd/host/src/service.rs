@@ -1,0 +1,192 @@
+//! etcd's API as a [`Service`] of a member.
+//!
+//! A member has replicas of some keyspaces. For all others it knows the members that have one, and passes
+//! clients on to them.
+
+mod ports;
+mod readiness;
+mod replicas;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use quorate_config::{AuthToken, Config};
+use quorate_keyspace::Executor;
+use quorate_kv::{Directory, DirectoryEntry, GroupKind};
+use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder, by_preference};
+use quorate_node::groups::{FIRST_GROUP, GroupId};
+use quorate_node::metrics::family::Family;
+use quorate_node::ports::{Listener, Port, PortOpener};
+use quorate_node::replica::replay::{Replay, ReplayResult};
+use quorate_node::{Cluster, Service, Task};
+use quorate_storage::{StorageError, Store};
+
+use crate::edge::frontend::EtcdFrontend;
+use crate::edge::routing::KeyspaceRouter;
+use crate::edge::{PortKind, metrics};
+use crate::jwt::{Jwt, KeyError};
+use crate::keyspace::routes::{Keyspaces, RemoteKeyspace};
+use crate::keyspace::shared::{AdminService, Shared};
+use crate::keyspace::{KeyspaceReplica, corruption};
+use crate::metrics::Metrics;
+use ports::KeyspacePorts;
+
+/// The kinds of the ports, in the order of their listeners.
+const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::Metrics];
+
+pub struct EtcdBuilder {
+    signer: Option<Arc<Jwt>>,
+    admin: &'static [AdminService],
+}
+
+impl EtcdBuilder {
+    /// `admin` are the gRPC services of other kinds, which share the client ports and their users.
+    ///
+    /// # Errors
+    /// The keys for signed tokens cannot be used.
+    pub fn new(config: &Config, admin: &'static [AdminService]) -> Result<Self, KeyError> {
+        let signer = match &config.auth_token {
+            AuthToken::Simple => None,
+            AuthToken::Jwt(options) => Some(Arc::new(Jwt::load(options)?)),
+        };
+        Ok(EtcdBuilder { signer, admin })
+    }
+}
+
+impl ServiceBuilder for EtcdBuilder {
+    fn listeners(&self, config: &Config) -> Vec<Listener> {
+        let listener = |kind| {
+            let (flag, urls) = match kind {
+                PortKind::Clients => ("listen-client-urls", &config.listen_client_urls),
+                PortKind::Http => ("listen-client-http-urls", &config.listen_client_http_urls),
+                PortKind::Metrics => ("listen-metrics-urls", &config.listen_metrics_urls),
+            };
+            Listener {
+                flag,
+                urls: urls.clone(),
+                has_http2: kind == PortKind::Clients,
+                asks_for_certificates: true,
+            }
+        };
+        PORT_KINDS.map(listener).into()
+    }
+
+    fn replay(&self, replay: Replay<'_>) -> ReplayResult {
+        let config = quorate_keyspace::Config::new(replay.group, 0);
+        replay.run(Executor::<Store>::new(config))
+    }
+
+    fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
+        let metrics = Metrics::new(cluster.node.config.has_extensive_metrics);
+        let shared =
+            Shared { keyspaces: Keyspaces::default(), metrics, signer: self.signer, admin: self.admin };
+        Arc::new(EtcdService {
+            cluster: Arc::clone(cluster),
+            shared: Arc::new(shared),
+            ports: Mutex::default(),
+        })
+    }
+}
+
+struct EtcdService {
+    cluster: Arc<Cluster>,
+    shared: Arc<Shared>,
+    /// `None` before the start and after the stop.
+    ports: Mutex<Option<KeyspacePorts>>,
+}
+
+impl EtcdService {
+    fn default_keyspace(&self) -> Arc<KeyspaceReplica> {
+        self.cluster.host(FIRST_GROUP).expect("the first group starts first, and is forgotten last")
+    }
+
+    fn is_served_here(&self, keyspace: &DirectoryEntry) -> bool {
+        keyspace.serving().any(|member| member == self.cluster.member())
+    }
+
+    fn remote(&self, name: &str, keyspace: &DirectoryEntry) -> RemoteKeyspace {
+        let members = by_preference(keyspace, self.cluster.member());
+        RemoteKeyspace { id: keyspace.id, name: name.to_owned(), members }
+    }
+}
+
+impl Service for EtcdService {
+    fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
+        let node = &self.cluster.node;
+        let default = self.default_keyspace();
+        node.workers
+            .spawn(&node.runtime, ("corruption-check", Box::pin(corruption::run(Arc::clone(&default)))));
+        node.runtime.spawn(readiness::log_when_ready(Arc::clone(node)));
+        let (frontend, edge) = EtcdFrontend::new(KeyspaceRouter::new(default));
+        for (ports, kind) in ports.into_iter().zip(PORT_KINDS) {
+            ports.into_iter().for_each(|port| _ = opener.open(port, frontend.with_kind(kind)));
+        }
+        opener.open_relays(frontend.with_router(frontend.router.for_members()));
+        *self.ports.lock() = Some(KeyspacePorts::new(frontend, opener.clone()));
+        vec![("edge", edge)]
+    }
+
+    fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
+        let default = (!new.replica.is_first()).then(|| self.default_keyspace());
+        replicas::start(&self.cluster, &self.shared, default, new)
+    }
+
+    fn check_before_serving(&self) -> Task<'_, Result<(), String>> {
+        Box::pin(async {
+            match self.cluster.node.config.has_initial_corrupt_check {
+                true => self.default_keyspace().check_initially().await,
+                false => Ok(()),
+            }
+        })
+    }
+
+    /// Redirects clients before a local replica stops.
+    fn before_replicas_change(&self, directory: &Directory) {
+        let deleted = self.ports.lock().as_mut().map(|ports| ports.close_deleted(directory));
+        for name in deleted.unwrap_or_default() {
+            self.shared.keyspaces.set_remote(&name, None);
+            tracing::info!(keyspace = name, "deleted");
+        }
+        for (name, keyspace) in directory.of_kind(GroupKind::Keyspace) {
+            if !self.is_served_here(keyspace) {
+                self.shared.keyspaces.set_remote(name, Some(self.remote(name, keyspace)));
+            }
+        }
+    }
+
+    fn before_replica_stops(&self, group: GroupId) {
+        self.shared.keyspaces.remove(group);
+    }
+
+    /// Serves clients here only after the local replica has started.
+    fn after_replicas_change(&self, directory: &Directory, is_waiting: &dyn Fn(GroupId) -> bool) {
+        let config = &self.cluster.node.config;
+        let keyspaces = &self.shared.keyspaces;
+        for (name, entry) in directory.of_kind(GroupKind::Keyspace) {
+            if let Some(keyspace) = keyspaces.get(name) {
+                keyspace.capacity.set_limit(config.keyspace_quota_bytes(entry.settings.quota_bytes));
+                keyspace.write_limit.set(entry.settings.writes_per_second);
+            }
+            if self.is_served_here(entry) {
+                keyspaces.set_remote(name, is_waiting(entry.id).then(|| self.remote(name, entry)));
+            }
+            if let Some(ports) = self.ports.lock().as_mut() {
+                ports.update(config, name, entry);
+            }
+        }
+    }
+
+    fn group_sockets(&self) -> usize {
+        self.ports.lock().as_ref().map_or(0, KeyspacePorts::sockets)
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        metrics::replicas::families(&self.shared.keyspaces)
+    }
+
+    fn stop(&self) {
+        *self.ports.lock() = None;
+        self.shared.keyspaces.clear();
+    }
+}

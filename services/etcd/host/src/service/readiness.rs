@@ -1,0 +1,17 @@
+//! Says in the log, in etcd's words, that the member serves clients.
+
+use std::sync::Arc;
+
+use quorate_api::version::CLUSTER_VERSION;
+use quorate_node::NodeContext;
+
+pub async fn log_when_ready(node: Arc<NodeContext>) {
+    node.readiness.wait().await;
+    let member = node.identity.member;
+    let urls: Vec<String> = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();
+    // Programs that start etcd wait for these texts: those for release 3.4 for the first and the last.
+    let (name, cluster) = (&node.config.name, node.identity.cluster);
+    tracing::info!("published {{Name:{name} ClientURLs:[{}]}} to cluster {cluster:x}", urls.join(" "));
+    tracing::info!(member, ?urls, "ready to serve client requests");
+    tracing::info!("enabled capabilities for version {}", CLUSTER_VERSION.trim_end_matches(".0"));
+}

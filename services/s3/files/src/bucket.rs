@@ -1,0 +1,156 @@
+//! A bucket as a [`Kind`] of group: its commands change records in the multi-version store, and queries read
+//! them.
+//!
+//! A command is one revision of the store, or none if it fails. So a condition and its write are one step,
+//! and a listing that is read at a revision shows each command whole or not at all.
+//!
+//! A record is removed or replaced only by a command whose conditions hold when it is applied. History is
+//! compacted only when it is two sweeps old.
+
+mod change;
+mod expiry;
+mod keys;
+mod listing;
+mod multipart;
+mod nulls;
+mod read;
+mod versions;
+
+use core::marker::PhantomData;
+
+use bytes::Bytes;
+use quorate_group::{Context, Kind};
+use quorate_kv::{State, Storage};
+use quorate_protocol::codec::{Malformed, Reader};
+use quorate_volumes::FENCE_EPOCHS;
+
+use crate::command::{Command, Outcome, Proposal};
+use crate::error::Error;
+use crate::object::Versioning;
+use change::Change;
+pub use read::query;
+
+/// The number of sweeps for which history is kept. A listing can continue at its revision for that long.
+const KEPT_SWEEPS: usize = 2;
+
+/// The group kind of buckets. It has no volatile state.
+#[derive(Debug)]
+pub struct BucketKind<S>(PhantomData<fn() -> S>);
+
+#[deprecated(since = "0.4.0", note = "renamed to `BucketKind`")]
+pub type Buckets<S> = BucketKind<S>;
+
+impl<S> Default for BucketKind<S> {
+    fn default() -> Self {
+        BucketKind(PhantomData)
+    }
+}
+
+/// The outcome of a [`Proposal`].
+#[derive(Debug)]
+pub struct Applied {
+    pub origin: u64,
+    pub request: u64,
+    pub outcome: Result<Outcome, Error>,
+}
+
+impl<S: Storage> Kind for BucketKind<S> {
+    type State = State<S>;
+    type Command = Proposal;
+    type Input = ();
+    type Output = Applied;
+
+    fn decode(entry: Bytes, _: u32) -> Result<Proposal, Malformed> {
+        Reader::whole(entry)
+    }
+
+    fn apply(
+        &mut self,
+        state: &mut State<S>,
+        index: u64,
+        proposal: Proposal,
+        context: &mut Context<Applied>,
+    ) {
+        let Proposal { origin, request, time_ms, command } = proposal;
+        context.outputs.push(Applied { origin, request, outcome: apply(state, index, time_ms, command) });
+    }
+}
+
+/// Executes the command of a log entry.
+///
+/// # Errors
+/// The command has failed, and has changed nothing.
+pub fn apply<S: Storage>(
+    state: &mut State<S>,
+    index: u64,
+    time_ms: u64,
+    command: Command,
+) -> Result<Outcome, Error> {
+    let mut change = Change::new(state, time_ms)?;
+    let outcome = change.execute(command)?;
+    for command in change.finish()? {
+        // Only a compaction can fail, if there is nothing to compact.
+        state.execute_by(&quorate_kv::Principal::Node, index, &command);
+    }
+    Ok(outcome)
+}
+
+impl Change<'_> {
+    fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
+        match command {
+            Command::Change(operations) => return self.operate(operations).map(Outcome::Changed),
+            Command::DeleteEach(deletes) => return self.delete_each(deletes).map(Outcome::Deleted),
+            Command::BeginUpload { key, attributes } => {
+                return self.begin_upload(&key, attributes).map(Outcome::Upload);
+            }
+            Command::Complete(completion) => {
+                return self.complete(completion).map(|changed| Outcome::Changed([changed].into()));
+            }
+            Command::SetTags { key, version, tags } => {
+                return self.set_tags(&key, version, tags).map(|changed| Outcome::Changed([changed].into()));
+            }
+            Command::IndexNullVersions => return self.index_null_versions(),
+            Command::PutPart { key, upload, part } => self.put_part(&key, upload, part)?,
+            Command::Abort { key, upload } => _ = self.end_upload(&key, upload)?,
+            Command::SetVersioning(versioning) => {
+                self.settings.versioning = match (self.settings.versioning, versioning) {
+                    (Versioning::Enabled | Versioning::Suspended, Versioning::Off) => Versioning::Suspended,
+                    _ => versioning,
+                }
+            }
+            Command::SetLifecycle(rules) => self.put(keys::LIFECYCLE.into(), &rules),
+            Command::SetDocument { name, text: Some(text) } => self.put(keys::document(&name), &text),
+            Command::SetDocument { name, text: None } => self.remove(keys::document(&name)),
+            Command::Open if self.settings.created_ms == 0 => self.settings.created_ms = self.time_ms,
+            Command::Open => {}
+            Command::Close if self.has_any(&[keys::LATEST]) || self.has_any(&[keys::NONCURRENT]) => {
+                return Err(Error::BucketNotEmpty);
+            }
+            Command::Close => self.settings.is_closed = true,
+            Command::Reserve(blob) => {
+                self.check_fence(blob)?;
+                self.put(keys::reservation(blob), &self.settings.epoch.clone());
+            }
+            Command::Sweep => self.sweep()?,
+            Command::ExpireVersions { candidates, now_ms } => self.expire_versions(candidates, now_ms)?,
+            Command::ExpireUpload { key, upload, now_ms } => self.expire_upload(&key, upload, now_ms)?,
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn sweep(&mut self) -> Result<(), Error> {
+        self.settings.epoch = self.settings.epoch.saturating_add(1);
+        for key in self.keys(&[keys::RESERVATION], usize::MAX) {
+            let reserved: Option<u32> = self.get(&key)?;
+            if reserved.is_some_and(|reserved| self.settings.epoch - reserved >= FENCE_EPOCHS) {
+                self.remove(key);
+            }
+        }
+        let revision = self.revision();
+        self.settings.swept_at.push(revision);
+        if self.settings.swept_at.len() > KEPT_SWEEPS {
+            self.compaction = Some(self.settings.swept_at.remove(0));
+        }
+        Ok(())
+    }
+}

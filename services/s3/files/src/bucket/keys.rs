@@ -1,0 +1,136 @@
+//! The key layout of a bucket's store. Numbers are big-endian, so that keys sort in numeric order.
+//!
+//! | key | value |
+//! |---|---|
+//! | `s` | [`Settings`] |
+//! | `o`, name | the latest version of an object, unless that is a delete marker |
+//! | `v`, name with end, inverted sequence | any other version, newest first |
+//! | `n`, name | the sequence of the null version, if that is under `v` |
+//! | `i` | how far `n` is complete. Without it there is no `n` |
+//! | `u`, name with end, id | a multipart upload |
+//! | `p`, upload's id, number | a part |
+//! | `b`, blob's id, number of blocks | how many records name the blob |
+//! | `r`, blob's id | the epoch in which a slow upload was last heard of |
+//! | `l` | the lifecycle rules |
+//! | `d`, name | a document |
+//!
+//! Names may contain any character. So in a *name with end* each byte is incremented by one, which UTF-8
+//! leaves room for, and a zero terminates the name.
+
+use alloc::vec::Vec;
+
+use quorate_protocol::layout;
+use quorate_volumes::{Blob, BlobId};
+
+use crate::object::Versioning;
+
+pub const SETTINGS: &[u8] = b"s";
+pub const LIFECYCLE: &[u8] = b"l";
+pub const INDEXED: &[u8] = b"i";
+pub const LATEST: u8 = b'o';
+pub const NONCURRENT: u8 = b'v';
+pub const UPLOAD: u8 = b'u';
+pub const BLOB: u8 = b'b';
+pub const RESERVATION: u8 = b'r';
+const NULL: u8 = b'n';
+const PART: u8 = b'p';
+const DOCUMENT: u8 = b'd';
+
+/// A byte that is greater than every byte of UTF-8.
+pub const BEYOND: u8 = 0xf8;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    pub created_ms: u64,
+    pub versioning: Versioning,
+    pub epoch: u32,
+    /// The store's revisions at the last sweeps, oldest first.
+    pub swept_at: Vec<i64>,
+    pub is_closed: bool,
+}
+
+layout!(struct Settings { created_ms, versioning, epoch, swept_at, is_closed });
+
+pub fn latest(name: &[u8]) -> Vec<u8> {
+    [&[LATEST], name].concat()
+}
+
+/// Returns the least key of a table for this name or any later one.
+pub fn from_name(table: u8, name: &[u8]) -> Vec<u8> {
+    [table].into_iter().chain(name.iter().map(|byte| byte + 1)).collect()
+}
+
+/// Returns the prefix of a table's keys for this name.
+pub fn of_name(table: u8, name: &[u8]) -> Vec<u8> {
+    let mut key = from_name(table, name);
+    key.push(0);
+    key
+}
+
+/// Returns the name in a key whose prefix was made by [`of_name`].
+pub fn name_in(key: &[u8]) -> Vec<u8> {
+    key.iter().skip(1).map_while(|byte| byte.checked_sub(1)).collect()
+}
+
+pub fn null(name: &[u8]) -> Vec<u8> {
+    [&[NULL], name].concat()
+}
+
+pub fn noncurrent(name: &[u8], sequence: u64) -> Vec<u8> {
+    [&of_name(NONCURRENT, name)[..], &(!sequence).to_be_bytes()].concat()
+}
+
+pub fn upload(name: &[u8], id: u64) -> Vec<u8> {
+    [&of_name(UPLOAD, name)[..], &id.to_be_bytes()].concat()
+}
+
+pub fn parts(upload: u64) -> Vec<u8> {
+    [&[PART][..], &upload.to_be_bytes()].concat()
+}
+
+pub fn part(upload: u64, number: u32) -> Vec<u8> {
+    [&parts(upload)[..], &number.to_be_bytes()].concat()
+}
+
+pub fn document(name: &str) -> Vec<u8> {
+    [&[DOCUMENT], name.as_bytes()].concat()
+}
+
+fn with_id(table: u8, id: BlobId) -> Vec<u8> {
+    [&[table][..], &id.volume.to_be_bytes(), &id.epoch.to_be_bytes(), &id.nonce.to_be_bytes()].concat()
+}
+
+pub fn reservation(id: BlobId) -> Vec<u8> {
+    with_id(RESERVATION, id)
+}
+
+/// Returns the key prefix of the blobs of a volume.
+pub fn blobs_in(volume: u32) -> Vec<u8> {
+    [&[BLOB][..], &volume.to_be_bytes()].concat()
+}
+
+pub fn blob_prefix(id: BlobId) -> Vec<u8> {
+    with_id(BLOB, id)
+}
+
+/// Returns the key of a blob. It contains all that repair needs, so repair reads only the in-memory index.
+pub fn blob(blob: &Blob) -> Vec<u8> {
+    [&blob_prefix(blob.id)[..], &blob.block_count().to_be_bytes()].concat()
+}
+
+/// Returns the id and the number of blocks from the key of a blob.
+pub fn blob_in(key: &[u8]) -> Option<(BlobId, u32)> {
+    let (volume, rest) = key.get(1..)?.split_first_chunk()?;
+    let (epoch, rest) = rest.split_first_chunk()?;
+    let (nonce, count) = rest.split_first_chunk()?;
+    let (volume, epoch) = (u32::from_be_bytes(*volume), u32::from_be_bytes(*epoch));
+    Some((
+        BlobId { volume, epoch, nonce: u64::from_be_bytes(*nonce) },
+        u32::from_be_bytes(count.try_into().ok()?),
+    ))
+}
+
+/// Returns the least key after this one.
+pub fn after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}

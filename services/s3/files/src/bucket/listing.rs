@@ -1,0 +1,212 @@
+//! Pages of objects, versions and uploads. A folder costs one seek in the index, however much it contains.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::change::View;
+use super::keys;
+use crate::error::Error;
+use crate::limits::MAX_PAGE;
+use crate::object::{Summary, Upload, VersionId};
+use crate::query::{Entry, List, Page};
+
+/// The entries of one name, each with the marker of its position among them.
+type Entries<T> = Result<Vec<(Option<VersionId>, T)>, Error>;
+
+impl View<'_> {
+    pub fn objects(&self, list: &List) -> Result<Page<Summary>, Error> {
+        let list = &List { after_version: None, ..list.clone() };
+        self.page(
+            list,
+            |from| self.next_latest(from, &list.prefix),
+            |name, _, _| {
+                Ok(self.get(&keys::latest(name))?.map(|summary| (None, summary)).into_iter().collect())
+            },
+        )
+    }
+
+    pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
+        // The next name of each table is kept until the page reaches it. At an earlier revision a seek passes
+        // every deleted version on its way, which must not be repeated for each name of the other table.
+        let (mut latest, mut other) = (Some(Vec::new()), Some(Vec::new()));
+        let next = |from: &[u8]| {
+            let is_reached = |name: &Option<Vec<u8>>| name.as_deref().is_some_and(|name| name <= from);
+            if is_reached(&latest) {
+                latest = self.next_latest(from, &list.prefix);
+            }
+            if is_reached(&other) {
+                other = self.next_in(keys::NONCURRENT, from, &list.prefix);
+            }
+            latest.iter().chain(&other).min().cloned()
+        };
+        self.page(list, next, |name, after, limit| self.versions_of(name, after, limit))
+    }
+
+    pub fn uploads(&self, list: &List) -> Result<Page<Upload>, Error> {
+        self.page(
+            list,
+            |from| self.next_in(keys::UPLOAD, from, &list.prefix),
+            |name, after, limit| {
+                let prefix = keys::of_name(keys::UPLOAD, name);
+                let from = match after {
+                    Some(VersionId::Number(id)) => keys::after(&keys::upload(name, id)),
+                    _ => prefix.clone(),
+                };
+                let read = |key: Vec<u8>| self.get::<Upload>(&key)?.ok_or(Error::Damaged);
+                let uploads = self.keys(&from, &prefix, limit).into_iter().map(read);
+                uploads
+                    .map(|upload| upload.map(|upload| (Some(VersionId::Number(upload.id)), upload)))
+                    .collect()
+            },
+        )
+    }
+
+    fn next_latest(&self, from: &[u8], prefix: &str) -> Option<Vec<u8>> {
+        let mut key = self.first(&keys::latest(from), &keys::latest(prefix.as_bytes()))?;
+        key.remove(0);
+        Some(key)
+    }
+
+    fn next_in(&self, table: u8, from: &[u8], prefix: &str) -> Option<Vec<u8>> {
+        let key = self.first(&keys::from_name(table, from), &keys::from_name(table, prefix.as_bytes()))?;
+        Some(keys::name_in(&key))
+    }
+
+    /// Returns the key of a version in the store.
+    pub fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Vec<u8>>, Error> {
+        let has_it = |key: &[u8]| -> Result<bool, Error> {
+            Ok(self.get::<Summary>(key)?.is_some_and(|it| it.version() == version))
+        };
+        if has_it(&keys::latest(name))? {
+            return Ok(Some(keys::latest(name)));
+        }
+        let sequence = match version {
+            VersionId::Number(sequence) => Some(sequence),
+            VersionId::Null => self.noncurrent_null(name)?,
+        };
+        let Some(key) = sequence.map(|sequence| keys::noncurrent(name, sequence)) else { return Ok(None) };
+        Ok(has_it(&key)?.then_some(key))
+    }
+
+    fn versions_of(&self, name: &[u8], after: Option<VersionId>, limit: usize) -> Entries<Entry> {
+        let below = match after {
+            Some(VersionId::Number(sequence)) => Some(sequence),
+            // If the version has been removed since, the key is listed from its beginning: duplicates are
+            // better than omissions.
+            Some(VersionId::Null) => match self.find(name, VersionId::Null)? {
+                Some(key) => self.get::<Summary>(&key)?.map(|summary| summary.sequence),
+                None => None,
+            },
+            None => None,
+        };
+        let prefix = keys::of_name(keys::NONCURRENT, name);
+        let from = below.map_or_else(|| prefix.clone(), |below| keys::after(&keys::noncurrent(name, below)));
+        let latest = match self.get::<Summary>(&keys::latest(name))? {
+            Some(_) => Some(keys::latest(name)),
+            None => self.first(&prefix, &prefix),
+        };
+        let mut entries = Vec::new();
+        for key in [keys::latest(name)].into_iter().chain(self.keys(&from, &prefix, limit)) {
+            let is_next = |summary: &Summary| below.is_none_or(|below| summary.sequence < below);
+            if let Some(summary) = self.get(&key)?.filter(is_next) {
+                entries.push((Some(summary.version()), Entry { summary, is_latest: Some(key) == latest }));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Builds a page of a listing. `next` returns the first name with the prefix, from the given name on.
+    /// `entries` returns at least the given number of a name's entries after a marker.
+    fn page<T>(
+        &self,
+        list: &List,
+        mut next: impl FnMut(&[u8]) -> Option<Vec<u8>>,
+        entries: impl Fn(&[u8], Option<VersionId>, usize) -> Entries<T>,
+    ) -> Result<Page<T>, Error> {
+        let mut page = Page { entries: Vec::new(), folders: Vec::new(), next: None, revision: self.revision };
+        let mut room = list.limit.min(MAX_PAGE) as usize;
+        let after = list.after.as_bytes();
+        let mut from = if list.after_version.is_some() { after.to_vec() } else { keys::after(after) };
+        // The marker of the last entry; `None` after a folder.
+        let mut last = None;
+        while let Some(name) = next(&from) {
+            let name = String::from_utf8(name).map_err(|_| Error::Damaged)?;
+            if let Some(folder) = folder_of(&name, list) {
+                from = [folder.as_bytes(), &[keys::BEYOND]].concat();
+                if folder.as_bytes() > after {
+                    let Some(left) = room.checked_sub(1) else { return Ok(page.continued(last)) };
+                    page.folders.push(folder.into());
+                    (room, last) = (left, None);
+                }
+                continue;
+            }
+            from = keys::after(name.as_bytes());
+            let marker = list.after_version.filter(|_| name == list.after);
+            for (marker, entry) in entries(name.as_bytes(), marker, room + 1)? {
+                let Some(left) = room.checked_sub(1) else { return Ok(page.continued(last)) };
+                page.entries.push((name.clone(), entry));
+                (room, last) = (left, marker);
+            }
+        }
+        Ok(page)
+    }
+}
+
+impl<T> Page<T> {
+    /// Sets where the next page begins. A page that has no room for any entry is the last, as in S3.
+    fn continued(mut self, marker: Option<VersionId>) -> Self {
+        let last = self.entries.last().map(|(name, _)| name).max(self.folders.last());
+        self.next = last.map(|name| (name.clone(), marker));
+        self
+    }
+}
+
+fn folder_of<'a>(name: &'a str, list: &List) -> Option<&'a str> {
+    let rest = name.strip_prefix(&list.prefix).filter(|_| !list.delimiter.is_empty())?;
+    name.get(..list.prefix.len() + rest.find(&list.delimiter)? + list.delimiter.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use core::cell::Cell;
+
+    use bytes::Bytes;
+    use quorate_kv::{KeyRange, MemoryStorage, State};
+
+    use super::*;
+    use crate::bucket::apply;
+    use crate::bucket::change::Store;
+    use crate::command::{Command, Condition, NewObject, Operation};
+    use crate::object::{Attributes, Content};
+
+    /// Counts the seeks that can pass the noncurrent versions of any name.
+    struct Counting(State<MemoryStorage>, Cell<usize>);
+
+    impl Store for Counting {
+        fn value(&self, key: &[u8], revision: i64) -> Option<Bytes> {
+            self.0.value(key, revision)
+        }
+
+        fn scan(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
+            self.1.set(self.1.get() + usize::from(prefix == [keys::NONCURRENT]));
+            self.0.scan(from, prefix, revision, visit);
+        }
+
+        fn count_present(&self, range: &KeyRange) -> u64 {
+            self.0.count_present(range)
+        }
+    }
+
+    #[test]
+    fn a_page_passes_the_deleted_versions_of_a_later_name_once() {
+        let mut store = Counting(State::restore(MemoryStorage::default()), Cell::new(0));
+        let content = Content::Inline(Bytes::new());
+        let object = NewObject { etag: String::new(), attributes: Attributes::default(), content };
+        let put = |key| Operation::Put { key, object: object.clone(), condition: Condition::Always };
+        let puts = (0..100).map(|number| put(alloc::format!("{number}"))).collect();
+        apply(&mut store.0, 1, 1, Command::Change(puts)).expect("they are written");
+        let view = View { store: &store, revision: store.0.revision() };
+        let page = view.versions(&List { limit: MAX_PAGE, ..List::default() }).expect("a page");
+        assert_eq!((page.entries.len(), store.1.get()), (100, 1));
+    }
+}

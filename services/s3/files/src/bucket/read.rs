@@ -1,0 +1,92 @@
+//! Answers queries from a bucket's state.
+
+use alloc::vec::Vec;
+
+use quorate_kv::{State, Storage};
+use quorate_volumes::BlobId;
+
+use super::change::View;
+use super::keys;
+use crate::error::Error;
+use crate::limits::MAX_PAGE;
+use crate::object::{Info, Object, Part, VersionId};
+use crate::query::{Answer, Query};
+
+/// A page of blobs ends once they have this many blocks.
+const PAGE_BLOCKS: u32 = 4096;
+
+/// Answers a query from a bucket's state.
+///
+/// # Errors
+/// The requested item does not exist.
+pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Error> {
+    let view = View::new(state, 0);
+    let settings = view.settings()?;
+    Ok(match query {
+        Query::Info => Answer::Info(Info {
+            created_ms: settings.created_ms,
+            versioning: settings.versioning,
+            epoch: settings.epoch,
+            objects: view.count_present(&[keys::LATEST], &[keys::LATEST + 1]),
+        }),
+        Query::Object { key, version } => Answer::Object(view.object(key.as_bytes(), *version)?),
+        Query::Objects(list) => Answer::Objects(View::new(state, list.revision).objects(list)?),
+        Query::Versions(list) => Answer::Versions(View::new(state, list.revision).versions(list)?),
+        Query::Uploads(list) => Answer::Uploads(View::new(state, list.revision).uploads(list)?),
+        Query::Parts { key, upload, after, limit } => view.parts(key.as_bytes(), *upload, *after, *limit)?,
+        Query::Lifecycle => Answer::Lifecycle(view.rules()?),
+        Query::Document(name) => Answer::Document(view.get(&keys::document(name))?),
+        Query::Blobs { volumes, after } => Answer::Blobs(view.blobs(volumes, *after)),
+        Query::Unlisted(blobs) => Answer::Unlisted {
+            blobs: blobs.iter().copied().filter(|blob| !view.is_listed(*blob)).collect(),
+            epoch: settings.epoch,
+        },
+        // Each sweep is one revision, and one epoch.
+        Query::Changes => Answer::Changes {
+            changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into()),
+            epoch: settings.epoch,
+        },
+    })
+}
+
+impl View<'_> {
+    fn object(&self, name: &[u8], version: Option<VersionId>) -> Result<Object, Error> {
+        let key = match version {
+            Some(version) => self.find(name, version)?.ok_or(Error::NoSuchVersion)?,
+            None => match self.get(&keys::latest(name))? {
+                Some(object) => return Ok(object),
+                None => {
+                    let prefix = keys::of_name(keys::NONCURRENT, name);
+                    self.first(&prefix, &prefix).ok_or(Error::NoSuchKey)?
+                }
+            },
+        };
+        self.get(&key)?.ok_or(Error::Damaged)
+    }
+
+    fn parts(&self, name: &[u8], id: u64, after: u32, limit: u32) -> Result<Answer, Error> {
+        let upload = self.get(&keys::upload(name, id))?.ok_or(Error::NoSuchUpload)?;
+        let limit = limit.min(MAX_PAGE) as usize;
+        let found = self.keys(&keys::after(&keys::part(id, after)), &keys::parts(id), limit + 1);
+        let parts = found.iter().take(limit).map(|key| self.get::<Part>(key)?.ok_or(Error::Damaged));
+        Ok(Answer::Parts { upload, parts: parts.collect::<Result<_, _>>()?, has_more: found.len() > limit })
+    }
+
+    fn blobs(&self, volumes: &[u32], after: Option<BlobId>) -> Vec<(BlobId, u32)> {
+        let from = after.map(keys::blob_prefix).unwrap_or_default();
+        let (mut page, mut blocks) = (Vec::new(), 0u32);
+        for volume in volumes {
+            if blocks >= PAGE_BLOCKS {
+                break;
+            }
+            self.scan(&from, &keys::blobs_in(*volume), |key| {
+                if let Some((id, count)) = keys::blob_in(key).filter(|(id, _)| Some(*id) != after) {
+                    page.push((id, count));
+                    blocks = blocks.saturating_add(count);
+                }
+                blocks < PAGE_BLOCKS
+            });
+        }
+        page
+    }
+}

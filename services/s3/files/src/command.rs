@@ -1,0 +1,296 @@
+//! The commands of a bucket, and their outcomes. The log contains these layouts.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+use quorate_volumes::BlobId;
+
+use crate::error::Error;
+use crate::lifecycle::Rule;
+use crate::object::{Attributes, Checksum, Content, Part, VersionId, Versioning};
+
+/// A condition on a key's latest version. A delete marker counts as no object.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Condition {
+    #[default]
+    Always,
+    /// `If-None-Match: *`.
+    Absent,
+    /// `If-Match: *`. This and the following variants fail with [`Error::NoSuchKey`] if there is no object.
+    Exists,
+    /// `If-Match`: the object has one of these ETags.
+    Matches(Vec<String>),
+    /// The latest version has this [`sequence`](crate::Summary::sequence), even if that is a delete marker.
+    Sequence(u64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewObject {
+    pub etag: String,
+    pub attributes: Attributes,
+    /// The content comes from a [`Writer`](crate::Writer), or from another object of the same bucket: a copy
+    /// shares its blobs.
+    pub content: Content,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Delete {
+    pub key: String,
+    /// The version to delete. `None` deletes the object, for which a bucket with versioning adds a delete
+    /// marker.
+    pub version: Option<VersionId>,
+    /// The condition. It applies to `version` if one is named.
+    pub condition: Condition,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Put {
+        key: String,
+        object: NewObject,
+        condition: Condition,
+    },
+    Delete(Delete),
+    /// A put and a delete that copy no data. The condition `source` applies to `from`, and `condition` to
+    /// `to`.
+    Rename {
+        from: String,
+        to: String,
+        source: Condition,
+        condition: Condition,
+    },
+    /// Renames all objects whose keys begin with `from`. Fails with [`Error::NoSuchKey`] if there are none.
+    RenameFolder {
+        from: String,
+        to: String,
+        /// Fail if any key begins with `to`.
+        must_be_new: bool,
+    },
+    Check {
+        key: String,
+        condition: Condition,
+    },
+    /// Checks that the object is this version and has these tags, which can change without a new version.
+    /// Needs level 6.
+    CheckUnchanged {
+        key: String,
+        sequence: u64,
+        tags: Vec<(String, String)>,
+    },
+    /// [`Command::SetTags`], for a command that also has checks. Needs level 6.
+    SetTags {
+        key: String,
+        version: Option<VersionId>,
+        tags: Vec<(String, String)>,
+    },
+    /// Checks that versioning is enabled, so that a delete leaves a version behind. Needs level 6.
+    CheckVersioning,
+}
+
+/// Turns a multipart upload into an object. If that has happened already, and the object is still the latest,
+/// the command succeeds again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Completion {
+    pub key: String,
+    pub upload: u64,
+    /// The parts' numbers and ETags, in the order of the object. Other parts are dropped.
+    pub parts: Vec<(u32, String)>,
+    pub etag: String,
+    pub checksum: Option<Checksum>,
+    pub condition: Condition,
+}
+
+/// A version that was due for expiry when it was listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub key: String,
+    /// The version's [`sequence`](crate::Summary::sequence).
+    pub sequence: u64,
+    /// The sequence of the newer version whose time made this one noncurrent; `None` if this one is the
+    /// latest.
+    pub successor: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Applies all operations in order and in one revision, or none of them.
+    Change(Vec<Operation>),
+    /// Each delete succeeds or fails independently.
+    DeleteEach(Vec<Delete>),
+    BeginUpload {
+        key: String,
+        attributes: Attributes,
+    },
+    /// The part's time is that of the proposal.
+    PutPart {
+        key: String,
+        upload: u64,
+        part: Part,
+    },
+    Complete(Completion),
+    Abort {
+        key: String,
+        upload: u64,
+    },
+    SetTags {
+        key: String,
+        version: Option<VersionId>,
+        tags: Vec<(String, String)>,
+    },
+    /// Sets the versioning state. Once versioning has been on, turning it off only suspends it.
+    SetVersioning(Versioning),
+    SetLifecycle(Vec<Rule>),
+    /// Stores a setting that is opaque to this crate, such as a policy. `None` removes it.
+    SetDocument {
+        name: String,
+        text: Option<Bytes>,
+    },
+    /// Records when the bucket was created.
+    Open,
+    /// Closes the bucket, which must be empty. From then on it does not exist.
+    Close,
+    /// Reserves the blob of a slow upload, so that it is not garbage for another two epochs.
+    Reserve(BlobId),
+    /// Begins the next epoch, and compacts history.
+    Sweep,
+    /// Deletes the candidates that are due at `now_ms` by the bucket's current rules and state. A majority of
+    /// the members' clocks must have reached that time. Needs level 6.
+    ExpireVersions {
+        candidates: Vec<Candidate>,
+        now_ms: u64,
+    },
+    /// Like `ExpireVersions`, for a multipart upload. Needs level 6.
+    ExpireUpload {
+        key: String,
+        upload: u64,
+        now_ms: u64,
+    },
+    /// Builds the index of null versions, a section at a time. Yields [`Outcome::Unfinished`] until the index
+    /// is complete. Needs level 6.
+    IndexNullVersions,
+}
+
+impl Command {
+    /// Returns true if the command may stamp a record with the time of its proposal.
+    pub(crate) fn is_dated(&self) -> bool {
+        matches!(
+            self,
+            Command::Change(_)
+                | Command::DeleteEach(_)
+                | Command::BeginUpload { .. }
+                | Command::PutPart { .. }
+                | Command::Complete(_)
+                | Command::Open
+                | Command::ExpireVersions { .. }
+        )
+    }
+
+    /// Returns true if the command is refused when disks are full.
+    pub fn is_growth(&self) -> bool {
+        match self {
+            Command::Change(operations) => operations.iter().any(|operation| {
+                !matches!(
+                    operation,
+                    Operation::Delete(_)
+                        | Operation::Check { .. }
+                        | Operation::CheckUnchanged { .. }
+                        | Operation::CheckVersioning
+                )
+            }),
+            command => {
+                matches!(
+                    command,
+                    Command::BeginUpload { .. } | Command::PutPart { .. } | Command::SetTags { .. }
+                )
+            }
+        }
+    }
+}
+
+/// An entry of a bucket's log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposal {
+    /// The proposing member, and that member's number for the proposal.
+    pub origin: u64,
+    pub request: u64,
+    /// The Unix time of the proposal.
+    pub time_ms: u64,
+    pub command: Command,
+}
+
+/// The result of an operation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Changed {
+    /// The version that was written or removed; `None` while versioning is off.
+    pub version: Option<VersionId>,
+    pub is_delete_marker: bool,
+    /// The time of the command.
+    pub modified_ms: u64,
+    /// The number of objects that a rename has moved.
+    pub moved: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Done,
+    /// One result for each operation. A completion and a change of tags have one result.
+    Changed(Vec<Changed>),
+    /// One result for each key, with the error if the key was not deleted.
+    Deleted(Vec<(Changed, Option<Error>)>),
+    /// The id of the new upload.
+    Upload(u64),
+    /// The command has done a part of its work, and should be repeated.
+    Unfinished,
+}
+
+layout!(enum Condition "condition: unknown kind" {
+    0 => Always,
+    1 => Absent,
+    2 => Exists,
+    3 => Matches(etags),
+    4 => Sequence(sequence),
+});
+layout!(struct NewObject { etag, attributes, content });
+layout!(struct Delete { key, version, condition });
+layout!(enum Operation "operation: unknown kind" {
+    1 => Put { key, object, condition },
+    2 => Delete(delete),
+    3 => Rename { from, to, source, condition },
+    4 => RenameFolder { from, to, must_be_new },
+    5 => Check { key, condition },
+    6 => CheckUnchanged { key, sequence, tags },
+    7 => SetTags { key, version, tags },
+    8 => CheckVersioning,
+});
+layout!(struct Completion { key, upload, parts, etag, checksum, condition });
+layout!(struct Candidate { key, sequence, successor });
+layout!(enum Command "command of a bucket: unknown kind" {
+    1 => Change(operations),
+    2 => DeleteEach(deletes),
+    3 => BeginUpload { key, attributes },
+    4 => PutPart { key, upload, part },
+    5 => Complete(completion),
+    6 => Abort { key, upload },
+    7 => SetTags { key, version, tags },
+    8 => SetVersioning(versioning),
+    9 => SetLifecycle(rules),
+    10 => SetDocument { name, text },
+    11 => Open,
+    12 => Close,
+    13 => Reserve(blob),
+    14 => Sweep,
+    15 => ExpireVersions { candidates, now_ms },
+    16 => ExpireUpload { key, upload, now_ms },
+    17 => IndexNullVersions,
+});
+layout!(struct Proposal { origin, request, time_ms, command });
+layout!(struct Changed { version, is_delete_marker, modified_ms, moved });
+layout!(enum Outcome "outcome: unknown kind" {
+    1 => Done,
+    2 => Changed(changes),
+    3 => Deleted(changes),
+    4 => Upload(id),
+    5 => Unfinished,
+});

@@ -1,0 +1,181 @@
+//! Why a request to the object store has failed.
+
+use core::fmt;
+
+use quorate_protocol::layout;
+
+use crate::limits::{MAX_COMMAND_BYTES, MAX_OPERATIONS, MAX_RENAMED};
+
+/// The error of a request. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Error {
+    NoSuchBucket,
+    BucketExists,
+    BucketNotEmpty,
+    TooManyBuckets,
+    /// A member that would hold the new bucket lacks file descriptors (or, for `NoThreads`, threads).
+    NoDescriptors,
+    NoThreads,
+    NoSuchKey,
+    NoSuchVersion,
+    NoSuchUpload,
+    /// A part was not uploaded, or has another ETag.
+    InvalidPart,
+    PreconditionFailed,
+    /// Source and destination are the same, or one folder contains the other.
+    Overlap,
+    /// A key would be empty, or longer than 1,024 bytes.
+    InvalidKey,
+    TooLarge,
+    /// The bucket was swept twice during the upload, or the source of a copy is gone. The upload can be
+    /// retried.
+    UploadExpired,
+    Full,
+    /// No replica of a block could deliver it.
+    Unreadable,
+    /// Too few members answer.
+    Unavailable,
+    Overloaded,
+    /// The answer was lost: the change may have been made, or may still be.
+    OutcomeUnknown,
+    NotAllUpgraded,
+    /// Between members only: the member that was asked has no such replica or block.
+    NotHere,
+    /// A record cannot be decoded.
+    Damaged,
+    /// A member is to be removed, and the replicas that stay have not confirmed its blocks.
+    Unconfirmed,
+    /// A response does not belong to the kind of its request.
+    UnexpectedResponse,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Error::NoSuchBucket => "there is no such bucket",
+            Error::BucketExists => "the bucket exists already",
+            Error::BucketNotEmpty => "the bucket has objects or versions: delete them first",
+            Error::TooManyBuckets => "the cluster has as many buckets and keyspaces as it can have",
+            Error::NoDescriptors => {
+                "a member that would hold the bucket is at its limit of open files: raise it (ulimit -n, LimitNOFILE)"
+            }
+            Error::NoThreads => {
+                "a member that would hold the bucket is at its limit of threads: raise it (ulimit -u, TasksMax, \
+                 pids.max, vm.max_map_count)"
+            }
+            Error::NoSuchKey => "there is no such object",
+            Error::NoSuchVersion => "there is no such version",
+            Error::NoSuchUpload => "there is no such upload: it may have been completed or aborted",
+            Error::InvalidPart => "a part was not uploaded, or has another ETag",
+            Error::PreconditionFailed => "a condition does not hold",
+            Error::Overlap => "source and destination are the same, or one is inside the other",
+            Error::InvalidKey => "a key must have 1 to 1024 bytes",
+            Error::TooLarge => {
+                let mebibytes = MAX_COMMAND_BYTES >> 20;
+                return write!(
+                    f,
+                    "one change takes at most {MAX_OPERATIONS} operations in {mebibytes} MiB, and renames at most \
+                     {MAX_RENAMED} objects: divide it"
+                );
+            }
+            Error::Damaged => "a record of the bucket cannot be decoded",
+            Error::UploadExpired
+            | Error::Full
+            | Error::Unreadable
+            | Error::Unavailable
+            | Error::NotHere
+            | Error::Overloaded
+            | Error::OutcomeUnknown
+            | Error::NotAllUpgraded
+            | Error::Unconfirmed
+            | Error::UnexpectedResponse => return quorate_volumes::Error::from(*self).fmt(f),
+        })
+    }
+}
+
+impl core::error::Error for Error {}
+
+impl From<quorate_volumes::Error> for Error {
+    fn from(error: quorate_volumes::Error) -> Self {
+        match error {
+            quorate_volumes::Error::NoSuchOwner => Error::NoSuchBucket,
+            quorate_volumes::Error::NameTaken => Error::BucketExists,
+            quorate_volumes::Error::TooManyGroups => Error::TooManyBuckets,
+            quorate_volumes::Error::NoDescriptors => Error::NoDescriptors,
+            quorate_volumes::Error::NoThreads => Error::NoThreads,
+            quorate_volumes::Error::TooLarge => Error::TooLarge,
+            quorate_volumes::Error::UploadExpired => Error::UploadExpired,
+            quorate_volumes::Error::Full => Error::Full,
+            quorate_volumes::Error::Unreadable => Error::Unreadable,
+            quorate_volumes::Error::Unavailable => Error::Unavailable,
+            quorate_volumes::Error::Overloaded => Error::Overloaded,
+            quorate_volumes::Error::OutcomeUnknown => Error::OutcomeUnknown,
+            quorate_volumes::Error::NotAllUpgraded => Error::NotAllUpgraded,
+            quorate_volumes::Error::NotHere => Error::NotHere,
+            quorate_volumes::Error::Damaged => Error::Damaged,
+            quorate_volumes::Error::Unconfirmed => Error::Unconfirmed,
+            quorate_volumes::Error::UnexpectedResponse => Error::UnexpectedResponse,
+        }
+    }
+}
+
+/// An error that concerns objects is not a valid answer to anything that the volumes ask.
+impl From<Error> for quorate_volumes::Error {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::NoSuchBucket => Self::NoSuchOwner,
+            Error::BucketExists => Self::NameTaken,
+            Error::TooManyBuckets => Self::TooManyGroups,
+            Error::NoDescriptors => Self::NoDescriptors,
+            Error::NoThreads => Self::NoThreads,
+            Error::TooLarge => Self::TooLarge,
+            Error::UploadExpired => Self::UploadExpired,
+            Error::Full => Self::Full,
+            Error::Unreadable => Self::Unreadable,
+            Error::Unavailable => Self::Unavailable,
+            Error::Overloaded => Self::Overloaded,
+            Error::OutcomeUnknown => Self::OutcomeUnknown,
+            Error::NotAllUpgraded => Self::NotAllUpgraded,
+            Error::NotHere => Self::NotHere,
+            Error::Damaged => Self::Damaged,
+            Error::Unconfirmed => Self::Unconfirmed,
+            Error::BucketNotEmpty
+            | Error::NoSuchKey
+            | Error::NoSuchVersion
+            | Error::NoSuchUpload
+            | Error::InvalidPart
+            | Error::PreconditionFailed
+            | Error::Overlap
+            | Error::InvalidKey
+            | Error::UnexpectedResponse => Self::UnexpectedResponse,
+        }
+    }
+}
+
+layout!(enum Error "error: unknown kind" {
+    1 => NoSuchBucket,
+    2 => BucketExists,
+    3 => BucketNotEmpty,
+    4 => TooManyBuckets,
+    5 => NoSuchKey,
+    6 => NoSuchVersion,
+    7 => NoSuchUpload,
+    8 => InvalidPart,
+    9 => PreconditionFailed,
+    10 => Overlap,
+    11 => InvalidKey,
+    12 => TooLarge,
+    13 => UploadExpired,
+    14 => Full,
+    15 => Unreadable,
+    16 => Unavailable,
+    17 => Overloaded,
+    18 => OutcomeUnknown,
+    19 => NotAllUpgraded,
+    20 => NotHere,
+    21 => Damaged,
+    22 => NoDescriptors,
+    23 => NoThreads,
+    25 => Unconfirmed,
+    26 => UnexpectedResponse,
+});

@@ -1,0 +1,123 @@
+//! The interfaces through which an [`ObjectStore`](crate::ObjectStore) reaches its environment.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+
+use bytes::Bytes;
+use quorate_kv::{Directory, DirectoryChange, Members};
+use quorate_volumes::{BlockId, DiskState, FreeSpace, MemberState, ScrubPosition, Severity, Task};
+
+use crate::command::{Command, Outcome};
+use crate::error::Error;
+use crate::message::{Request, Response};
+use crate::object::Info;
+use crate::query::{Answer, Query};
+
+/// A request in flight: see [`Host::call`].
+pub type Call = Task<'static, Result<Response, Error>>;
+
+/// A member's replicas of buckets, and its way to those of other members. Every task ends in bounded time.
+pub trait BucketHost: Send + Sync {
+    /// Runs a linearizable [`query`](crate::bucket::query) on this member's replica. Fails with
+    /// [`Error::NotHere`] if there is none.
+    fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
+
+    /// Proposes a command with the [time of the proposal](crate::Proposal::time_ms) to this member's replica,
+    /// once, and waits until it is applied. Fails with [`Error::NotHere`] if there is no replica.
+    fn execute_at(&self, bucket: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>>;
+
+    /// Returns a bucket's information from this member's replica, which can be stale. The group is neither
+    /// asked nor woken. Returns `None` without a replica, or if the bucket is closed.
+    fn local_info(&self, bucket: u32) -> Option<Info>;
+
+    /// Like `local_info`, for the bucket's [count of changes](Query::Changes).
+    fn local_changes(&self, bucket: u32) -> Option<u64>;
+
+    /// Like [`quorate_volumes::Host::call`], for [`Request::Query`], [`Request::Execute`] and
+    /// [`Request::Dates`], which the member's object store [serves](crate::ObjectStore::serve).
+    fn call(&self, member: u64, request: Request) -> Call;
+}
+
+/// A [`BucketHost`] and a [`quorate_volumes::Host`] in one, for a member whose only owners of blobs are
+/// buckets. The methods are described there.
+pub trait Host: Send + Sync {
+    fn member(&self) -> u64;
+
+    fn members(&self) -> Arc<Members>;
+
+    fn directory(&self) -> Arc<Directory>;
+
+    fn confirm_directory(&self) -> Task<'_, Result<(), Error>>;
+
+    fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), Error>>;
+
+    fn level(&self) -> u32 {
+        5
+    }
+
+    fn write_quorum(&self) -> u32;
+
+    fn leads(&self, group: u32) -> bool;
+
+    fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
+
+    fn local_info(&self, _bucket: u32) -> Option<Info> {
+        None
+    }
+
+    fn local_changes(&self, _bucket: u32) -> Option<u64> {
+        None
+    }
+
+    fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;
+
+    /// A host that ignores the time dates records by a clock that nobody has checked.
+    fn execute_at(&self, bucket: u32, command: Command, _time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
+        self.execute(bucket, command)
+    }
+
+    fn is_connected(&self, member: u64) -> bool;
+
+    /// Carries every kind of request, also those for blocks.
+    fn call(&self, member: u64, request: Request) -> Call;
+
+    fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;
+
+    fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>>;
+
+    fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>>;
+
+    fn has_block(&self, block: BlockId) -> bool;
+
+    fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
+
+    fn usage(&self) -> (u64, u64);
+
+    /// See [`quorate_volumes::Host::free_space`].
+    fn room(&self) -> FreeSpace;
+
+    fn disk(&self) -> DiskState {
+        DiskState { failure: None, used_bytes: self.usage().1, has_unlisted: false }
+    }
+
+    fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {
+        Box::pin(async { None })
+    }
+
+    fn save_scrub_position(&self, _position: ScrubPosition) -> Task<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn log(&self, _severity: Severity, _message: fmt::Arguments<'_>) {}
+
+    fn sleep(&self, ms: u64) -> Task<'static, ()>;
+
+    fn now(&self) -> quorate_group::Now;
+
+    fn nonce(&self) -> u64;
+
+    /// See [`quorate_volumes::Host::with_state`].
+    fn with_shared(&self, change: &mut dyn FnMut(&mut MemberState));
+}

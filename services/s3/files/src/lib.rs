@@ -1,0 +1,56 @@
+//! The object store, without its protocol: buckets, and a member's part in keeping their data.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | bucket | a consensus group whose state has the records of objects. Conditions are decided when a command is applied |
+//! | record | what is known of one version of an object, with its bytes if they are few, and otherwise with its blobs |
+//! | blob | the bytes of one upload or one part, in the [volumes](quorate_volumes). Its bucket owns it, and lists it while any record names it |
+//! | sweep | a command that raises a bucket's epoch, and compacts its history |
+//!
+//! [`bucket`] is the replicated state machine. [`ObjectStore`] is everything that a member does around it.
+//! That is written as futures which reach replicas and network only through a [`BucketHost`] and the host of
+//! the volumes: the server polls them with threads, the simulator in an order that its seed decides. A
+//! [`Host`] is both hosts in one.
+//!
+//! The invariants of blobs and blocks are those of [`quorate_volumes`].
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod adapter;
+pub mod bucket;
+mod command;
+mod error;
+mod host;
+mod lifecycle;
+mod limits;
+mod member;
+mod message;
+mod object;
+mod query;
+
+pub use command::{
+    Candidate, Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal,
+};
+pub use error::Error;
+pub use host::{BucketHost, Call, Host};
+pub use lifecycle::Rule;
+pub use limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_PAGE, MAX_RENAMED};
+pub use member::{Bucket, Download, ObjectStore, Options, Writer};
+pub use message::{Request, Response};
+pub use object::{Attributes, Checksum, Content, Info, Object, Part, Summary, Upload, VersionId, Versioning};
+pub use query::{Answer, Entry, List, Page, Query};
+pub use quorate_volumes::{
+    Blob, BlobId, BlockId, DiskState, FreeSpace, Health, MemberState, Removal, Report, ScrubPosition,
+    Severity, Task, folder,
+};
+
+#[deprecated(since = "0.4.0", note = "renamed to `ObjectStore`")]
+pub type Files = ObjectStore;
+
+#[deprecated(since = "0.4.0", note = "renamed to `MemberState`")]
+pub type Shared = MemberState;
+
+#[deprecated(since = "0.4.0", note = "renamed to `FreeSpace`")]
+pub type Room = FreeSpace;

@@ -1,0 +1,27 @@
+//! A member's part in the object store. Every member can serve every request.
+//!
+//! | module | does |
+//! |---|---|
+//! | `store` | the handle that all tasks share; answers other members |
+//! | `buckets` | creates, finds and deletes buckets, and takes requests to one of their replicas |
+//! | `catalog` | lists buckets |
+//! | `content` | uploads and downloads the bytes of objects |
+//! | `owner` | tells the volumes which blobs a bucket has |
+//! | `expiry` | applies lifecycle rules |
+//! | `indexing` | has buckets build their index of null versions |
+//! | `background` | runs those two, and sweeps the buckets that this member leads |
+//! | `admin` | what an operator asks of all members |
+
+mod admin;
+mod background;
+mod buckets;
+mod catalog;
+mod content;
+mod expiry;
+mod indexing;
+mod owner;
+mod store;
+
+pub use buckets::Bucket;
+pub use content::{Download, Writer};
+pub use store::{ObjectStore, Options};

@@ -1,0 +1,59 @@
+//! The tasks that run beside a member's requests. Until there is a bucket they have nothing to do.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use quorate_volumes::{Severity, Task};
+
+use super::buckets::Bucket;
+use super::store::ObjectStore;
+use crate::command::Command;
+use crate::error::Error;
+
+/// The number of leadership checks per interval of a bucket's periodic work.
+const CHECKS_PER_INTERVAL: u64 = 10;
+
+impl ObjectStore {
+    /// Returns the background tasks of the buckets with their names. None of them ends. The volumes have
+    /// their own.
+    pub fn workers(&self) -> Vec<(&'static str, Task<'static, ()>)> {
+        let sweep = |mut bucket: Bucket| async move { bucket.execute(Command::Sweep).await.map(drop) };
+        let expire = |mut bucket: Bucket| async move { bucket.expire().await };
+        alloc::vec![
+            ("indexing", Box::pin(self.clone().run_indexing())),
+            ("sweep", Box::pin(self.clone().run_as_leader("sweep", self.options.sweep_ms, sweep))),
+            ("expiry", Box::pin(self.clone().run_as_leader("expiry", self.options.expiry_ms, expire))),
+        ]
+    }
+
+    /// Runs `act` once per interval for each bucket that this member leads. A failure is retried soon.
+    async fn run_as_leader<F>(self, what: &str, interval_ms: u64, act: impl Fn(Bucket) -> F)
+    where
+        F: Future<Output = Result<(), Error>>,
+    {
+        // When each bucket's current interval began. A new leader waits a whole interval: its predecessor may
+        // just have done the work.
+        let mut since: BTreeMap<u32, u64> = BTreeMap::new();
+        loop {
+            self.host().sleep(interval_ms / CHECKS_PER_INTERVAL).await;
+            let before = core::mem::take(&mut since);
+            for (name, bucket) in
+                self.known_buckets().into_iter().filter(|(_, bucket)| self.host().leads(bucket.id))
+            {
+                let (id, now) = (bucket.id, self.volumes.now_ms());
+                let mut last = before.get(&id).copied().unwrap_or(now);
+                if now >= last + interval_ms {
+                    match act(bucket).await {
+                        Ok(()) | Err(Error::NoSuchBucket) => last = self.volumes.now_ms(),
+                        Err(error) => {
+                            self.host()
+                                .log(Severity::Warning, format_args!("the {what} of {name} fails: {error}"));
+                        }
+                    }
+                }
+                since.insert(id, last);
+            }
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Finds buckets by name, and routes requests to their replicas.
+//!
+//! A bucket exists from when the directory lists it until it is closed. The directory is told afterwards, by
+//! any member that finds the bucket closed. So a request needs no read of the directory: if this member's
+//! copy is stale, the name is missing or leads to a closed bucket, and only then is the directory read.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_kv::{DirectoryChange, DirectoryEntry, GroupKind};
+use quorate_volumes::Hints;
+
+use super::store::ObjectStore;
+use crate::command::{Changed, Command, Condition, Operation, Outcome};
+use crate::error::Error;
+use crate::lifecycle::Rule;
+use crate::message::{Request, Response};
+use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
+use crate::query::{Answer, Entry, List, Page, Query};
+
+/// How long a request looks for a replica, and how long it pauses after it has tried all of them.
+const TIMEOUT_MS: u64 = 5_000;
+const RETRY_MS: u64 = 20;
+
+/// A handle to a bucket for the duration of a request. Once the bucket has answered, the handle stays bound
+/// to it, even if its name is reused.
+#[derive(Clone)]
+pub struct Bucket {
+    pub(super) store: ObjectStore,
+    /// The bucket's name in the directory.
+    pub(super) name: String,
+    pub(super) id: u32,
+    has_answered: bool,
+    /// The hints for the upload that the next command commits.
+    pub(super) hints: Hints,
+}
+
+impl ObjectStore {
+    /// Returns a handle to a bucket. Names that begin with a dot are not valid in S3, and are not
+    /// [listed](Self::buckets): they are for the store's own use.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchBucket`], here or at the first request.
+    pub async fn bucket(&self, name: &str) -> Result<Bucket, Error> {
+        let name = GroupKind::Bucket.name(name);
+        if self.host().directory().get(&name).is_none() {
+            self.host().confirm_directory().await?;
+        }
+        let id = self.host().directory().get(&name).ok_or(Error::NoSuchBucket)?.id;
+        Ok(Bucket { store: self.clone(), name, id, has_answered: false, hints: Hints::default() })
+    }
+
+    /// Returns all buckets in this member's directory, with their names.
+    pub(super) fn known_buckets(&self) -> Vec<(String, Bucket)> {
+        let handle =
+            |(name, group): (&str, &DirectoryEntry)| (name.into(), self.bound_bucket(name, group.id));
+        self.host().directory().of_kind(GroupKind::Bucket).map(handle).collect()
+    }
+
+    /// Returns a handle that stays bound to the bucket with this id.
+    pub(super) fn bound_bucket(&self, name: &str, id: u32) -> Bucket {
+        let name = GroupKind::Bucket.name(name);
+        Bucket { store: self.clone(), name, id, has_answered: true, hints: Hints::default() }
+    }
+
+    /// Creates a bucket. The volumes are created with the first bucket.
+    ///
+    /// # Errors
+    /// [`Error::BucketExists`], for example.
+    pub async fn create_bucket(&self, name: &str) -> Result<(), Error> {
+        match async { self.bucket(name).await?.info().await }.await {
+            Ok(_) => return Err(Error::BucketExists),
+            Err(Error::NoSuchBucket) => {}
+            Err(error) => return Err(error),
+        }
+        self.volumes.create_volumes().await?;
+        self.volumes.create_groups(GroupKind::Bucket, [name.into()].into()).await?;
+        // The bucket exists at this point. This waits for its first leader, so that the client's next request
+        // need not.
+        _ = async { self.bucket(name).await?.execute(Command::Open).await }.await;
+        Ok(())
+    }
+
+    /// Returns true unless a group's majority would need a replica whose disk is nearly full. If the majority
+    /// does not need it, that replica uses up its reserve, and at worst its member stops.
+    fn has_space_in(&self, group: &DirectoryEntry) -> bool {
+        let has_space = |member: &&u64| self.volumes.free_space_of(**member).for_records;
+        let usable =
+            || group.replicas.iter().filter(has_space).filter(|member| self.volumes.is_up(**member)).count();
+        group.replicas.iter().all(|member| has_space(&member)) || usable() > group.replicas.len() / 2
+    }
+
+    /// Deletes a bucket, and ends its uploads in progress.
+    ///
+    /// # Errors
+    /// [`Error::BucketNotEmpty`], for example.
+    pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
+        let mut bucket = self.bucket(name).await?;
+        if let Err(error) = bucket.execute(Command::Close).await {
+            // Any member that finds the bucket closed removes it, so the local replica may stop before it
+            // answers.
+            let is_gone = error == Error::OutcomeUnknown
+                && self.host().confirm_directory().await.is_ok()
+                && bucket.entry().is_none();
+            return if is_gone { Ok(()) } else { Err(error) };
+        }
+        // Listings follow the directory, so the deletion is complete only after this change. If this fails,
+        // the next request for the bucket repeats it.
+        let removed = self.host().change_directory(DirectoryChange::Remove { id: bucket.id }).await;
+        removed.map_err(|_| Error::OutcomeUnknown)
+    }
+}
+
+/// Runs a query, and extracts the matching variant of the answer.
+macro_rules! ask {
+    ($bucket:ident, $query:expr, $answer:pat => $value:expr) => {
+        match $bucket.query($query).await? {
+            $answer => Ok($value),
+            _ => Err(Error::UnexpectedResponse),
+        }
+    };
+}
+
+/// Each of these methods is linearizable, and is described at its [`Query`] or [`Command`].
+impl Bucket {
+    pub async fn info(&mut self) -> Result<Info, Error> {
+        ask!(self, Query::Info, Answer::Info(info) => info)
+    }
+
+    pub async fn object(&mut self, key: &str, version: Option<VersionId>) -> Result<Object, Error> {
+        ask!(self, Query::Object { key: key.into(), version }, Answer::Object(object) => object)
+    }
+
+    pub async fn objects(&mut self, list: List) -> Result<Page<Summary>, Error> {
+        ask!(self, Query::Objects(list), Answer::Objects(page) => page)
+    }
+
+    pub async fn versions(&mut self, list: List) -> Result<Page<Entry>, Error> {
+        ask!(self, Query::Versions(list), Answer::Versions(page) => page)
+    }
+
+    pub async fn uploads(&mut self, list: List) -> Result<Page<Upload>, Error> {
+        ask!(self, Query::Uploads(list), Answer::Uploads(page) => page)
+    }
+
+    /// Returns an upload, a page of its parts, and true if there are more.
+    pub async fn parts(
+        &mut self,
+        key: &str,
+        upload: u64,
+        after: u32,
+        limit: u32,
+    ) -> Result<(Upload, Vec<Part>, bool), Error> {
+        let query = Query::Parts { key: key.into(), upload, after, limit };
+        ask!(self, query, Answer::Parts { upload, parts, has_more } => (upload, parts, has_more))
+    }
+
+    pub async fn lifecycle(&mut self) -> Result<Vec<Rule>, Error> {
+        ask!(self, Query::Lifecycle, Answer::Lifecycle(rules) => rules)
+    }
+
+    pub async fn document(&mut self, name: &str) -> Result<Option<Bytes>, Error> {
+        ask!(self, Query::Document(name.into()), Answer::Document(text) => text)
+    }
+
+    /// Executes a [`Command::Change`] of one operation.
+    pub async fn change(&mut self, operation: Operation) -> Result<Changed, Error> {
+        match self.execute(Command::Change([operation].into())).await? {
+            Outcome::Changed(changes) => changes.first().copied().ok_or(Error::UnexpectedResponse),
+            _ => Err(Error::UnexpectedResponse),
+        }
+    }
+
+    /// Returns the operation that makes a command fail unless an object is still as it was read. Below level
+    /// 6 its tags may differ.
+    pub fn check_unchanged(&self, key: &str, object: &Object) -> Operation {
+        let (key, sequence) = (key.into(), object.summary.sequence);
+        match self.store.host().level() {
+            ..6 => Operation::Check { key, condition: Condition::Sequence(sequence) },
+            _ => Operation::CheckUnchanged { key, sequence, tags: object.attributes.tags.clone() },
+        }
+    }
+
+    /// Returns the operation that makes a command fail unless versioning is enabled. Below level 6 there is
+    /// none.
+    pub fn check_versioning(&self) -> Option<Operation> {
+        (self.store.host().level() >= 6).then_some(Operation::CheckVersioning)
+    }
+
+    /// Replaces the tags of a version if its key meets a condition. Below level 6 the condition is not
+    /// checked.
+    pub async fn set_tags(
+        &mut self,
+        (key, version): (String, Option<VersionId>),
+        tags: Vec<(String, String)>,
+        condition: Condition,
+    ) -> Result<Changed, Error> {
+        let command = match condition == Condition::Always || self.store.host().level() < 6 {
+            true => Command::SetTags { key, version, tags },
+            false => {
+                let check = Operation::Check { key: key.clone(), condition };
+                Command::Change([check, Operation::SetTags { key, version, tags }].into())
+            }
+        };
+        match self.execute(command).await? {
+            Outcome::Changed(mut changes) => changes.pop().ok_or(Error::UnexpectedResponse),
+            _ => Err(Error::UnexpectedResponse),
+        }
+    }
+
+    pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
+        if command.is_growth() && self.entry().is_some_and(|group| !self.store.has_space_in(&group)) {
+            return Err(Error::Full);
+        }
+        let response =
+            self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await;
+        self.store.volumes.send_hints(self.id, &self.hints);
+        match response? {
+            Response::Outcome(outcome) => Ok(outcome),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    pub(super) async fn query(&mut self, query: Query) -> Result<Answer, Error> {
+        match self.request(&|bucket| Request::Query { bucket, query: query.clone() }, true).await? {
+            Response::Answer(answer) => Ok(answer),
+            _ => Err(Error::UnexpectedResponse),
+        }
+    }
+
+    pub(super) fn entry(&self) -> Option<DirectoryEntry> {
+        self.store.host().directory().get(&self.name).filter(|group| group.id == self.id).cloned()
+    }
+
+    /// Sends a request to one of the bucket's replicas. With `is_read`, it may be repeated even if it has
+    /// arrived.
+    async fn request(
+        &mut self,
+        request: &(dyn Fn(u32) -> Request + Sync),
+        is_read: bool,
+    ) -> Result<Response, Error> {
+        let deadline = self.store.volumes.now_ms() + TIMEOUT_MS;
+        loop {
+            match self.try_replicas(request, is_read, deadline).await {
+                Err(Error::NoSuchBucket) => {
+                    self.store.host().confirm_directory().await?;
+                    if self.entry().is_some() {
+                        self.store.host().change_directory(DirectoryChange::Remove { id: self.id }).await?;
+                    }
+                    let successor = self.store.host().directory().get(&self.name).map(|group| group.id);
+                    self.id = successor.filter(|_| !self.has_answered).ok_or(Error::NoSuchBucket)?;
+                }
+                Err(Error::Unavailable) if self.store.volumes.now_ms() < deadline => {
+                    // The bucket may be new, or have moved.
+                    self.store.host().sleep(RETRY_MS).await;
+                    self.store.host().confirm_directory().await?;
+                }
+                result => {
+                    self.has_answered |= result.is_ok();
+                    return result;
+                }
+            }
+        }
+    }
+
+    async fn try_replicas(
+        &self,
+        request: &(dyn Fn(u32) -> Request + Sync),
+        is_read: bool,
+        deadline: u64,
+    ) -> Result<Response, Error> {
+        let (store, own) = (&self.store, self.store.host().member());
+        let mut replicas: Vec<u64> = self.entry().ok_or(Error::NoSuchBucket)?.serving().collect();
+        // This member first; the others in an order that differs between members.
+        replicas.sort_by_cached_key(|member| {
+            (*member != own && store.volumes.is_suspected(*member), member ^ own)
+        });
+        for member in replicas {
+            let result = match member == own {
+                true => store.serve(request(self.id)).await,
+                false if is_read && store.volumes.is_up(member) => {
+                    store
+                        .volumes
+                        .unless_suspected(member, store.replicas.call(member, request(self.id)))
+                        .await
+                }
+                false if store.volumes.is_up(member) => store.replicas.call(member, request(self.id)).await,
+                false => Err(Error::Unavailable),
+            };
+            match result {
+                Err(Error::NotHere | Error::Unavailable) => {}
+                Err(Error::OutcomeUnknown) if is_read => {}
+                result => return result,
+            }
+            if store.volumes.now_ms() >= deadline {
+                break;
+            }
+        }
+        Err(Error::Unavailable)
+    }
+}

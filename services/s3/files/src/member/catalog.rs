@@ -1,0 +1,129 @@
+//! Lists buckets.
+//!
+//! The directory says which buckets exist: from level 6 on, no deletion is reported before the directory has
+//! it. A bucket's date never changes, so any replica can report it, without a majority and without waking its
+//! group. Only a bucket whose date no replica reports is queried directly. Below level 6 all buckets are
+//! queried, because one may be closed and still in the directory.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::future::poll_fn;
+use core::task::Poll;
+
+use quorate_volumes::tasks::{for_each_concurrent, race, within};
+
+use super::buckets::Bucket;
+use super::store::ObjectStore;
+use crate::error::Error;
+use crate::message::{Request, Response};
+use crate::object::Info;
+
+/// The cluster level that [`Request::Dates`] needs.
+const LEVEL: u32 = 6;
+
+/// The timeout for the dates from all members, and again for the answers of all buckets.
+const TIMEOUT_MS: u64 = 2_000;
+
+/// The number of buckets that are queried concurrently.
+const WINDOW: usize = 256;
+
+impl ObjectStore {
+    /// Returns the first `limit` buckets whose names are wanted, sorted by name, and true if there are more.
+    /// Each has the time of its creation, or 0 if no replica answers.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub async fn list_buckets(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        limit: usize,
+    ) -> Result<(Vec<(String, u64)>, bool), Error> {
+        let mut wanted = self.named_buckets().await?;
+        wanted.retain(|(name, _)| is_wanted(name));
+        let (mut wanted, mut listed) = (wanted.into_iter(), Vec::new());
+        while listed.len() < limit && wanted.len() > 0 {
+            let page: Vec<_> = wanted.by_ref().take(limit - listed.len()).collect();
+            let dates = self.dates(&page).await;
+            let is_in_doubt = |(_, bucket): &&(String, Bucket)| {
+                self.host().level() < LEVEL || !dates.contains_key(&bucket.id)
+            };
+            let answers = self.ask_buckets(page.iter().filter(is_in_doubt).cloned().collect()).await;
+            for (name, bucket) in page {
+                match answers.get(&name) {
+                    Some(Err(Error::NoSuchBucket)) => {}
+                    Some(Ok(info)) => listed.push((name, info.created_ms)),
+                    _ => listed.push((name, dates.get(&bucket.id).copied().unwrap_or(0))),
+                }
+            }
+        }
+        Ok((listed, wanted.len() > 0))
+    }
+
+    /// Returns all buckets, sorted by name. A bucket that does not answer soon has no [`Info`]. Unlike
+    /// [`list_buckets`](Self::list_buckets), this wakes every group.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub async fn buckets(&self) -> Result<Vec<(String, Option<Info>)>, Error> {
+        let answers = self.ask_buckets(self.named_buckets().await?).await;
+        let existing = answers.into_iter().filter(|(_, info)| *info != Err(Error::NoSuchBucket));
+        Ok(existing.map(|(name, info)| (name, info.ok())).collect())
+    }
+
+    /// Returns all buckets except those for the store's own use.
+    async fn named_buckets(&self) -> Result<Vec<(String, Bucket)>, Error> {
+        self.host().confirm_directory().await?;
+        Ok(self.known_buckets().into_iter().filter(|(name, _)| !name.starts_with('.')).collect())
+    }
+
+    async fn ask_buckets(&self, buckets: Vec<(String, Bucket)>) -> BTreeMap<String, Result<Info, Error>> {
+        let mut answers: Vec<_> =
+            buckets.iter().map(|(name, _)| (name.clone(), Err(Error::Unavailable))).collect();
+        let asked: Vec<_> = buckets.into_iter().map(|(_, bucket)| bucket).zip(&mut answers).collect();
+        within(for_each_concurrent(asked, WINDOW, ask_bucket), self.host().sleep(TIMEOUT_MS)).await;
+        answers.into_iter().collect()
+    }
+
+    /// Returns the creation times by bucket id: from this member's replicas, and for the other buckets from
+    /// whichever member answers first.
+    async fn dates(&self, buckets: &[(String, Bucket)]) -> BTreeMap<u32, u64> {
+        let ids: Vec<u32> = buckets.iter().map(|(_, bucket)| bucket.id).collect();
+        let mut dates = BTreeMap::from_iter(self.own_dates(ids));
+        let mut unknown = BTreeSet::new();
+        let mut questions: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
+        for (_, bucket) in buckets.iter().filter(|(_, bucket)| !dates.contains_key(&bucket.id)) {
+            unknown.insert(bucket.id);
+            for member in bucket.entry().iter().flat_map(|group| group.serving()) {
+                questions.entry(member).or_default().push(bucket.id);
+            }
+        }
+        questions.retain(|member, _| self.host().level() >= LEVEL && self.volumes.is_up(*member));
+        let mut calls: Vec<_> = questions
+            .into_iter()
+            .map(|(member, ids)| self.replicas.call(member, Request::Dates(ids)))
+            .collect();
+        let answered = poll_fn(|context| {
+            calls.retain_mut(|call| {
+                let Poll::Ready(answer) = call.as_mut().poll(context) else { return true };
+                if let Ok(Response::Dates(told)) = answer {
+                    dates.extend(told.into_iter().filter(|(id, _)| unknown.remove(id)));
+                }
+                false
+            });
+            if calls.is_empty() || unknown.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        });
+        race(answered, self.host().sleep(TIMEOUT_MS)).await;
+        dates
+    }
+
+    /// Returns the answer to [`Request::Dates`].
+    pub(super) fn own_dates(&self, buckets: Vec<u32>) -> Vec<(u32, u64)> {
+        let date = |id| Some((id, self.replicas.local_info(id)?.created_ms));
+        buckets.into_iter().filter_map(date).filter(|(_, created_ms)| *created_ms > 0).collect()
+    }
+}
+
+async fn ask_bucket((mut bucket, (_, answer)): (Bucket, &mut (String, Result<Info, Error>))) {
+    *answer = bucket.info().await;
+}

@@ -1,0 +1,50 @@
+//! Makes the buckets that this member leads build their index of null versions, as soon as the level allows
+//! it.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_kv::GroupKind;
+
+use super::store::ObjectStore;
+use crate::command::{Command, Outcome};
+use crate::error::Error;
+
+/// The cluster level that [`Command::IndexNullVersions`] needs.
+const LEVEL: u32 = 6;
+
+/// The interval between two checks for buckets that are new, or newly led by this member.
+const INTERVAL_MS: u64 = 1_000;
+
+impl ObjectStore {
+    pub(super) async fn run_indexing(self) {
+        // The buckets that have reported a complete index.
+        let mut indexed = BTreeSet::new();
+        loop {
+            self.host().sleep(INTERVAL_MS).await;
+            if self.host().level() < LEVEL {
+                continue;
+            }
+            let (before, mut due) = (core::mem::take(&mut indexed), Vec::<(String, u32)>::new());
+            for (name, group) in self.host().directory().of_kind(GroupKind::Bucket) {
+                if before.contains(&group.id) {
+                    indexed.insert(group.id);
+                } else if self.host().leads(group.id) {
+                    due.push((name.into(), group.id));
+                }
+            }
+            for (name, id) in due {
+                if self.index(&name).await.is_ok() {
+                    indexed.insert(id);
+                }
+            }
+        }
+    }
+
+    async fn index(&self, name: &str) -> Result<(), Error> {
+        let mut bucket = self.bucket(name).await?;
+        while bucket.execute(Command::IndexNullVersions).await? == Outcome::Unfinished {}
+        Ok(())
+    }
+}

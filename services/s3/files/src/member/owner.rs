@@ -1,0 +1,67 @@
+//! A bucket as the owner of blobs: each question of the volumes is one query or command.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use quorate_volumes::{BlobId, Error, Owner, Task};
+
+use super::buckets::Bucket;
+use super::store::ObjectStore;
+use crate::command::Command;
+use crate::query::{Answer, Query};
+
+impl ObjectStore {
+    /// Returns a bucket of the directory, for [`quorate_volumes::Host::owner`].
+    pub fn owner(&self, name: &str, id: u32) -> Box<dyn Owner> {
+        Box::new(self.bound_bucket(name, id))
+    }
+}
+
+impl Owner for Bucket {
+    fn id(&self) -> u32 {
+        self.id
+    }
+
+    fn epoch(&mut self) -> Task<'_, Result<u32, Error>> {
+        Box::pin(async { Ok(self.info().await?.epoch) })
+    }
+
+    fn reserve(&mut self, blob: BlobId) -> Task<'_, Result<(), Error>> {
+        Box::pin(async move { Ok(self.execute(Command::Reserve(blob)).await.map(drop)?) })
+    }
+
+    fn changes(&mut self) -> Task<'_, Result<(u64, u32), Error>> {
+        Box::pin(async {
+            match self.query(Query::Changes).await? {
+                Answer::Changes { changes, epoch } => Ok((changes, epoch)),
+                _ => Err(Error::UnexpectedResponse),
+            }
+        })
+    }
+
+    fn local_changes(&self) -> Option<u64> {
+        self.store.replicas.local_changes(self.id)
+    }
+
+    fn blobs(
+        &mut self,
+        volumes: Vec<u32>,
+        after: Option<BlobId>,
+    ) -> Task<'_, Result<Vec<(BlobId, u32)>, Error>> {
+        Box::pin(async move {
+            match self.query(Query::Blobs { volumes, after }).await? {
+                Answer::Blobs(blobs) => Ok(blobs),
+                _ => Err(Error::UnexpectedResponse),
+            }
+        })
+    }
+
+    fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), Error>> {
+        Box::pin(async {
+            match self.query(Query::Unlisted(blobs)).await? {
+                Answer::Unlisted { blobs, epoch } => Ok((blobs, epoch)),
+                _ => Err(Error::UnexpectedResponse),
+            }
+        })
+    }
+}

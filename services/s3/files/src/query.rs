@@ -1,0 +1,148 @@
+//! Reads of a bucket, and their answers.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::layout;
+use quorate_volumes::BlobId;
+
+use crate::lifecycle::Rule;
+use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
+
+/// Asks for a page of a listing, in the order of the keys' bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct List {
+    pub prefix: String,
+    /// Keys that have the delimiter after the prefix are rolled up into folders. Empty for none.
+    pub delimiter: String,
+    /// The page begins after this key or folder.
+    pub after: String,
+    /// If set, the page begins within the key `after`, following this version (or this upload id, given as a
+    /// number).
+    pub after_version: Option<VersionId>,
+    /// The maximum number of entries and folders together, capped at [`MAX_PAGE`](crate::MAX_PAGE).
+    pub limit: u32,
+    /// The revision of the first page, so that all pages show one moment; 0 for the current revision. A
+    /// compacted revision also means the current one: S3's clients cannot handle a token that expires.
+    pub revision: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Page<T> {
+    /// The entries, each with its key.
+    pub entries: Vec<(String, T)>,
+    /// The folders, each including its delimiter.
+    pub folders: Vec<String>,
+    /// If there is more: [`List::after`] and [`List::after_version`] of the next page.
+    pub next: Option<(String, Option<VersionId>)>,
+    pub revision: i64,
+}
+
+/// A version in a listing of versions. The versions of a key come newest first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub summary: Summary,
+    pub is_latest: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Query {
+    Info,
+    /// Reads a version of an object, or the latest if none is named. The result may be a delete marker.
+    Object {
+        key: String,
+        version: Option<VersionId>,
+    },
+    Objects(List),
+    Versions(List),
+    Uploads(List),
+    /// Lists an upload's parts with a number above `after`.
+    Parts {
+        key: String,
+        upload: u64,
+        after: u32,
+        limit: u32,
+    },
+    Lifecycle,
+    Document(String),
+    /// A page of the blobs that records name in these volumes, which are in ascending order.
+    Blobs {
+        volumes: Vec<u32>,
+        after: Option<BlobId>,
+    },
+    /// Asks which of these blobs are neither named by a record nor reserved.
+    Unlisted(Vec<BlobId>),
+    /// Asks for a counter that rises with every change except a sweep. Needs level 6.
+    Changes,
+}
+
+/// Each variant answers the query of the same name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Info(Info),
+    Object(Object),
+    Objects(Page<Summary>),
+    Versions(Page<Entry>),
+    Uploads(Page<Upload>),
+    Parts {
+        upload: Upload,
+        parts: Vec<Part>,
+        has_more: bool,
+    },
+    Lifecycle(Vec<Rule>),
+    Document(Option<Bytes>),
+    /// The blobs, each with its number of blocks. Empty after the last page.
+    Blobs(Vec<(BlobId, u32)>),
+    Unlisted {
+        blobs: Vec<BlobId>,
+        epoch: u32,
+    },
+    Changes {
+        changes: u64,
+        epoch: u32,
+    },
+}
+
+layout!(struct List { prefix, delimiter, after, after_version, limit, revision });
+layout!(struct Entry { summary, is_latest });
+layout!(enum Query "query: unknown kind" {
+    1 => Info,
+    2 => Object { key, version },
+    3 => Objects(list),
+    4 => Versions(list),
+    5 => Uploads(list),
+    6 => Parts { key, upload, after, limit },
+    7 => Lifecycle,
+    8 => Document(name),
+    9 => Blobs { volumes, after },
+    10 => Unlisted(blobs),
+    20 => Changes,
+});
+layout!(enum Answer "answer of a bucket: unknown kind" {
+    1 => Info(info),
+    2 => Object(object),
+    3 => Objects(page),
+    4 => Versions(page),
+    5 => Uploads(page),
+    6 => Parts { upload, parts, has_more },
+    7 => Lifecycle(rules),
+    8 => Document(text),
+    9 => Blobs(blobs),
+    10 => Unlisted { blobs, epoch },
+    20 => Changes { changes, epoch },
+});
+
+impl<T: Encode> Encode for Page<T> {
+    fn encode(&self, out: &mut Writer) {
+        ((&self.entries, &self.folders), (&self.next, self.revision)).encode(out);
+    }
+}
+
+impl<T: Decode> Decode for Page<T> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let ((entries, folders), (next, revision)) = Decode::decode(input)?;
+        Ok(Page { entries, folders, next, revision })
+    }
+}

@@ -1,0 +1,117 @@
+//! A bucket as the host of its machine: it proposes commands and waits for them, and answers queries from its
+//! state.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use quorate_files::bucket::{self, Applied, BucketKind};
+use quorate_files::{Answer, Command, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query};
+use quorate_kv::State;
+use quorate_protocol::codec::{Reader, Writer};
+use quorate_storage::Store;
+
+use quorate_node::replica::Replica;
+use quorate_node::replica::apply::{KindHost, SharedMachine};
+use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
+use quorate_node::volumes::unavailable;
+
+pub struct BucketReplica {
+    replica: Arc<Replica>,
+    state: RwLock<State<Store>>,
+    machine: SharedMachine<Self>,
+    proposer: Proposer<Result<Outcome, Error>>,
+}
+
+impl BucketReplica {
+    pub fn new(replica: &Arc<Replica>, state: State<Store>) -> Self {
+        BucketReplica {
+            replica: Arc::clone(replica),
+            machine: SharedMachine::new(BucketKind::default(), &state),
+            state: RwLock::new(state),
+            proposer: Proposer::new(replica),
+        }
+    }
+
+    pub async fn query(&self, query: &Query) -> Result<Answer, Error> {
+        self.replica.confirm_read().await.map_err(unavailable)?;
+        bucket::query(&self.state.read(), query)
+    }
+
+    /// See [`BucketHost::local_info`](quorate_files::BucketHost::local_info).
+    pub fn local_info(&self) -> Option<Info> {
+        match bucket::query(&self.state.read(), &Query::Info) {
+            Ok(Answer::Info(info)) => Some(info),
+            _ => None,
+        }
+    }
+
+    pub fn local_changes(&self) -> Option<u64> {
+        match bucket::query(&self.state.read(), &Query::Changes) {
+            Ok(Answer::Changes { changes, .. }) => Some(changes),
+            _ => None,
+        }
+    }
+
+    pub async fn execute(&self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
+        if self.replica.is_stopping() {
+            return Err(Error::NotHere);
+        }
+        self.proposer.check().map_err(unavailable)?;
+        // A bucket has no quota.
+        let growth = command.is_growth().then_some(0);
+        let ticket = self.proposer.reserve(growth, self.replica.deadline(None)).await.map_err(unavailable)?;
+        let entry = encode(ticket.origin(), time_ms, command);
+        if entry.len() > MAX_COMMAND_BYTES {
+            return Err(Error::TooLarge);
+        }
+        match ticket.propose(entry).await {
+            Ok(outcome) => outcome,
+            Err(ProposalError::Refused(error)) => Err(unavailable(error).into()),
+            Err(ProposalError::Unknown(_)) => Err(Error::OutcomeUnknown),
+        }
+    }
+}
+
+fn encode(origin: Origin, time_ms: u64, command: Command) -> Bytes {
+    Writer::whole(&Proposal { origin: origin.member, request: origin.request, time_ms, command })
+}
+
+impl KindHost for BucketReplica {
+    type Kind = BucketKind<Store>;
+    type Outcome = Result<Outcome, Error>;
+
+    /// A bucket's state file holds the bytes of small objects, so it is shrunk when a compaction leaves it
+    /// nearly empty.
+    const SHRINKS_FILE: bool = true;
+
+    fn replica(&self) -> &Arc<Replica> {
+        &self.replica
+    }
+
+    fn state(&self) -> &RwLock<State<Store>> {
+        &self.state
+    }
+
+    fn machine(&self) -> &SharedMachine<Self> {
+        &self.machine
+    }
+
+    fn proposer(&self) -> &Proposer<Self::Outcome> {
+        &self.proposer
+    }
+
+    fn origin_of(entry: &Bytes) -> Option<Origin> {
+        let Proposal { origin, request, .. } = Reader::whole(entry.clone()).ok()?;
+        Some(Origin { member: origin, request })
+    }
+
+    fn encode_noop(&self, origin: Origin) -> Bytes {
+        encode(origin, 0, Command::Change(Vec::new()))
+    }
+
+    fn carry_out(&self, outputs: Vec<Applied>) {
+        let answer = |it: Applied| (Origin { member: it.origin, request: it.request }, it.outcome);
+        self.proposer.complete(outputs.into_iter().map(answer));
+    }
+}

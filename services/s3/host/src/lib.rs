@@ -1,0 +1,12 @@
+//! The object store on a member: the replicas of its buckets, and the S3 port.
+//!
+//! `quorate-files` makes all decisions, and `quorate-s3` speaks the protocol. Requests run on the threads of
+//! the [volumes](quorate_node::volumes).
+#![forbid(unsafe_code)]
+
+mod bucket;
+mod frontend;
+mod host;
+mod service;
+
+pub use service::{S3Builder, S3Service};

@@ -1,0 +1,316 @@
+//! Authorization. Operations reach the store only through the [`Gate`], so none can leave out its check.
+//!
+//! The first rule that applies decides:
+//! 1. The root key may do everything.
+//! 2. Keys with `admin`, and no others, read, write and delete the policy, so that nobody is locked out.
+//! 3. What the bucket's policy denies is denied.
+//! 4. What a grant or the policy allows is allowed.
+//!
+//! A grant allows an action under all its names, so a denial must hold for all of them, too:
+//!
+//! | a denial of | also refuses |
+//! |---|---|
+//! | an action on an object | that action on its null version and on its current version, named by their ids |
+//! | `DeleteObjectVersion` | a delete or a rename that leaves no version behind: one while versioning is not enabled |
+//! | `ListBucket` | the listing of versions |
+//! | `GetObjectTagging`, `PutObjectTagging` | a copy or a rename that takes tags along |
+
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+
+use quorate_files::{Bucket, Command, Condition, Error, ObjectStore, Operation, VersionId, Versioning};
+use s3s::auth::{Credentials, S3Auth, SecretKey};
+use s3s::dto::CORSConfiguration;
+use s3s::{S3Error, S3Result, s3_error};
+
+use crate::action::{Action, Resource};
+use crate::admission::admit;
+use crate::cache::Cache;
+use crate::error::{OrS3, from_files};
+use crate::is_bucket_name;
+use crate::keys::{Access, AccessKey, KeyError, Keys};
+use crate::panics::unguarded;
+use crate::policy::{Effect, Policy};
+use crate::text::from_xml;
+
+/// Names of a bucket's documents.
+pub const POLICY: &str = "policy";
+pub const CORS: &str = "cors";
+pub const TAGS: &str = "tags";
+
+/// The caller's credentials, which `s3s` has verified; `None` for a request without a signature.
+pub type Caller<'a> = Option<&'a Credentials>;
+
+pub struct Gate {
+    files: ObjectStore,
+    pub keys: Keys,
+    policies: Cache<Option<Arc<Policy>>>,
+    cors: Cache<Option<Arc<CORSConfiguration>>>,
+}
+
+/// The rights of one caller in one bucket.
+pub struct Rights<'a> {
+    gate: &'a Gate,
+    bucket: &'a str,
+    key: Option<Arc<AccessKey>>,
+    /// The bucket's policy; `None` for the root key.
+    policy: Option<Arc<Policy>>,
+    /// The bucket's versioning state. It is read at most once, and only if a denial depends on it.
+    versioning: OnceLock<Versioning>,
+}
+
+impl Gate {
+    pub fn new(files: ObjectStore, root_key: Option<(String, String)>) -> Gate {
+        let keys = Keys::new(files.clone(), root_key);
+        Gate { files, keys, policies: Cache::default(), cors: Cache::default() }
+    }
+
+    /// Returns the size up to which an object is written with one command.
+    pub fn inline_bytes(&self) -> usize {
+        self.files.options().inline_bytes
+    }
+
+    pub fn options(&self) -> &quorate_files::Options {
+        self.files.options()
+    }
+
+    async fn key(&self, id: &str) -> S3Result<Arc<AccessKey>> {
+        self.keys.find(id).await.map_err(|error| match error {
+            KeyError::Files(error) => from_files(error),
+            error => s3_error!(InvalidAccessKeyId, "{error}"),
+        })
+    }
+
+    pub async fn rights<'a>(&'a self, caller: Caller<'_>, bucket: &'a str) -> S3Result<Rights<'a>> {
+        // This keeps the store's own buckets, whose names begin with a dot, out of reach.
+        if !is_bucket_name(bucket) {
+            return Err(s3_error!(InvalidBucketName, "{bucket:?} is not the name of a bucket"));
+        }
+        let key = match caller {
+            Some(caller) => Some(self.key(&caller.access_key).await?),
+            None => None,
+        };
+        let is_root = key.as_ref().is_some_and(|key| self.keys.is_root(&key.id));
+        let policy = if is_root { None } else { self.policy(bucket).await? };
+        Ok(Rights { gate: self, bucket, key, policy, versioning: OnceLock::new() })
+    }
+
+    /// Checks one action, and returns the bucket. This suffices for an operation that needs a single check.
+    pub async fn open(
+        &self,
+        caller: Caller<'_>,
+        action: Action,
+        bucket: &str,
+        on: Resource<'_>,
+    ) -> S3Result<Bucket> {
+        self.rights(caller, bucket).await?.open(action, on).await
+    }
+
+    /// Lists the buckets for which the caller has a grant.
+    pub async fn buckets(
+        &self,
+        caller: Caller<'_>,
+        is_wanted: impl Fn(&str) -> bool,
+        limit: usize,
+    ) -> S3Result<(Vec<(String, u64)>, bool)> {
+        let caller = caller.ok_or_else(|| s3_error!(AccessDenied, "only a signed request lists buckets"))?;
+        let key = self.key(&caller.access_key).await?;
+        self.files.list_buckets(|name| is_wanted(name) && key.access(name).is_some(), limit).await.or_s3()
+    }
+
+    async fn policy(&self, bucket: &str) -> S3Result<Option<Arc<Policy>>> {
+        let read = || async {
+            let text = self.files.bucket(bucket).await?.document(POLICY).await?;
+            text.map(|text| Policy::parse(bucket, &text).map(Arc::new).map_err(|_| Error::Damaged))
+                .transpose()
+        };
+        match self.policies.get(bucket, read).await {
+            Err(Error::NoSuchBucket) => Ok(None),
+            policy => policy.or_s3(),
+        }
+    }
+
+    /// Returns a bucket's CORS rules. They are not secret: browsers ask for them without a signature.
+    pub async fn cors(&self, bucket: &str) -> S3Result<Option<Arc<CORSConfiguration>>> {
+        let read = || async {
+            let text = self.files.bucket(bucket).await?.document(CORS).await?;
+            text.map(|text| from_xml(&text).map(Arc::new).map_err(|_| Error::Damaged)).transpose()
+        };
+        self.cors.get(bucket, read).await.or_s3()
+    }
+
+    fn forget(&self, bucket: &str) {
+        self.policies.forget(bucket);
+        self.cors.forget(bucket);
+    }
+}
+
+impl Rights<'_> {
+    fn access(&self) -> Option<Access> {
+        self.key.as_ref()?.access(self.bucket)
+    }
+
+    fn effect(&self, action: Action, on: Resource) -> Option<Effect> {
+        self.policy.as_ref()?.decide(self.key.as_ref().map(|key| key.id.as_str()), action, self.bucket, on)
+    }
+
+    pub fn can(&self, action: Action, on: Resource) -> bool {
+        let is_for_policy =
+            matches!(action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
+        match self.effect(action, on).filter(|_| !is_for_policy) {
+            Some(effect) => effect == Effect::Allow,
+            None => self.access() >= Some(action.access()),
+        }
+    }
+
+    pub fn check(&self, action: Action, on: Resource) -> S3Result<()> {
+        if self.can(action, on) { Ok(()) } else { Err(self.refusal(action, on)) }
+    }
+
+    /// Fails if the policy denies an action. The action is another name for what the request does, so it need
+    /// not be allowed.
+    pub fn check_not_denied(&self, action: Action, on: Resource) -> S3Result<()> {
+        match self.effect(action, on) {
+            Some(Effect::Deny) => Err(self.refusal(action, on)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks an action on an object or on one of its versions. Returns what must be true of the key for the
+    /// permission to hold: if it is only for a noncurrent version, that this version has not become current
+    /// again.
+    pub async fn check_version(
+        &self,
+        action: Action,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> S3Result<Condition> {
+        let on = Resource::Object(key);
+        self.check(action.of_version(version.is_some()), on)?;
+        let Some(version) = version else { return Ok(Condition::Always) };
+        match (self.check_not_denied(action, on), version) {
+            (Ok(()), _) => Ok(Condition::Always),
+            (Err(denial), VersionId::Null) => Err(denial),
+            // Boxed, so that the future of a read stays small.
+            (Err(denial), VersionId::Number(number)) => {
+                Box::pin(self.while_noncurrent(key, number)).await?.ok_or(denial)
+            }
+        }
+    }
+
+    /// Returns the condition under which a version stays noncurrent, or `None` if it is current or has not
+    /// been written yet.
+    async fn while_noncurrent(&self, key: &str, number: u64) -> S3Result<Option<Condition>> {
+        let latest = match self.gate.files.bucket(self.bucket).await.or_s3()?.object(key, None).await {
+            Err(Error::NoSuchKey) => return Ok(None),
+            latest => latest.or_s3()?.summary,
+        };
+        Ok(match latest.is_delete_marker {
+            true => (number <= latest.sequence).then_some(Condition::Absent),
+            false => (number < latest.sequence).then_some(Condition::Sequence(latest.sequence)),
+        })
+    }
+
+    /// Checks a delete that names no version. Unless versioning is enabled, it removes the null version for
+    /// good. Returns what the command must check for the permission to hold.
+    pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
+        self.check(Action::DeleteObject, on)?;
+        let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(None) };
+        let mut bucket = self.gate.files.bucket(self.bucket).await.or_s3()?;
+        if self.versioning.get().is_none() {
+            let info = bucket.info().await.or_s3()?;
+            self.versioning.get_or_init(|| info.versioning);
+        }
+        if self.versioning.get() == Some(&Versioning::Enabled) {
+            Ok(bucket.check_versioning())
+        } else {
+            Err(denial)
+        }
+    }
+
+    fn refusal(&self, action: Action, on: Resource) -> S3Error {
+        let who = self
+            .key
+            .as_ref()
+            .map_or("a request without a signature".into(), |key| format!("the key {}", key.id));
+        let (action, bucket) = (action.name(), self.bucket);
+        match on {
+            Resource::Bucket => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}"),
+            Resource::Object(key) => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{key}"),
+            Resource::Folder(prefix) => {
+                s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{prefix}*")
+            }
+        }
+    }
+
+    /// Refuses a caller who may perform no action in this bucket that needs the grant `least` or a higher
+    /// one. This is for requests whose body says which rights they need.
+    pub fn check_any(&self, least: Access) -> S3Result<()> {
+        let id = self.key.as_ref().map(|key| key.id.as_str());
+        if self.access() >= Some(least) || self.policy.as_ref().is_some_and(|it| it.has_allowance(id, least))
+        {
+            return Ok(());
+        }
+        let who = id.map_or("a request without a signature".into(), |id| format!("the key {id}"));
+        Err(s3_error!(AccessDenied, "{who} may not write to {}", self.bucket))
+    }
+
+    pub async fn open(&self, action: Action, on: Resource<'_>) -> S3Result<Bucket> {
+        self.check(action, on)?;
+        self.gate.files.bucket(self.bucket).await.or_s3()
+    }
+
+    /// Sets or removes one of the bucket's documents.
+    pub async fn set_document(&self, action: Action, name: &str, text: Option<bytes::Bytes>) -> S3Result<()> {
+        let mut bucket = self.open(action, Resource::Bucket).await?;
+        let result = bucket.execute(Command::SetDocument { name: name.into(), text }).await;
+        self.gate.forget(self.bucket);
+        result.map(drop).or_s3()
+    }
+
+    pub async fn create_bucket(&self) -> S3Result<()> {
+        // Tools such as rclone create their bucket before every upload, and continue if they are told that it
+        // exists.
+        if self.access().is_some() && !self.can(Action::CreateBucket, Resource::Bucket) {
+            match async { self.gate.files.bucket(self.bucket).await?.info().await }.await {
+                Ok(_) => return Err(from_files(Error::BucketExists)),
+                Err(Error::NoSuchBucket) => {}
+                Err(error) => return Err(from_files(error)),
+            }
+        }
+        self.check(Action::CreateBucket, Resource::Bucket)?;
+        // The policy may belong to a bucket that has just been deleted.
+        if self.access() != Some(Access::Admin) {
+            return Err(s3_error!(AccessDenied, "only a key with the grant admin creates a bucket"));
+        }
+        self.gate.files.create_bucket(self.bucket).await.or_s3()?;
+        self.gate.forget(self.bucket);
+        Ok(())
+    }
+
+    pub async fn delete_bucket(&self) -> S3Result<()> {
+        self.check(Action::DeleteBucket, Resource::Bucket)?;
+        let result = self.gate.files.delete_bucket(self.bucket).await;
+        self.gate.forget(self.bucket);
+        result.or_s3()
+    }
+}
+
+/// The gate, behind the interfaces that `s3s` calls.
+pub struct Hooks(pub Arc<Gate>);
+
+#[async_trait::async_trait]
+impl S3Auth for Hooks {
+    async fn get_secret_key(&self, id: &str) -> S3Result<SecretKey> {
+        Ok(unguarded(pin!(self.0.key(id))).await?.secret.as_str().into())
+    }
+}
+
+#[async_trait::async_trait]
+impl s3s::access::S3Access for Hooks {
+    /// Lets requests without a signature pass, too: each operation asks for its own rights.
+    async fn check(&self, request: &mut s3s::access::S3AccessContext<'_>) -> S3Result<()> {
+        let (caller, operation) = (request.credentials().cloned(), request.s3_op().name().to_owned());
+        unguarded(pin!(admit(&self.0, caller.as_ref(), &operation, request.extensions_mut()))).await
+    }
+}

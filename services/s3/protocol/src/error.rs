@@ -1,0 +1,73 @@
+//! The errors of the object store, as S3's codes.
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use quorate_files::Error;
+use s3s::{S3Error, S3ErrorCode as Code, S3Result};
+
+/// Converts an error of the object store. Every transient error becomes a 503, which SDKs retry.
+pub fn from_files(error: Error) -> S3Error {
+    let code = match error {
+        Error::NoSuchBucket => Code::NoSuchBucket,
+        Error::BucketExists => Code::BucketAlreadyOwnedByYou,
+        Error::BucketNotEmpty => Code::BucketNotEmpty,
+        Error::TooManyBuckets | Error::NoDescriptors | Error::NoThreads => Code::TooManyBuckets,
+        Error::NoSuchKey => Code::NoSuchKey,
+        Error::NoSuchVersion => Code::NoSuchVersion,
+        Error::NoSuchUpload => Code::NoSuchUpload,
+        Error::InvalidPart => Code::InvalidPart,
+        Error::PreconditionFailed => Code::PreconditionFailed,
+        Error::Overlap | Error::TooLarge => Code::InvalidRequest,
+        Error::InvalidKey => Code::InvalidArgument,
+        Error::Full => {
+            return custom("InsufficientStorage", StatusCode::INSUFFICIENT_STORAGE, error.to_string());
+        }
+        Error::Overloaded => Code::SlowDown,
+        Error::UploadExpired
+        | Error::Unreadable
+        | Error::Unavailable
+        | Error::OutcomeUnknown
+        | Error::NotHere => Code::ServiceUnavailable,
+        Error::NotAllUpgraded => Code::NotImplemented,
+        Error::Damaged | Error::Unconfirmed | Error::UnexpectedResponse => Code::InternalError,
+    };
+    S3Error::with_message(code, error.to_string())
+}
+
+/// Returns an error with a code that `s3s` does not know.
+pub fn custom(code: &'static str, status: StatusCode, message: impl Into<String>) -> S3Error {
+    let mut error = S3Error::with_message(Code::Custom(code.into()), message.into());
+    error.set_status_code(status);
+    error
+}
+
+pub fn with_headers(mut error: S3Error, mut headers: HeaderMap) -> S3Error {
+    // These headers replace all others of the answer.
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    error.set_headers(headers);
+    error
+}
+
+pub trait OrS3<T> {
+    fn or_s3(self) -> S3Result<T>;
+}
+
+impl<T> OrS3<T> for Result<T, Error> {
+    fn or_s3(self) -> S3Result<T> {
+        self.map_err(from_files)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_may_pass_is_retried_and_a_full_disk_is_not() {
+        let status = |error| from_files(error).status_code().map(|status| status.as_u16());
+        for error in [Error::OutcomeUnknown, Error::Unavailable, Error::Overloaded, Error::UploadExpired] {
+            assert_eq!(status(error), Some(503), "{error:?}");
+        }
+        assert_eq!(status(Error::Full), Some(507));
+    }
+}

@@ -1,0 +1,20 @@
+//! What happens to a request before `s3s` sees it, and so before its signature is verified.
+//!
+//! | module | does |
+//! |---|---|
+//! | `target` | finds bucket and key, and the operations that are served without the routing of `s3s` |
+//! | `validate` | refuses what `s3s` would ignore or take for something else |
+//! | `body` | bounds a body in time and size, and keeps the reason why it failed |
+//! | `chunks` | bounds the chunks of an `aws-chunked` body |
+//! | `form` | reads the fields of a POST form that `s3s` does not pass on |
+
+mod body;
+mod chunks;
+mod form;
+mod target;
+mod validate;
+
+pub use body::{Intake, MAX_DOCUMENT_BYTES, sha256_mismatch};
+pub use form::{FileName, MAX_FIELD_BYTES, MAX_FORM_BYTES, validate_form};
+pub use target::{Domains, Kind, Target, XmlOperation};
+pub use validate::{MAX_SKEW_SECONDS, OWNER, REGION, correct_region, validate};

@@ -1,0 +1,315 @@
+//! `quorate follow`: keeps a cluster in sync with another one, and moves the clients to it.
+//!
+//! Everything goes through the API, so either side may be etcd or Quorate. A target that has never been
+//! written is filled from a snapshot ([`fill`]). From then on each revision of the source becomes the same
+//! revision of the target ([`change`], [`copy`]), with the same leases ([`leases`]). With `--switch` the
+//! source is closed once the target has caught up ([`switch`]).
+//!
+//! There is no state besides the two clusters: a command that is started again continues from the target's
+//! revision.
+
+use std::cell::Cell;
+use std::io::IsTerminal;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::side::{From, To};
+use quorate_client::{Client, ClientError, Options, Watcher};
+use tokio::sync::mpsc::{self, Receiver};
+use tokio::sync::watch;
+use tonic::Code;
+
+use super::{ZERO, interrupted};
+
+mod change;
+mod copy;
+mod fill;
+mod leases;
+mod switch;
+
+use change::{Change, changes};
+use copy::Copier;
+use leases::Leases;
+
+/// Copy a cluster into another one while clients write, and move them: from etcd, into a keyspace, and back
+///
+/// The target gets the same revisions, versions and leases, and nobody else may write to it before the move.
+/// An empty Quorate is filled from a snapshot; an etcd must have been restored from one.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Follow {
+    #[command(flatten)]
+    from: From,
+    #[command(flatten)]
+    to: To,
+    /// Once the target has caught up, refuse all writes at the source, bring over what it has acknowledged,
+    /// and end
+    #[arg(long)]
+    switch: bool,
+}
+
+/// The interval between checks of the source's revision.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The interval between progress lines if there is no terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The delay before a lost server is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The number of revisions that the target may lack when the source is closed.
+const MAX_BEHIND: i64 = 64;
+
+/// The maximum number of changes that are read ahead.
+const MAX_READ: usize = 256;
+
+type Changes = Receiver<Result<Change, ClientError>>;
+
+/// Runs the command. Returns the exit code.
+pub fn main(follow: &Follow, options: &Options) -> u8 {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| ClientError::Io { what: "cannot start".into(), error });
+    super::exit_code(runtime.and_then(|runtime| runtime.block_on(follow.run(options))))
+}
+
+fn say(text: &str) {
+    let clear = if std::io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
+    eprintln!("{clear}quorate: {text}");
+}
+
+fn revision_of(header: Option<&pb::ResponseHeader>) -> i64 {
+    header.map_or(0, |header| header.revision)
+}
+
+/// Returns the latest revision, as confirmed by a majority.
+async fn revision(client: &Client) -> Result<i64, ClientError> {
+    let request = pb::RangeRequest { key: ZERO, limit: 1, keys_only: true, ..Default::default() };
+    Ok(revision_of(client.read(&request).await?.header.as_ref()))
+}
+
+/// Returns true if an error may be transient.
+fn may_pass(error: &ClientError) -> bool {
+    use Code::{Cancelled, DeadlineExceeded, Internal, Unauthenticated, Unavailable, Unknown};
+    match error {
+        ClientError::Unreachable(_) | ClientError::Unknown(_) => true,
+        ClientError::Refused { code, .. } => {
+            matches!(code, Cancelled | DeadlineExceeded | Internal | Unauthenticated | Unavailable | Unknown)
+        }
+        _ => false,
+    }
+}
+
+fn endpoints(client: &Client) -> String {
+    client.endpoints().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// The progress of the move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Move {
+    NotBegun,
+    /// The source may refuse writes.
+    Begun,
+    Done,
+}
+
+struct Following {
+    source: Client,
+    target: Client,
+    leases: Arc<Leases>,
+    is_switching: bool,
+    moving: Cell<Move>,
+}
+
+impl Follow {
+    async fn run(&self, options: &Options) -> Result<(), ClientError> {
+        let (source, target) = (self.from.over(options).client()?, self.to.over(options).client()?);
+        revision(&source).await?;
+        fill::wait_for(&target).await?;
+        if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {
+            fill::load(&source, &target).await?;
+        }
+        // From now on no lease may expire at the target.
+        let leases = Leases::take_over(&source, &target).await?;
+        if switch::open(&target).await? {
+            say("the target was closed by an earlier move, and is open again");
+        }
+        if !self.switch && switch::is_closed(&source).await? {
+            say(&format!(
+                "the source is closed since an earlier move: --switch completes that, and `quorate alarm disarm --endpoints {}` \
+                 takes it back",
+                endpoints(&source)
+            ));
+        }
+        let at = revision(&target).await?;
+        fill::check_history(&source, &target, at).await?;
+        say(&format!("the target has revision {at}, and goes on from there"));
+        let following = Following {
+            source,
+            target,
+            leases,
+            is_switching: self.switch,
+            moving: Cell::new(Move::NotBegun),
+        };
+        following.run(at).await
+    }
+}
+
+impl Following {
+    async fn run(&self, at: i64) -> Result<(), ClientError> {
+        let applied = watch::Sender::new(at);
+        let mut keeping = pin!(Arc::clone(&self.leases).keep(applied.subscribe()));
+        let mut stopped = pin!(interrupted());
+        let mut lost_at = None;
+        loop {
+            let ended = tokio::select! {
+                ended = self.session(&applied) => ended,
+                error = &mut keeping => self.break_off(Err(error)).await,
+                () = &mut stopped => {
+                    let at = *applied.borrow();
+                    if self.moving.get() != Move::Done {
+                        say(&format!("stopped at revision {at}; the same command goes on from there"));
+                    }
+                    return self.break_off(Ok(())).await;
+                }
+            };
+            match ended {
+                Err(error) if may_pass(&error) => {
+                    // Report the error once, and again only after something was copied.
+                    let at = Some(*applied.borrow());
+                    if std::mem::replace(&mut lost_at, at) != at {
+                        say(&format!("{error}; trying until it works"));
+                    }
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    self.target.start_over();
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Returns this result, or success if the clients have moved already. If the move is in progress, the
+    /// source is reopened for writes and the clients stay there.
+    async fn break_off(&self, result: Result<(), ClientError>) -> Result<(), ClientError> {
+        match self.moving.replace(Move::NotBegun) {
+            Move::NotBegun => result,
+            Move::Begun => {
+                say(&switch::reopen(&self.source).await);
+                result
+            }
+            Move::Done => Ok(()),
+        }
+    }
+
+    /// Copies until the move, or an error.
+    async fn session(&self, applied: &watch::Sender<i64>) -> Result<(), ClientError> {
+        let at = revision(&self.target).await?;
+        let (sender, mut changes) = mpsc::channel(MAX_READ);
+        let reading = tokio::spawn(read(self.source.clone(), at + 1, sender));
+        let connection = self.target.connect().await?;
+        let mut copier = Copier::new(connection, Arc::clone(&self.leases), at, applied.clone());
+        let ended = self.copy(&mut copier, &mut changes).await;
+        reading.abort();
+        match (copier.end().await, ended) {
+            // The clients are still at the source, and the operator decides whether to try again.
+            (Err(cause), Err(error @ ClientError::Explained(..))) => {
+                say(&cause.to_string());
+                Err(error)
+            }
+            (written, ended) => written.and(ended),
+        }
+    }
+
+    async fn copy(&self, copier: &mut Copier, changes: &mut Changes) -> Result<(), ClientError> {
+        let mut check = tokio::time::interval(CHECK_INTERVAL);
+        let (mut was_level, mut progress) = (false, Progress::default());
+        loop {
+            tokio::select! {
+                change = changes.recv() => copier.copy(next(change)?).await?,
+                _ = check.tick() => {
+                    copier.check()?;
+                    // The task that reads the changes reports the loss of the source.
+                    let Ok(newest) = revision(&self.source).await else { continue };
+                    let behind = newest - copier.applied();
+                    progress.show(copier.applied(), newest);
+                    if behind > MAX_BEHIND {
+                        continue;
+                    }
+                    if self.is_switching {
+                        return switch::switch(self, copier, changes).await;
+                    }
+                    if !std::mem::replace(&mut was_level, true) {
+                        say(&format!(
+                            "the target has caught up with the source at revision {newest}, and follows it; the same command with \
+                             --switch moves the clients"
+                        ));
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Unwraps a change that [`read`] has sent.
+fn next(change: Option<Result<Change, ClientError>>) -> Result<Change, ClientError> {
+    change.unwrap_or_else(|| Err(ClientError::Input("the source's changes have ended".into())))
+}
+
+/// Reads the source's changes from a revision on.
+async fn read(source: Client, start_revision: i64, changes_to: mpsc::Sender<Result<Change, ClientError>>) {
+    let request = pb::WatchCreateRequest { key: ZERO, range_end: ZERO, start_revision, ..Default::default() };
+    let mut watcher = Watcher::new(&source, request);
+    loop {
+        let result = watcher.next().await.map_err(|error| fill::explain(error, &source));
+        let (changes, error) = match result {
+            Ok(response) => (changes(&response.events), None),
+            Err(error) => (Vec::new(), Some(Err(error))),
+        };
+        let is_over = error.is_some();
+        for change in changes.into_iter().map(Ok).chain(error) {
+            if changes_to.send(change).await.is_err() {
+                return;
+            }
+        }
+        if is_over {
+            return;
+        }
+    }
+}
+
+/// The progress display: one line on a terminal, and elsewhere an occasional line while the target is behind.
+struct Progress {
+    shown: Instant,
+    revision: i64,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Progress { shown: Instant::now(), revision: 0 }
+    }
+}
+
+impl Progress {
+    fn show(&mut self, applied: i64, newest: i64) {
+        let (is_terminal, is_level) = (std::io::stderr().is_terminal(), newest - applied <= MAX_BEHIND);
+        if !is_terminal && (is_level || self.shown.elapsed() < LINE_INTERVAL) {
+            return;
+        }
+        let seconds = self.shown.elapsed().as_secs_f64().max(0.001);
+        let rate = if self.revision == 0 { 0.0 } else { (applied - self.revision) as f64 / seconds };
+        let behind = (newest - applied).max(0);
+        let text = format!("revision {applied}, {behind} behind the source, {rate:.0} per second");
+        if is_terminal {
+            eprint!("\r\x1b[K{text}");
+        } else {
+            say(&text);
+        }
+        (self.shown, self.revision) = (Instant::now(), applied);
+    }
+}
+
+/// Returns the first key after this one.
+fn after(key: &Bytes) -> Bytes {
+    [&key[..], b"\0"].concat().into()
+}

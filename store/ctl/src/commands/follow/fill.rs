@@ -1,0 +1,120 @@
+//! Initialises the target: from a snapshot, or from the data that it has already.
+
+use quorate_api::proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use quorate_client::{Client, ClientError};
+use tonic::Code;
+
+use super::{RETRY_INTERVAL, ZERO, after, endpoints, revision, say};
+use crate::commands::load::Load;
+
+/// The revision of a store that has never been written.
+pub(super) const EMPTY: i64 = 1;
+
+/// The number of keys that are compared at a time.
+const PAGE: i64 = 5000;
+
+/// Waits until the target answers. An etcd whose leases must not expire is started after this command.
+pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
+    let mut was_said = false;
+    loop {
+        match revision(target).await {
+            Err(ClientError::Unreachable(refusals)) => {
+                if !std::mem::replace(&mut was_said, true) {
+                    say(&format!("waiting until the target can be reached: {}", refusals.join("; ")));
+                }
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            result => return result.map(drop),
+        }
+    }
+}
+
+/// Fills a Quorate target that has never been written, straight from the source.
+pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientError> {
+    say("the target is empty: loading a snapshot of the source");
+    let connection = source.connect().await?;
+    let refused = |status| connection.refused(&status);
+    let mut snapshot = connection.receive(&pb::SnapshotRequest {}).await.map_err(refused)?;
+    let mut load = Load::begin(target).await.map_err(|error| restored(error, source))?;
+    while let Some(pb::SnapshotResponse { blob, .. }) = snapshot.next().await.map_err(refused)? {
+        if !load.send(blob).await {
+            break;
+        }
+    }
+    let revision = load.finish().await.map_err(|error| restored(error, source))?;
+    say(&format!("loaded, at revision {revision}"));
+    Ok(())
+}
+
+/// Explains in the error how to fill an empty etcd with the source's content.
+fn restored(error: ClientError, source: &Client) -> ClientError {
+    match error {
+        ClientError::Refused { code: Code::Unimplemented, endpoint, .. } => {
+            let from = endpoints(source);
+            ClientError::Input(format!(
+                "{endpoint} is an empty etcd, which only a snapshot can give the source's revisions. Stop it, and remove its data \
+                 directory. Then make a new one, with the flags of its member:\n  quorate snapshot save source.db --endpoints \
+                 {from}\n  etcdutl snapshot restore source.db --data-dir DIR --name NAME --initial-cluster … \
+                 --initial-advertise-peer-urls …\nBegin this command again, and then start etcd"
+            ))
+        }
+        error => error,
+    }
+}
+
+/// Adds a remedy to the error if the source has compacted changes that the target lacks.
+pub(super) fn explain(error: ClientError, source: &Client) -> ClientError {
+    if !error.says("compacted") {
+        return error;
+    }
+    let why = format!(
+        "{} has compacted changes that the target lacks, so the target must be filled again: delete and create the keyspace, or \
+         restore a new snapshot",
+        endpoints(source)
+    );
+    ClientError::Explained(Box::new(error), why)
+}
+
+async fn page(
+    client: &Client,
+    from: &bytes::Bytes,
+    revision: i64,
+) -> Result<(Vec<KeyValue>, bool), ClientError> {
+    let (key, range_end, limit) = (from.clone(), ZERO, PAGE);
+    let request = pb::RangeRequest { key, range_end, limit, revision, keys_only: true, ..Default::default() };
+    let answer = client.read(&request).await?;
+    Ok((answer.kvs, answer.more))
+}
+
+/// Checks that source and target had the same keys at the target's revision, created and changed by the same
+/// revisions.
+pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> Result<(), ClientError> {
+    let other = |why: &str| {
+        Err(ClientError::Input(format!(
+            "the target is not empty, and has another history than the source: {why}. Name a new keyspace, or an etcd that was \
+             restored from a snapshot of the source"
+        )))
+    };
+    let newest = revision(source).await?;
+    if at > newest {
+        return other(&format!("it is at revision {at}, and the source at {newest}"));
+    }
+    let (mut from, mut more) = (ZERO, at > EMPTY);
+    while more {
+        let theirs = page(source, &from, at).await.map_err(|error| explain(error, source))?;
+        let ours = page(target, &from, at).await?;
+        if theirs != ours {
+            let differing = theirs.0.iter().zip(&ours.0).find(|(theirs, ours)| theirs != ours);
+            let key = differing.map(|(theirs, _)| &theirs.key).or(theirs
+                .0
+                .last()
+                .or(ours.0.last())
+                .map(|kv| &kv.key));
+            let key = key.map_or_else(String::new, |key| String::from_utf8_lossy(key).into_owned());
+            return other(&format!("they differ at the key {key}, as of revision {at}"));
+        }
+        more = theirs.1;
+        from = theirs.0.last().map_or(ZERO, |last| after(&last.key));
+    }
+    Ok(())
+}

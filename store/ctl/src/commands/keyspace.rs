@@ -1,0 +1,247 @@
+//! `quorate keyspace`: creates, lists and deletes the keyspaces of a cluster, each an independent etcd.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_api::proto::quorate as pb;
+use quorate_client::ClientError;
+use serde_json::{Value, json};
+
+use super::endpoint::targets;
+use super::output::{size, with_commas};
+use super::{Context, id, incomplete, load};
+
+/// The interval between checks whether a keyspace has moved.
+const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Create, list and delete keyspaces: etcds of their own in one cluster
+#[derive(Debug, Clone, clap::Args)]
+pub struct Keyspaces {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Clone, clap::Subcommand)]
+enum Action {
+    /// Create a keyspace
+    Create {
+        /// Lower-case letters, digits, and hyphens inside
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+        /// Begin with the content of a snapshot of etcd or Quorate
+        #[arg(long, value_name = "FILE")]
+        snapshot: Option<PathBuf>,
+    },
+    /// Load a snapshot of etcd or Quorate into a keyspace that has never been written, also into `default`
+    Load {
+        name: String,
+        /// What `snapshot save` has stored
+        file: PathBuf,
+    },
+    /// List all keyspaces but the default one
+    List,
+    /// Show one keyspace
+    Show { name: String },
+    /// Change settings of a keyspace
+    Set {
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Move the replicas of a keyspace, and wait until that is done, or for --command-timeout [default: an
+    /// hour]
+    Move {
+        name: String,
+        /// Ids of members, as many as the keyspace has replicas
+        #[arg(required = true, value_name = "MEMBER", value_parser = id)]
+        members: Vec<u64>,
+    },
+    /// Delete a keyspace with all its data, for ever
+    Delete { name: String },
+    /// List the transactions across keyspaces that wait for a decision
+    InDoubt,
+}
+
+#[derive(Debug, Clone, clap::Args)]
+struct Settings {
+    /// Port on which every member serves this keyspace alone; 0 for none
+    #[arg(long)]
+    port: Option<u16>,
+    /// Bytes of data above which writes are refused; 0 for what the members are configured with
+    #[arg(long, value_name = "BYTES")]
+    quota: Option<u64>,
+    /// How many members have a replica; 0 for three, or for all if there are fewer
+    #[arg(long, value_name = "NUMBER")]
+    replicas: Option<u32>,
+    /// Writes that each member takes per second; 0 for no limit
+    #[arg(long, value_name = "NUMBER")]
+    writes_per_second: Option<u32>,
+}
+
+impl Settings {
+    /// Returns `before` with the given settings applied. A setting that is not given stays as it is.
+    fn over(&self, before: Option<pb::KeyspaceSettings>) -> Option<pb::KeyspaceSettings> {
+        let before = before.unwrap_or_default();
+        Some(pb::KeyspaceSettings {
+            port: self.port.map_or(before.port, u32::from),
+            quota_bytes: self.quota.unwrap_or(before.quota_bytes),
+            replicas: self.replicas.unwrap_or(before.replicas),
+            writes_per_second: self.writes_per_second.unwrap_or(before.writes_per_second),
+        })
+    }
+}
+
+impl Keyspaces {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let client = &context.client;
+        match self.action {
+            Action::Create { name, settings, snapshot } => {
+                let file = snapshot.as_deref().map(load::open).transpose()?;
+                let request = pb::KeyspaceCreateRequest { name: name.clone(), settings: settings.over(None) };
+                let mut created = client.write(&request).await?.keyspace;
+                if let Some(file) = file {
+                    let loaded = load::file(&client.with_keyspace(&name)?, file).await;
+                    let why =
+                        || format!("the keyspace {name} is there, and empty: see `quorate keyspace load`");
+                    loaded.map_err(|error| ClientError::Explained(Box::new(error), why()))?;
+                    created = Some(find(context, &name).await?);
+                }
+                done(context, "created", created)
+            }
+            Action::Load { name, file } => {
+                let revision = load::file(&client.with_keyspace(&name)?, load::open(&file)?).await?;
+                let text = format!("Keyspace {name} loaded, at revision {revision}\n");
+                context.output.show(&json!({ "name": name, "revision": revision }), text)
+            }
+            Action::List => show(context, &list(context).await?),
+            Action::Show { name } => show(context, &[find(context, &name).await?]),
+            Action::Set { name, settings } => {
+                let before = find(context, &name).await?.settings;
+                let request = pb::KeyspaceSetRequest { name, settings: settings.over(before) };
+                let answer = client.write(&request).await?;
+                done(context, "changed", answer.keyspace)
+            }
+            Action::Move { name, members } => {
+                let request = pb::KeyspaceMoveRequest { name, members };
+                let moving = client.write(&request).await?.keyspace;
+                let moving = moving.ok_or_else(|| incomplete("keyspace"))?;
+                context.until_moved(wait_until_moved(context, moving)).await
+            }
+            Action::InDoubt => in_doubt(context).await,
+            Action::Delete { name } => {
+                let text = format!("Keyspace {name} deleted\n");
+                client.write(&pb::KeyspaceDeleteRequest { name }).await?;
+                context.output.show(&json!({}), text)
+            }
+        }
+    }
+}
+
+/// Waits until a keyspace has moved, and prints the remaining work whenever it changes.
+async fn wait_until_moved(context: &Context, mut keyspace: pb::Keyspace) -> Result<(), ClientError> {
+    let context = &context.without_end();
+    let mut shown = String::new();
+    while !keyspace.joining.is_empty() || !keyspace.leaving.is_empty() {
+        let state =
+            format!("copied to {}, then removed from {}", ids(&keyspace.joining), ids(&keyspace.leaving));
+        if state != shown {
+            eprintln!("keyspace {} is {state}", keyspace.name);
+            shown = state;
+        }
+        tokio::time::sleep(MOVE_CHECK_INTERVAL).await;
+        keyspace = find(context, &keyspace.name).await?;
+    }
+    done(context, "moved", Some(keyspace))
+}
+
+pub(super) async fn list(context: &Context) -> Result<Vec<pb::Keyspace>, ClientError> {
+    Ok(context.client.read(&pb::KeyspaceListRequest {}).await?.keyspaces)
+}
+
+/// Lists the transactions in doubt. It asks every member, because each knows only those of its own keyspaces.
+async fn in_doubt(context: &Context) -> Result<(), ClientError> {
+    let members = targets(context, true).await?;
+    let mut waiting: Vec<pb::TransactionInDoubt> = Vec::new();
+    for reply in members.each(&pb::TransactionListRequest {}).await {
+        match reply.answer {
+            Ok(answer) => waiting.extend(answer.transactions),
+            Err(error) => eprintln!("quorate: {error}"),
+        }
+    }
+    waiting.sort_by(|a, b| (&a.id, &a.keyspace).cmp(&(&b.id, &b.keyspace)));
+    waiting.dedup_by(|a, b| (&a.id, &a.keyspace) == (&b.id, &b.keyspace));
+    let row = |transaction: &pb::TransactionInDoubt| {
+        let pb::TransactionInDoubt { id, keyspace, keyspaces, asked, .. } = transaction.clone();
+        vec![id, keyspace, keyspaces.join(","), asked.to_string()]
+    };
+    let rows: Vec<Vec<String>> = waiting.iter().map(row).collect();
+    let json =
+        |row: &Vec<String>| json!({ "id": row[0], "keyspace": row[1], "keyspaces": row[2], "asked": row[3] });
+    let json = json!({ "transactions": rows.iter().map(json).collect::<Vec<_>>() });
+    context.output.show_rows(&json, &["ID", "KEYSPACE", "ALL", "ASKED"], &rows, with_commas)
+}
+
+async fn find(context: &Context, name: &str) -> Result<pb::Keyspace, ClientError> {
+    let found = list(context).await?.into_iter().find(|keyspace| keyspace.name == name);
+    found.ok_or_else(|| {
+        ClientError::Input(format!("there is no keyspace {name} (see `quorate keyspace list`)"))
+    })
+}
+
+fn done(context: &Context, what: &str, keyspace: Option<pb::Keyspace>) -> Result<(), ClientError> {
+    let keyspace = keyspace.ok_or_else(|| incomplete("keyspace"))?;
+    context.output.show(&in_json(&keyspace), format!("Keyspace {} {what}\n", keyspace.name))
+}
+
+fn show(context: &Context, keyspaces: &[pb::Keyspace]) -> Result<(), ClientError> {
+    let rows: Vec<Vec<String>> = keyspaces.iter().map(row).collect();
+    let columns = ["NAME", "ID", "PORT", "QUOTA", "LEADER", "REPLICAS", "REVISION", "IN USE"];
+    let json = json!({ "keyspaces": keyspaces.iter().map(in_json).collect::<Vec<_>>() });
+    context.output.show_rows(&json, &columns, &rows, with_commas)
+}
+
+fn row(keyspace: &pb::Keyspace) -> Vec<String> {
+    let settings = keyspace.settings.unwrap_or_default();
+    let bytes = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
+    let unless_0 = |number: u64, text: String| if number == 0 { "-".to_owned() } else { text };
+    vec![
+        keyspace.name.clone(),
+        keyspace.id.to_string(),
+        unless_0(settings.port.into(), settings.port.to_string()),
+        unless_0(settings.quota_bytes, bytes(settings.quota_bytes)),
+        unless_0(keyspace.leader, format!("{:x}", keyspace.leader)),
+        replicas(&keyspace.replicas, &keyspace.joining, &keyspace.leaving),
+        keyspace.revision.to_string(),
+        bytes(keyspace.in_use_bytes),
+    ]
+}
+
+pub(super) fn replicas(replicas: &[u64], joining: &[u64], leaving: &[u64]) -> String {
+    let moving = |what, members: &[u64]| match members {
+        [] => String::new(),
+        members => format!(" ({what} {})", ids(members)),
+    };
+    ids(replicas) + &moving("joining", joining) + &moving("leaving", leaving)
+}
+
+fn ids(members: &[u64]) -> String {
+    members.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>().join(",")
+}
+
+fn in_json(keyspace: &pb::Keyspace) -> Value {
+    let settings = keyspace.settings.unwrap_or_default();
+    json!({
+        "name": keyspace.name,
+        "id": keyspace.id,
+        "port": settings.port,
+        "quota_bytes": settings.quota_bytes,
+        "writes_per_second": settings.writes_per_second,
+        "leader": keyspace.leader,
+        "replicas": keyspace.replicas,
+        "joining": keyspace.joining,
+        "leaving": keyspace.leaving,
+        "revision": keyspace.revision,
+        "in_use_bytes": keyspace.in_use_bytes,
+    })
+}

@@ -1,0 +1,150 @@
+//! `quorate compact`, `alarm`, `defrag` and `downgrade`.
+
+use std::path::PathBuf;
+
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
+use quorate_api::proto::etcdserverpb::downgrade_request::DowngradeAction;
+use quorate_client::ClientError;
+use serde_json::json;
+
+use super::answer::Plain;
+use super::endpoint::targets;
+use super::{Context, json};
+
+/// Remove the history before a revision
+#[derive(Debug, Clone, clap::Args)]
+pub struct Compact {
+    /// Oldest revision that can still be read afterwards
+    revision: i64,
+    /// Wait until the space is free
+    #[arg(long)]
+    physical: bool,
+}
+
+impl Compact {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let request = pb::CompactionRequest { revision: self.revision, physical: self.physical };
+        let answer = context.client.write(&request).await?;
+        let text = format!("compacted revision {}\n", self.revision);
+        context.output.show(&Plain(answer.header), text)
+    }
+}
+
+/// List and disarm alarms
+#[derive(Debug, Clone, clap::Args)]
+pub struct Alarm {
+    #[command(subcommand)]
+    action: AlarmCommand,
+}
+
+#[derive(Debug, Clone, clap::Subcommand)]
+enum AlarmCommand {
+    /// List the alarms
+    List,
+    /// Disarm all alarms, after their cause is gone, and print them
+    Disarm,
+}
+
+impl Alarm {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let listed = context.client.read(&pb::AlarmRequest::default()).await?;
+        let (mut header, mut alarms) = (listed.header, listed.alarms);
+        if matches!(self.action, AlarmCommand::Disarm) {
+            let mut disarmed = Vec::new();
+            for pb::AlarmMember { member_id, alarm } in alarms {
+                let request = pb::AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
+                disarmed.extend(context.client.write(&request).await?.alarms);
+            }
+            (header, alarms) = (None, disarmed);
+        }
+        let line = |alarm: &pb::AlarmMember| {
+            format!("memberID:{} alarm:{} \n", alarm.member_id, alarm.alarm().as_str_name())
+        };
+        let lines: Vec<String> = alarms.iter().map(line).collect();
+        let json = json::alarms(header.as_ref(), &alarms);
+        context.output.show(&(&pb::AlarmResponse { header, alarms }, json), lines.concat())
+    }
+}
+
+/// Free unused space in the files of the endpoints, one after another
+#[derive(Debug, Clone, clap::Args)]
+pub struct Defrag {
+    /// All members of the cluster instead of the endpoints
+    #[arg(long)]
+    cluster: bool,
+    /// Not supported: a member is defragmented while it runs
+    #[arg(long, value_name = "DIRECTORY")]
+    data_dir: Option<PathBuf>,
+}
+
+impl Defrag {
+    /// Defragments the servers one at a time, because some servers do not answer meanwhile.
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        if let Some(directory) = self.data_dir {
+            return Err(ClientError::Input(format!(
+                "{} was left as it is: start its member, and name its endpoint instead of --data-dir",
+                directory.display()
+            )));
+        }
+        let client = targets(context, self.cluster).await?.without_end();
+        let mut failed = 0;
+        for endpoint in client.endpoints() {
+            let one = client.with_endpoints(vec![endpoint.clone()]);
+            match one.write(&pb::DefragmentRequest {}).await {
+                Ok(_) => {
+                    let text = format!("Finished defragmenting etcd member[{endpoint}]\n");
+                    context.output.show(&json!({ "endpoint": endpoint.to_string() }), text)?;
+                }
+                Err(error) => {
+                    failed += 1;
+                    eprintln!("quorate: {error}");
+                }
+            }
+        }
+        match failed {
+            0 => Ok(()),
+            _ => {
+                Err(ClientError::Input(format!("{failed} of {} endpoints failed", client.endpoints().len())))
+            }
+        }
+    }
+}
+
+/// Prepare the cluster for an older release of the server
+#[derive(Debug, Clone, clap::Args)]
+pub struct Downgrade {
+    #[command(subcommand)]
+    action: DowngradeCommand,
+}
+
+#[derive(Debug, Clone, clap::Subcommand)]
+enum DowngradeCommand {
+    /// Ask whether a downgrade is possible
+    Validate {
+        /// Version to downgrade to, such as 3.6
+        version: String,
+    },
+    /// Begin a downgrade
+    Enable {
+        /// Version to downgrade to, such as 3.6
+        version: String,
+    },
+    /// Cancel the downgrade that was begun
+    Cancel,
+}
+
+impl Downgrade {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let (action, name, version) = match self.action {
+            DowngradeCommand::Validate { version } => (DowngradeAction::Validate, "validate", version),
+            DowngradeCommand::Enable { version } => (DowngradeAction::Enable, "enable", version),
+            DowngradeCommand::Cancel => (DowngradeAction::Cancel, "cancel", String::new()),
+        };
+        let request = pb::DowngradeRequest { action: action as i32, version };
+        let answer = context.client.write(&request).await?;
+        let text = format!("Downgrade {name} success, cluster version {}\n", answer.version);
+        let json = json::with(answer.header.as_ref(), [("version", answer.version.as_str().into())]);
+        context.output.show(&(&answer, json), text)
+    }
+}

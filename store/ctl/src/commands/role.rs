@@ -1,0 +1,157 @@
+//! `quorate role`: roles, and the ranges of keys that they permit to read and write.
+
+use std::fmt::Write;
+
+use quorate_api::proto::authpb::Permission;
+use quorate_api::proto::authpb::permission::Type;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_client::{Client, ClientError};
+
+use super::answer::Plain;
+use super::{Context, Keys, end_of_prefix, fields, json};
+
+/// Add, change and delete roles
+#[derive(Debug, Clone, clap::Args)]
+pub struct Role {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Clone, clap::Subcommand)]
+enum Action {
+    /// Add a role
+    Add { name: String },
+    /// Delete a role, and take it from all users
+    Delete { name: String },
+    /// Show what a role permits
+    Get { name: String },
+    /// List the roles
+    List,
+    /// Permit a role to read or write a key or a range of keys
+    GrantPermission {
+        name: String,
+        #[arg(value_enum, ignore_case = true)]
+        permission: Kind,
+        #[command(flatten)]
+        keys: Keys,
+    },
+    /// Take a permission from a role; the range must be the one that was granted
+    RevokePermission {
+        name: String,
+        #[command(flatten)]
+        keys: Keys,
+    },
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Kind {
+    Read,
+    Write,
+    Readwrite,
+}
+
+impl Role {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let client = &context.client;
+        let (header, text) = match self.action {
+            Action::Add { name } => {
+                let text = format!("Role {name} created\n");
+                (client.write(&pb::AuthRoleAddRequest { name }).await?.header, text)
+            }
+            Action::Delete { name: role } => {
+                let text = format!("Role {role} deleted\n");
+                (client.write(&pb::AuthRoleDeleteRequest { role }).await?.header, text)
+            }
+            Action::GrantPermission { name, permission, keys } => {
+                let (key, range_end) = keys.interval();
+                let kind = match permission {
+                    Kind::Read => Type::Read,
+                    Kind::Write => Type::Write,
+                    Kind::Readwrite => Type::Readwrite,
+                };
+                let text = format!("Role {name} updated\n");
+                let perm = Some(Permission { perm_type: kind as i32, key, range_end });
+                let request = pb::AuthRoleGrantPermissionRequest { name, perm };
+                (client.write(&request).await?.header, text)
+            }
+            Action::RevokePermission { name: role, keys } => {
+                let (key, range_end) = keys.interval();
+                let permission = Permission { perm_type: 0, key: key.clone(), range_end: range_end.clone() };
+                let what = if range_end.is_empty() { "key" } else { "range" };
+                let text =
+                    format!("Permission of {what} {} is revoked from role {role}\n", range(&permission));
+                let request = pb::AuthRoleRevokePermissionRequest { role, key, range_end };
+                (client.write(&request).await?.header, text)
+            }
+            Action::Get { name } => {
+                let answer = get(client, &name).await?;
+                let (text, json) = (text(&name, &answer), json::permissions(&answer));
+                let lines = fields::header(answer.header) + &fields::permissions(&answer.perm);
+                return context.output.show(&(answer, json, lines), text);
+            }
+            Action::List => {
+                let answer = client.read(&pb::AuthRoleListRequest {}).await?;
+                let text: String = answer.roles.iter().map(|name| format!("{name}\n")).collect();
+                let fields = [("roles", answer.roles.as_slice().into())];
+                let json = json::with(answer.header.as_ref(), fields);
+                let lines = fields::header(answer.header) + &fields::names("Roles", &answer.roles);
+                return context.output.show(&(answer, json, lines), text);
+            }
+        };
+        context.output.show(&Plain(header), text)
+    }
+}
+
+pub(super) async fn get(client: &Client, role: &str) -> Result<pb::AuthRoleGetResponse, ClientError> {
+    client.read(&pb::AuthRoleGetRequest { role: role.to_owned() }).await
+}
+
+/// Formats a range as etcdctl does: a key, or [FROM, TO).
+fn range(permission: &Permission) -> String {
+    let key = String::from_utf8_lossy(&permission.key);
+    match permission.range_end.as_ref() {
+        [] => key.into_owned(),
+        [0] => format!("[{key}, <open ended>"),
+        end => format!("[{key}, {})", String::from_utf8_lossy(end)),
+    }
+}
+
+/// Formats the permissions of a role as etcdctl does.
+pub(super) fn text(name: &str, answer: &pb::AuthRoleGetResponse) -> String {
+    let mut out = format!("Role {name}\n");
+    for (heading, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
+        let _ = writeln!(out, "{heading}");
+        for permission in &answer.perm {
+            if permission.perm_type != kind as i32 && permission.perm_type != Type::Readwrite as i32 {
+                continue;
+            }
+            let _ = write!(out, "\t{}", range(permission));
+            if !permission.key.is_empty() && permission.range_end == end_of_prefix(&permission.key) {
+                let _ = write!(out, " (prefix {})", String::from_utf8_lossy(&permission.key));
+            }
+            out.push('\n');
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected text is the output of etcdctl 3.5.1 for the same answer.
+    #[test]
+    fn permissions_are_listed_as_etcdctl_lists_them() {
+        let perm = |perm_type, key: &'static str, range_end: &'static str| Permission {
+            perm_type,
+            key: key.into(),
+            range_end: range_end.into(),
+        };
+        let perm = vec![perm(2, "a", "c"), perm(0, "p", "q"), perm(1, "q", "\0"), perm(1, "w", "")];
+        let answer = pb::AuthRoleGetResponse { header: None, perm };
+        assert_eq!(
+            text("r", &answer),
+            "Role r\nKV Read:\n\t[a, c)\n\t[p, q) (prefix p)\nKV Write:\n\t[a, c)\n\t[q, <open ended>\n\tw\n"
+        );
+    }
+}

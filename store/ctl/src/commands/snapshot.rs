@@ -1,0 +1,150 @@
+//! `quorate snapshot`: copies of the store in a file.
+//!
+//! `save` receives a database file that is followed by its SHA-256. It is written beside its destination and
+//! gets its name only after the checksum was verified and the file is on the disk, so a file with that name
+//! is complete.
+//!
+//! So an earlier file of that name is replaced only by a complete one. Nothing is deleted but `<file>.part`.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::quorate::BucketListRequest;
+use quorate_client::{ClientError, Connection};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::Context;
+use super::output::size;
+use crate::restore::Restore;
+
+/// Save the store to a file, and restore it
+#[derive(Debug, Clone, clap::Args)]
+pub struct Snapshot {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Clone, clap::Subcommand)]
+enum Action {
+    /// Save the store of one member to a file, readable by its owner only
+    ///
+    /// This ends with an error if nothing arrives for a minute, or if it takes longer than --command-timeout,
+    /// if that is given.
+    Save {
+        /// The file; it is replaced if it exists
+        file: PathBuf,
+    },
+    Restore(Restore),
+}
+
+/// Longest wait for the next part. The whole transfer may take any time, unless `--command-timeout` is given.
+const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest wait for the list of buckets, which serves only a warning.
+const BUCKETS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The length of the checksum at the end of the file.
+const SUM_BYTES: usize = 32;
+
+impl Snapshot {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let file = match self.action {
+            Action::Save { file } => file,
+            Action::Restore(restore) => return (context.restore)(&restore).map_err(ClientError::Input),
+        };
+        let connection = context.client.connect().await?;
+        let part = file.with_added_extension("part");
+        let timeout = context.client.whole_timeout();
+        let saved =
+            match tokio::time::timeout(timeout.unwrap_or(Duration::MAX), save(&connection, &part)).await {
+                Ok(saved) => saved,
+                Err(_) => Err(late(timeout.unwrap_or_default(), "is not there")),
+            };
+        let saved =
+            saved.and_then(|bytes| std::fs::rename(&part, &file).map(|()| bytes).map_err(failed(&file)));
+        if saved.is_err() {
+            let _ = std::fs::remove_file(&part);
+        }
+        let (bytes, shown) = (saved?, file.display().to_string());
+        eprintln!("quorate: {} saved", size(bytes as i64));
+        warn_of_buckets(&connection).await;
+        context.output.show(&json!({ "path": shown, "size": bytes }), format!("Snapshot saved at {shown}\n"))
+    }
+}
+
+/// Warns if the cluster has buckets, which a snapshot does not contain. Prints nothing if the server cannot
+/// list them, such as etcd or a member without a majority.
+async fn warn_of_buckets(connection: &Connection) {
+    let listed = tokio::time::timeout(BUCKETS_TIMEOUT, connection.call(&BucketListRequest {})).await;
+    if matches!(listed, Ok(Ok(answer)) if !answer.buckets.is_empty()) {
+        eprintln!(
+            "quorate: the cluster has buckets, and a snapshot contains none of them: copy them with a client of S3"
+        );
+    }
+}
+
+fn late(time: Duration, what: &str) -> ClientError {
+    ClientError::Input(format!("the snapshot {what} after {time:?}; see --command-timeout"))
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
+    let what = path.display().to_string();
+    move |error| ClientError::Io { what, error }
+}
+
+/// Writes the server's snapshot to a file. Returns its size.
+async fn save(connection: &Connection, path: &Path) -> Result<u64, ClientError> {
+    // A file left by an interrupted run may be accessible to other users, or be a link to another file.
+    let _ = std::fs::remove_file(path);
+    let options = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let mut file = options.map_err(failed(path))?;
+    let refused = |status| connection.refused(&status);
+    let responses = connection.receive(&pb::SnapshotRequest {});
+    let mut responses = in_time(responses).await?.map_err(refused)?;
+    let (mut written, mut sum, mut tail) = (0, Sha256::new(), Vec::new());
+    while let Some(pb::SnapshotResponse { blob, .. }) = in_time(responses.next()).await?.map_err(refused)? {
+        file.write_all(&blob).map_err(failed(path))?;
+        written += blob.len() as u64;
+        digest(&mut sum, &mut tail, &blob);
+    }
+    if tail.len() < SUM_BYTES || sum.finalize().as_slice() != tail {
+        return Err(ClientError::Input("the snapshot arrived damaged, and was not kept: try again".into()));
+    }
+    file.sync_all().map_err(failed(path))?;
+    Ok(written)
+}
+
+/// Waits for the next part.
+async fn in_time<T>(part: impl Future<Output = T>) -> Result<T, ClientError> {
+    tokio::time::timeout(PART_TIMEOUT, part).await.map_err(|_| late(PART_TIMEOUT, "has not gone on"))
+}
+
+/// Adds to the checksum all bytes that are certainly not among the last [`SUM_BYTES`], which are kept in
+/// `tail`.
+fn digest(sum: &mut Sha256, tail: &mut Vec<u8>, blob: &Bytes) {
+    tail.extend_from_slice(blob);
+    let body = tail.len().saturating_sub(SUM_BYTES);
+    sum.update(&tail[..body]);
+    tail.drain(..body);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sum_covers_all_but_itself_however_it_is_cut() {
+        let body: Vec<u8> = (0..=255).collect();
+        let mut all = body.clone();
+        all.extend_from_slice(&Sha256::digest(&body));
+        for step in [1, 7, 32, 100, 288] {
+            let (mut sum, mut tail) = (Sha256::new(), Vec::new());
+            all.chunks(step).for_each(|blob| digest(&mut sum, &mut tail, &Bytes::copy_from_slice(blob)));
+            assert_eq!(sum.finalize().as_slice(), tail, "{step}");
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! `quorate txn`: one transaction, read from standard input in etcdctl's language ([`script`]).
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::{BufRead, IsTerminal};
+
+use clap::Parser;
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::etcdserverpb::request_op::Request;
+use quorate_api::proto::etcdserverpb::response_op::Response;
+use quorate_api::proto::quorate;
+use quorate_client::ClientError;
+
+use super::output::Output;
+use super::{Context, del, get, json, put};
+
+pub(super) mod script;
+
+/// Do several things at once, if the comparisons hold
+///
+/// Standard input has three parts, each ended by an empty line: comparisons, what is done if all hold, and
+/// what is done otherwise. For example:
+///
+///   value("a") = "1"
+///   version("b") > "0"
+///
+///   put a 2
+///   get b
+///
+///   del a --prefix
+///
+/// After a line `@NAME` come those for the keyspace NAME: then all keyspaces carry out the transaction, or
+/// none.
+#[derive(Debug, Clone, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub struct Txn {
+    /// Say which part is expected
+    #[arg(long, short)]
+    interactive: bool,
+    /// How keyspaces agree, if there are several
+    #[arg(long, value_enum, default_value_t = Protocol::Parallel)]
+    protocol: Protocol,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Protocol {
+    /// Two phases, with one round less
+    Parallel,
+    TwoPhase,
+    /// Can end without the first keyspace
+    ThreePhase,
+}
+
+/// A transaction, in the order of the keyspaces' names.
+type Parts = BTreeMap<String, pb::TxnRequest>;
+
+/// A line that does something.
+#[derive(Debug, Parser)]
+#[command(no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
+struct Line {
+    #[command(subcommand)]
+    operation: Operation,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Operation {
+    Get(get::Get),
+    Put(put::Put),
+    Del(del::Del),
+}
+
+impl Txn {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let stdin = std::io::stdin();
+        let prompts = self.interactive || stdin.is_terminal();
+        let mut parts = read(&mut stdin.lock(), prompts)?;
+        if parts.keys().any(|keyspace| !keyspace.is_empty()) {
+            return commit(context, parts, self.protocol).await;
+        }
+        let request = parts.remove("").unwrap_or_default();
+        let answer = context.client.write(&request).await?;
+        context.output.show(&answer, text(&answer, context.output))
+    }
+}
+
+/// Carries out a transaction across keyspaces.
+async fn commit(context: &Context, parts: Parts, protocol: Protocol) -> Result<(), ClientError> {
+    let part = |(keyspace, request): (String, pb::TxnRequest)| {
+        let pb::TxnRequest { compare, success, failure } = request;
+        quorate::TransactionPart { keyspace, compare, success, failure }
+    };
+    let protocol = match protocol {
+        Protocol::Parallel => quorate::CommitProtocol::Parallel,
+        Protocol::TwoPhase => quorate::CommitProtocol::TwoPhase,
+        Protocol::ThreePhase => quorate::CommitProtocol::ThreePhase,
+    };
+    let parts = parts.into_iter().map(part).collect();
+    let request = quorate::TransactionCommitRequest { parts, protocol: protocol.into(), outcome_only: false };
+    let answer = context.client.write(&request).await?;
+    let mut out = if answer.succeeded { b"SUCCESS\n".to_vec() } else { b"FAILURE\n".to_vec() };
+    let mut all = serde_json::Map::new();
+    for quorate::TransactionResult { keyspace, response } in answer.results {
+        let (name, response) =
+            (if keyspace.is_empty() { "default" } else { &keyspace }, response.unwrap_or_default());
+        out.extend(format!("\n@{name}\n").bytes());
+        out.extend(responses(&response, context.output));
+        all.insert(name.to_owned(), json::txn(&response));
+    }
+    context.output.show(&serde_json::json!({ "succeeded": answer.succeeded, "keyspaces": all }), out)
+}
+
+fn read(input: &mut dyn BufRead, prompts: bool) -> Result<Parts, ClientError> {
+    let mut part = |name: &str| {
+        if prompts {
+            eprintln!("{name}:");
+        }
+        part(input)
+    };
+    let mut parts = Parts::new();
+    each(&part("compares")?, script::compare, &mut parts, |request| &mut request.compare)?;
+    each(&part("success requests (get, put, del)")?, operation, &mut parts, |request| &mut request.success)?;
+    each(&part("failure requests (get, put, del)")?, operation, &mut parts, |request| &mut request.failure)?;
+    Ok(parts)
+}
+
+/// Reads lines up to an empty one, or the end.
+fn part(input: &mut dyn BufRead) -> Result<Vec<String>, ClientError> {
+    let mut lines = Vec::new();
+    loop {
+        let mut line = String::new();
+        let read = input.read_line(&mut line);
+        read.map_err(|error| ClientError::Io { what: "reading the transaction".into(), error })?;
+        match line.trim() {
+            "" => return Ok(lines),
+            text => lines.push(text.to_owned()),
+        }
+    }
+}
+
+/// Parses the lines of a part, and adds each to what its keyspace is to do.
+fn each<T>(
+    lines: &[String],
+    parse: fn(&str) -> Result<T, String>,
+    parts: &mut Parts,
+    list: fn(&mut pb::TxnRequest) -> &mut Vec<T>,
+) -> Result<(), ClientError> {
+    let mut keyspace = "";
+    for line in lines {
+        if let Some(name) = line.strip_prefix('@') {
+            keyspace = name.trim();
+            continue;
+        }
+        let parsed = parse(line).map_err(|why| ClientError::Input(format!("`{line}`: {why}")))?;
+        list(parts.entry(keyspace.to_owned()).or_default()).push(parsed);
+    }
+    Ok(())
+}
+
+fn operation(line: &str) -> Result<pb::RequestOp, String> {
+    let words: Vec<OsString> = script::words(line)?;
+    let line = Line::try_parse_from(words).map_err(|error| {
+        let text = error.to_string();
+        text.lines().next().unwrap_or("").trim_start_matches("error: ").to_owned()
+    })?;
+    let request = match line.operation {
+        Operation::Get(get) => Request::RequestRange(get.request()),
+        Operation::Put(put) if !put.has_value() => return Err("a put needs a value here".into()),
+        Operation::Put(put) => Request::RequestPut(put.request()),
+        Operation::Del(del) => Request::RequestDeleteRange(del.request()),
+    };
+    Ok(pb::RequestOp { request: Some(request) })
+}
+
+fn text(answer: &pb::TxnResponse, output: Output) -> Vec<u8> {
+    let mut out = if answer.succeeded { b"SUCCESS\n".to_vec() } else { b"FAILURE\n".to_vec() };
+    out.extend(responses(answer, output));
+    out
+}
+
+fn responses(answer: &pb::TxnResponse, output: Output) -> Vec<u8> {
+    let mut out = Vec::new();
+    for op in &answer.responses {
+        out.push(b'\n');
+        match &op.response {
+            Some(Response::ResponseRange(range)) => {
+                range.kvs.iter().for_each(|record| get::append(&mut out, record, output));
+            }
+            Some(Response::ResponsePut(answer)) => out.extend(put::text(answer, output)),
+            Some(Response::ResponseDeleteRange(answer)) => out.extend(del::text(answer, output)),
+            Some(Response::ResponseTxn(answer)) => out.extend(text(answer, output)),
+            None => {}
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<pb::TxnRequest, ClientError> {
+        read(&mut text.as_bytes(), false).map(|mut parts| parts.remove("").unwrap_or_default())
+    }
+
+    #[test]
+    fn lines_belong_to_the_keyspace_named_before_them() {
+        let text = "value(a) = \"1\"\n@two\nvalue(b) = \"2\"\n\n@two\nput b 3\n@\nput a 2\n\n";
+        let text = text.replace("(a)", "(\"a\")").replace("(b)", "(\"b\")");
+        let parts = read(&mut text.as_bytes(), false).expect("a transaction");
+        let counts: Vec<_> = parts
+            .iter()
+            .map(|(name, part)| (name.as_str(), part.compare.len(), part.success.len(), part.failure.len()))
+            .collect();
+        assert_eq!(counts, [("", 1, 1, 0), ("two", 1, 1, 0)]);
+    }
+
+    #[test]
+    fn three_parts_are_read() {
+        let text = "value(\"a\") = \"1\"\n\nput a \"b c\" --lease=1f\nget k --prefix\ndel z\n\nget a\n\n";
+        let request = parse(text).expect("a transaction");
+        assert_eq!((request.compare.len(), request.success.len(), request.failure.len()), (1, 3, 1));
+        let Some(Request::RequestPut(put)) = &request.success[0].request else {
+            panic!("{request:?}");
+        };
+        assert_eq!((put.value.as_ref(), put.lease), (&b"b c"[..], 0x1f));
+        // The end of the input ends every part.
+        assert_eq!(parse("\nget a").expect("a transaction").success.len(), 1);
+        assert_eq!(parse("").expect("an empty one"), pb::TxnRequest::default());
+    }
+
+    #[test]
+    fn mistakes_name_their_line() {
+        for (text, word) in [
+            ("value(a) = 1\n", "`value(a) = 1`"),
+            ("\nput a\n", "needs a value"),
+            ("\nwatch a\n", "watch"),
+            ("\nget a --frobnicate\n", "--frobnicate"),
+            ("\nget \"a\n", "quote"),
+        ] {
+            let error = parse(text).expect_err(text).to_string();
+            assert!(error.contains(word), "{text}: {error}");
+        }
+    }
+}

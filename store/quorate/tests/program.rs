@@ -1,0 +1,16 @@
+//! The binary starts. All other tests with processes are in `proof/e2e`.
+//!
+//! Cargo builds a binary only for the integration tests of its own package. So this test also makes
+//! `cargo test --workspace` build the `quorate` that the tests of `compute/` and `web/` run.
+
+use std::process::Command;
+
+#[test]
+fn the_binary_prints_its_version() {
+    let output = Command::new(env!("CARGO_BIN_EXE_quorate")).arg("--version").output().expect("it runs");
+    let version = concat!("quorate-", env!("CARGO_PKG_VERSION"));
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stdout).contains(version),
+        "{output:?}"
+    );
+}

@@ -1,0 +1,145 @@
+//! Reports the members' storage status, once or as the progress of a long operation.
+//!
+//! Invariants of a stream of progress: its first message is from before the work, and the one that says
+//! `done` from after it; it holds one message for a client that does not read; and it ends when the client
+//! has gone or the member stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_files::{Error, Health, ObjectStore, Report};
+use quorate_kv::{DirectoryEntry, GroupKind};
+use tokio::sync::mpsc::{self, Sender};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use quorate_etcd_host::keyspace::KeyspaceReplica;
+use quorate_s3_host::S3Service;
+
+pub type ProgressStream = ReceiverStream<Result<pb::FilesProgress, Status>>;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a status waits for a majority. Without one it shows the directory as this member has it.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+const REPORT_TIMEOUT_MS: u64 = 2_000;
+
+fn message(report: Report) -> pb::FilesReport {
+    pb::FilesReport {
+        blocks: report.blocks,
+        bytes: report.bytes,
+        full: report.is_full,
+        missing: report.missing,
+        fetched: report.fetched,
+        handed_over: report.handed_over,
+        swept: report.swept,
+        damaged: report.damaged,
+        repairs: report.repairs_begun,
+        scrubbing: report.is_scrubbing,
+        scrubbed: report.scrubbed,
+    }
+}
+
+fn health_message(health: Health) -> pb::FilesHealth {
+    pb::FilesHealth {
+        counted: health.is_counted,
+        silent_buckets: health.silent_owners,
+        disk_failure: health.disk_failure.unwrap_or_default(),
+        unreadable: health.unreadable,
+        used_bytes: health.used_bytes,
+        stalled: health.is_stalled,
+        clock_offset_ms: health.clock_offset_ms,
+    }
+}
+
+/// Returns the current status. It finishes soon even if members hang.
+pub async fn current(group: &KeyspaceReplica, files: &ObjectStore) -> pb::FilesStatusResponse {
+    let _ = group.confirm_read_by(group.replica.deadline(Some(CONFIRM_TIMEOUT))).await;
+    describe(group, files.volumes().survey_members(Some(REPORT_TIMEOUT_MS)).await)
+}
+
+fn describe(
+    group: &KeyspaceReplica,
+    reports: Vec<(u64, Option<Report>, Option<Health>)>,
+) -> pb::FilesStatusResponse {
+    let (directory, table) = (group.cluster.directory(), group.cluster.members());
+    let count = |is_counted: &dyn Fn(&DirectoryEntry) -> bool| {
+        directory.of_kind(GroupKind::Volume).filter(|(_, volume)| is_counted(volume)).count() as u32
+    };
+    let member = |(id, report, health): (u64, Option<Report>, Option<Health>)| pb::FilesMember {
+        id,
+        name: table
+            .iter()
+            .find(|member| member.id == id)
+            .map(|member| member.name.clone())
+            .unwrap_or_default(),
+        volumes: count(&|volume| volume.replicas.contains(&id)),
+        joining: count(&|volume| volume.joining.contains(&id)),
+        leaving: count(&|volume| volume.leaving.contains(&id)),
+        report: report.map(message),
+        health: health.map(health_message),
+    };
+    pb::FilesStatusResponse {
+        members: reports.into_iter().map(member).collect(),
+        volumes: count(&|_| true),
+        moving: count(&|volume| !volume.is_settled()),
+    }
+}
+
+/// Runs work whose duration grows with the data, and streams its progress for as long as the client listens.
+pub fn with_progress(
+    group: &Arc<KeyspaceReplica>,
+    store: &S3Service,
+    work: impl Future<Output = Result<(), Error>> + Send + 'static,
+) -> ProgressStream {
+    let (answers, stream) = mpsc::channel(1);
+    let progress = Progress { group: Arc::clone(group), files: store.files.clone(), answers };
+    store.runtime.spawn(async move {
+        let result = tokio::select! {
+            result = progress.run(work) => result,
+            () = progress.group.replica.shutdown.draining() => Err(ApiError::Stopped.into()),
+            () = progress.answers.closed() => Ok(()),
+        };
+        // The client may take its time, and must not keep the group alive meanwhile.
+        let Progress { answers, group, files } = progress;
+        drop((group, files));
+        if let Err(status) = result {
+            let _ = answers.send(Err(status)).await;
+        }
+    });
+    ReceiverStream::new(stream)
+}
+
+struct Progress {
+    group: Arc<KeyspaceReplica>,
+    files: ObjectStore,
+    answers: Sender<Result<pb::FilesProgress, Status>>,
+}
+
+impl Progress {
+    async fn run(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Status> {
+        self.send(false).await;
+        let meanwhile = async {
+            loop {
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+                self.send(false).await;
+            }
+        };
+        tokio::select! {
+            result = work => result.map_err(super::status_of)?,
+            () = meanwhile => {}
+        }
+        self.send(true).await;
+        Ok(())
+    }
+
+    /// Sends a progress message. It waits for members as long as the work does, so that a slow member is not
+    /// reported as absent.
+    async fn send(&self, done: bool) {
+        let status = Some(describe(&self.group, self.files.volumes().survey_members(None).await));
+        let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;
+    }
+}

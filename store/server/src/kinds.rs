@@ -1,0 +1,32 @@
+//! The table of kinds: the one place that says which service runs the groups of a kind.
+
+use quorate_config::Config;
+use quorate_etcd_host::EtcdBuilder;
+use quorate_kv::GroupKind;
+use quorate_node::cluster::ServiceBuilder;
+use quorate_s3_host::S3Builder;
+
+use crate::admin;
+use crate::start::error::StartError;
+use crate::start::running::Node;
+
+/// A [`Table`](crate::start::services::Table). It has no catch-all, so a kind without a row does not compile.
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
+    Ok(match kind {
+        GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[admin::FILES])?)),
+        GroupKind::Bucket => Some(Box::new(S3Builder)),
+        GroupKind::Volume => None,
+    })
+}
+
+impl Node {
+    /// Starts a member. It serves clients once it has applied all entries committed earlier, for which it
+    /// needs a majority.
+    ///
+    /// # Errors
+    /// See [`StartError`]; nothing that matters has changed on disk.
+    pub fn start(config: Config) -> Result<Node, StartError> {
+        Node::start_with(config, service_of)
+    }
+}

@@ -1,0 +1,362 @@
+//! Carries out the actions that [`Replicas`] and the [`Balancer`] derive from the directory: starts and
+//! stops replicas, each with the service of its kind.
+//!
+//! A replica's state is deleted only when the replicated directory says that its group is deleted, or that
+//! its move has settled.
+//!
+//! The state of an idle group stays open: that takes 0.2 MB of memory, and opening it would make the first
+//! request slow.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use quorate_group::cluster::{self as placement, Action, Balancer, Origin, Replicas, Stored};
+use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind};
+use quorate_protocol::{Index, NodeId, Recovered};
+use quorate_storage::StorageError;
+use rustix::io::Errno;
+use tokio::task::JoinHandle;
+
+use super::data_dir::{self, OpenedGroup};
+use super::error::StartError;
+use super::groups::{RunningGroups, StartGroup};
+use super::waiting::Waiting;
+use quorate_node::Cluster;
+use quorate_node::cluster::NewReplica;
+use quorate_node::groups::GroupId;
+use quorate_node::log_input::LogInput;
+use quorate_node::mailbox::Receiver;
+use quorate_node::replica::consensus::run_clock;
+use quorate_node::replica::ticks::TICK;
+use quorate_node::{ManagerInput, Shortage};
+
+/// The interval at which the services may retry what has failed, such as opening a port that was in use.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The delay after a failed read of the directory. Also how long to wait for the log before checking whether
+/// the member must stop.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+pub struct ReplicaManager {
+    cluster: Arc<Cluster>,
+    groups: RunningGroups,
+    start_group: StartGroup,
+    replicas: Replicas,
+    balancer: Balancer,
+    directory: Arc<Directory>,
+    /// Groups that were found in the data directory and are not started yet.
+    found: BTreeMap<GroupId, OpenedGroup>,
+    waiting: Waiting,
+    /// The promises of replicas that have left this member.
+    promises: BTreeMap<GroupId, Recovered>,
+    /// The last change of the directory that was proposed here.
+    proposal: Option<JoinHandle<()>>,
+    /// The thread that generates ticks for all these groups has been started.
+    has_clock: bool,
+}
+
+impl ReplicaManager {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        found: impl Iterator<Item = OpenedGroup>,
+        promises: BTreeMap<GroupId, Recovered>,
+        groups: &RunningGroups,
+        start_group: StartGroup,
+    ) -> Self {
+        let found: BTreeMap<_, _> = found.map(|group| (group.id, group)).collect();
+        let stored = found.values().map(|group| (group.id, Stored::of(&group.recovered, true)));
+        cluster.node.threads.measure();
+        cluster.node.descriptors.set_of_groups(found.len());
+        ReplicaManager {
+            cluster: Arc::clone(cluster),
+
+            groups: Arc::clone(groups),
+            start_group,
+            replicas: Replicas::new(
+                NodeId(cluster.member()),
+                stored.chain(promises.keys().map(|id| (*id, Stored::Promises))),
+            ),
+            balancer: Balancer::default(),
+            directory: Arc::default(),
+            found,
+            waiting: Waiting::default(),
+            promises,
+
+            proposal: None,
+            has_clock: false,
+        }
+    }
+
+    /// Runs until told to stop. A failure of the disk stops the member.
+    pub fn run(mut self, inputs: &Receiver<ManagerInput>) {
+        let mut taken = Vec::new();
+        let (mut next_balance, mut next_follow) = (Instant::now(), Instant::now());
+        loop {
+            inputs.take_all(&mut taken, (!self.directory.is_empty()).then(|| next_balance.min(next_follow)));
+            let (has_changed, mut has_caught_up) = (!taken.is_empty(), false);
+            for input in taken.drain(..) {
+                match input {
+                    ManagerInput::Directory | ManagerInput::Members => {}
+                    ManagerInput::Read { is_confirmed } => self.replicas.end_read(is_confirmed),
+                    ManagerInput::CaughtUp => {
+                        self.replicas.set_caught_up();
+                        has_caught_up = true;
+                    }
+                    ManagerInput::Stop => return,
+                }
+            }
+            if has_changed || Instant::now() >= next_follow {
+                next_follow = Instant::now() + FOLLOW_INTERVAL;
+                if !self.follow_or_fail() {
+                    return;
+                }
+            }
+            if has_caught_up {
+                // Become ready only now, or clients would be told that their keyspace does not exist.
+                self.cluster.node.readiness.set();
+            }
+            if has_changed || Instant::now() >= next_balance {
+                next_balance = Instant::now() + self.balance();
+            }
+        }
+    }
+
+    /// Brings the replicas and the services in line with the directory. Returns false if the disk has failed,
+    /// which stops the member.
+    ///
+    /// The first call resumes the replicas on the disk. It comes before the member listens to its peers,
+    /// since they pass calls on as soon as they are connected.
+    pub fn follow_or_fail(&mut self) -> bool {
+        self.follow().map_err(|error| self.cluster.node.stop_signal.fail(error.to_string())).is_ok()
+    }
+
+    fn follow(&mut self) -> Result<(), StartError> {
+        let (cluster, own) = (Arc::clone(&self.cluster), self.cluster.member());
+        let Some(meta) = cluster.read_meta(Clone::clone) else { return Ok(()) };
+        let Some(directory) = meta.directory else { return Ok(()) };
+        self.directory = Arc::clone(&directory);
+        let services = cluster.services();
+        services.iter().for_each(|service| service.before_replicas_change(&directory));
+        let names: BTreeMap<GroupId, _> =
+            directory.iter().map(|(name, entry)| (entry.id, (name, entry))).collect();
+        for (id, action) in
+            self.replicas.follow(&directory, Index(meta.applied_index), meta.members.is_removed(own))
+        {
+            match action {
+                Action::Start(origin) => self.waiting.insert(id, origin),
+                Action::Retarget => _ = cluster.first.other(id).inspect(|replica| replica.update_target()),
+                Action::Suspend(is_suspended) => {
+                    self.waiting.suspend(id, is_suspended);
+                    cluster.first.other(id).inspect(|replica| replica.orderer().suspend(is_suspended));
+                }
+                Action::Leave => self.leave(names[&id].0, id)?,
+                Action::Delete => self.delete(id)?,
+            }
+        }
+        self.start_waiting(&names)?;
+        services
+            .iter()
+            .for_each(|service| service.after_replicas_change(&directory, &|id| self.waiting.contains(id)));
+        self.count_descriptors();
+        cluster.volumes().inspect(|access| access.volumes.on_directory());
+        if self.replicas.begin_read() {
+            self.cluster.node.runtime.spawn(async move {
+                let is_confirmed = cluster.first.confirm_read().await.is_ok();
+                if !is_confirmed {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+                cluster.node.manager.send(ManagerInput::Read { is_confirmed });
+            });
+        }
+        Ok(())
+    }
+
+    /// Starts as many replicas as there is room for.
+    fn start_waiting(
+        &mut self,
+        names: &BTreeMap<GroupId, (&str, &DirectoryEntry)>,
+    ) -> Result<(), StartError> {
+        let (node, own) = (Arc::clone(&self.cluster.node), NodeId(self.cluster.member()));
+        let (mut leaders, mut shortage) = (None, None);
+        for (at, (id, origin)) in self.waiting.startable().into_iter().enumerate() {
+            // Other processes may have taken threads since they were last measured.
+            if at == 0 || !node.threads.has_room_for_replica() {
+                node.threads.measure();
+            }
+            if !node.threads.has_room_for_replica() {
+                shortage = Some(Shortage::Threads);
+                break;
+            }
+            self.count_descriptors();
+            let is_open = origin == Origin::Stored;
+            if !is_open && !node.descriptors.has_room(1) {
+                shortage = Some(Shortage::Descriptors);
+                continue;
+            }
+            let leaders = leaders.get_or_insert_with(|| self.in_cluster(|cluster, _| cluster.leaders()));
+            match self.start(names[&id], origin, leaders.get(&id) == Some(&own)) {
+                Ok(()) => self.waiting.remove(id),
+                Err(error) if !is_open && is_out_of_descriptors(&error) => {
+                    shortage = Some(Shortage::Descriptors)
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if shortage.is_none() && node.threads.is_near_limit() {
+            node.threads.measure();
+        }
+        self.waiting.log(shortage);
+        node.waiting_replicas.store(self.waiting.count(), Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Updates the count of open descriptors. Each state is a file, and each port of a group a socket.
+    fn count_descriptors(&self) {
+        let listeners: usize = self.cluster.services().iter().map(|service| service.group_sockets()).sum();
+        let states = self.cluster.first.others.read().len() + self.found.len();
+        self.cluster.node.descriptors.set_of_groups(states + listeners);
+    }
+
+    fn start(
+        &mut self,
+        (name, entry): (&str, &DirectoryEntry),
+        origin: Origin,
+        is_first_leader: bool,
+    ) -> Result<(), StartError> {
+        let (node, first, id) = (&self.cluster.node, &self.cluster.first, entry.id);
+        let found = self.found.remove(&id).filter(|_| origin == Origin::Stored);
+        let opened = match (found, origin) {
+            (Some(opened), _) => opened,
+            (None, Origin::Founding(members)) => data_dir::create_state(&node.config, id, Some(&members))?,
+            (None, _) => data_dir::create_state(&node.config, id, None)?,
+        };
+        let (replica, store, recovered) = opened.into_replica(node, Some(first));
+        let service = self.cluster.service(GroupKind::of(name)).expect("a kind with consensus has a service");
+        let hosted =
+            service.start_replica(NewReplica { name, settings: entry.settings, replica: &replica, store })?;
+        let running = (self.start_group)(
+            &self.cluster,
+            Arc::clone(&replica),
+            self.promises.remove(&id).unwrap_or(recovered),
+            hosted,
+            is_first_leader,
+        );
+        node.threads.take(running.thread_count());
+        self.groups.lock().push(running);
+        first.others.write().insert(id, Arc::clone(&replica));
+        replica.update_target();
+        if !std::mem::replace(&mut self.has_clock, true) {
+            let (first, name) = (Arc::clone(first), format!("clock {}", node.config.name));
+            // The thread ends with the member.
+            let clock = std::thread::Builder::new().name(name).spawn(move || run_clock(&first));
+            clock.expect("the system has room for a thread");
+        }
+        tracing::info!(keyspace = name, group = id, "serving");
+        Ok(())
+    }
+
+    fn delete(&mut self, id: GroupId) -> Result<(), StartError> {
+        self.end(id);
+        self.promises.remove(&id);
+        self.cluster.node.log.send(LogInput::Forget(id));
+        data_dir::remove_state(&data_dir::files(&self.cluster.node.config, id))
+    }
+
+    fn leave(&mut self, name: &str, id: GroupId) -> Result<(), StartError> {
+        self.end(id);
+        tracing::info!(keyspace = name, group = id, "other members have it now");
+        let (node, (kept, promises)) = (&self.cluster.node, crossbeam_channel::bounded(1));
+        node.log.send(LogInput::Leave { group: id, kept });
+        while !node.stop_signal.has_failed() {
+            if let Ok(promises) = promises.recv_timeout(RETRY_INTERVAL) {
+                self.promises.insert(id, promises);
+                // Remove the state last: a log without its state would have to be repaired.
+                return data_dir::remove_state(&data_dir::files(&node.config, id));
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops the replica of a group, whether it runs or was only opened.
+    fn end(&mut self, id: GroupId) {
+        self.found.remove(&id);
+        self.waiting.remove(id);
+        self.cluster.services().iter().for_each(|service| service.before_replica_stops(id));
+        self.cluster.remove_host(id);
+        self.cluster.first.others.write().remove(&id);
+        let Some(mut running) = self.groups.lock().extract_if(.., |running| running.replica.id == id).next()
+        else {
+            return;
+        };
+        running.replica.fail_requests();
+        running.stop();
+        self.cluster.node.threads.give_back(running.thread_count());
+        running.join();
+        self.cluster.node.groups.remove(id);
+        running.replica.update_links();
+    }
+
+    fn in_cluster<T>(&mut self, act: impl FnOnce(&placement::Cluster<'_>, &mut Balancer) -> T) -> T {
+        let first = &self.cluster.first;
+        let leads = |id| self.cluster.leads(id);
+        let cluster = placement::Cluster {
+            own: NodeId(first.member()),
+            members: &first.view.table(),
+            directory: &self.directory,
+            is_connected: &|peer| first.node.peers.is_connected(peer),
+            leads: &leads,
+        };
+        act(&cluster, &mut self.balancer)
+    }
+
+    /// Runs the balancer and carries out its moves. Returns the delay until the next run.
+    fn balance(&mut self) -> Duration {
+        let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
+        let moves = self.in_cluster(|cluster, balancer| balancer.balance(cluster, now));
+        let settled = self.replicas.settled(|id| self.cluster.first.other(id)?.view.settled());
+        if let Some(report) = settled {
+            self.propose(report);
+        } else if !moves.replicas.is_empty() {
+            tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
+            self.propose(DirectoryChange::Place(moves.replicas));
+        }
+        // A group takes no writes during a transfer, and one to a member that hangs lasts an election
+        // timeout.
+        for (id, to) in
+            moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
+        {
+            tracing::info!(group = id, "the leadership goes to member {:x}", to.0);
+            self.cluster.first.other(id).inspect(|replica| replica.orderer().transfer_leadership(to));
+        }
+        TICK * moves.wait_ticks as u32
+    }
+
+    /// Proposes a change of the directory, unless one is in flight. Its effect arrives with the next
+    /// directory.
+    fn propose(&mut self, change: DirectoryChange) {
+        if self.proposal.as_ref().is_some_and(|last| !last.is_finished()) {
+            return;
+        }
+        let cluster = Arc::clone(&self.cluster);
+        self.proposal = Some(self.cluster.node.runtime.spawn(async move {
+            let why = match cluster.propose(&Command::Keyspace(change)).await.map(|applied| applied.outcome) {
+                Ok(Ok(_)) => return,
+                Ok(Err(error)) => error.to_string(),
+                Err(error) => error.to_string(),
+            };
+            tracing::warn!("replicas of keyspaces are moved later: {why}");
+        }));
+    }
+}
+
+/// Returns true if a new state could not be created although the budget had room: the system as a whole has a
+/// limit, too.
+fn is_out_of_descriptors(error: &StartError) -> bool {
+    let (StartError::State(StorageError::Io { source: error, .. }) | StartError::Io { error, .. }) = error
+    else {
+        return false;
+    };
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
