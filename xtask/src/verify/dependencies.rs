@@ -229,6 +229,11 @@ pub(super) fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &st
         let line = line.trim();
         if let Some(header) = line.strip_prefix('[') {
             table = header.trim_end_matches(']');
+            if let Some((kind, name)) =
+                table.rsplit_once('.').filter(|(kind, _)| kind.ends_with("dependencies"))
+            {
+                each(at + 1, kind, name, "");
+            }
         } else if table.ends_with("dependencies")
             && let Some((name, value)) = line.split_once('=')
         {

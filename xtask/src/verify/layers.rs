@@ -3,7 +3,7 @@
 //! | a crate in | may not depend on a crate in |
 //! |---|---|
 //! | `protocols/`, `platform/` | `services/`, `store/` |
-//! | the folder of a service | the folder of another service, `store/server` |
+//! | the folder of a service | the folder of another service, `store/` |
 //!
 //! The rules go by folders, so no entry in the table of [`super::dependencies`] can lift them. They hold for
 //! dev-dependencies, too. Caveat: only direct dependencies are checked.
@@ -11,9 +11,6 @@
 use super::dependencies::dependencies;
 use crate::finding::Finding;
 use crate::tree::Tree;
-
-/// The crate that puts the services together.
-const SERVER: &str = "store/server";
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let packages = tree.packages();
@@ -40,7 +37,7 @@ fn violation(from: &str, to: &str) -> Option<&'static str> {
         return is_above.then_some("define a trait here, and let the crate above implement it");
     }
     let own = service(from)?;
-    let is_foreign = to == SERVER || service(to).is_some_and(|other| other != own);
+    let is_foreign = to.starts_with("store/") || service(to).is_some_and(|other| other != own);
     is_foreign.then_some("move what both need into the platform")
 }
 
@@ -76,12 +73,19 @@ mod tests {
             ("services/etcd/new", "quorate-s3"),
             ("services/s3/new", "quorate-api"),
             ("services/s3/new", "quorate-server"),
+            ("services/s3/new", "quorate-client"),
         ] {
             for table in ["dependencies", "dev-dependencies", "target.'cfg(unix)'.dependencies"] {
                 let found = found(folder, table, dependency);
                 assert!(found.len() == 1 && found[0].line == 2, "{folder}, {table}, {dependency}: {found:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_dependency_in_a_table_of_its_own_is_found() {
+        let found = found("platform/new", "dev-dependencies.quorate-s3", "features");
+        assert!(found.len() == 1 && found[0].line == 1, "{found:?}");
     }
 
     #[test]

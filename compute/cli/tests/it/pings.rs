@@ -112,7 +112,7 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     last.passes_pings.store(true, Ordering::Relaxed);
     last.is_gone.store(true, Ordering::Relaxed);
     wait_until("the executor has noticed", || cluster.says("executor-0", "lost the connection"));
-    // It dials at most twice a second, and the lease lasts 5 s. A slow machine dials less often.
+    // It dials at most once in 1.75 s, and the lease lasts 5 s. A slow machine dials less often.
     let attempts = last.connections.load(Ordering::Relaxed) - before;
-    assert!(attempts <= 12, "it dialled {attempts} times before it gave up its lease");
+    assert!(attempts <= 4, "it dialled {attempts} times before it gave up its lease");
 }

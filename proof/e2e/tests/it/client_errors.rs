@@ -40,8 +40,7 @@ fn no_command_waits_beyond_its_deadline() {
     // once ends before it, however long processes take to start, and a command that waits twice does not.
     let hung = cluster.endpoint(0);
     let mut reference = spawn("get a", &["--endpoints", &hung, "--command-timeout=10s"]);
-    reference.says("no answer within 10s");
-    reference.ends();
+    reference.ends_with(1, &["no answer within 10s"]);
     for (line, command) in SHORT.iter().zip(&mut commands) {
         assert!(command.ended().is_some(), "{line} waited twice: {}", command.everything());
     }
