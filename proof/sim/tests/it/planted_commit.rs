@@ -92,7 +92,7 @@ finds! {
     classical_termination: ThreePhase ClassicalTermination, PROCESSES, DECISIONS, 0, STORM;
     skeen_termination: ThreePhase SkeenTermination, PROCESSES, DECISIONS, 7, STORM;
     third_round_rolls_back: ThreePhase ThirdRoundRollsBack, PROCESSES, DECISIONS, 13, STORM;
-    attempt_joined_late: ThreePhase AttemptJoinedLate, PROCESSES, DECISIONS, 133, STORM;
+    attempt_joined_late: ThreePhase AttemptJoinedLate, PROCESSES, DECISIONS, 64, STORM;
     attempt_forgets: ThreePhase AttemptForgets, PROCESSES, DECISIONS, 1, STORM;
 }
 
