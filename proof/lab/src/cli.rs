@@ -99,8 +99,11 @@ mod tests {
             "quorate-lab",
             "quorate-lab figure",
             "quorate-lab search --states x",
+            #[cfg(feature = "faults")]
             "quorate-lab faults",
+            #[cfg(feature = "faults")]
             "quorate-lab faults flood",
+            #[cfg(feature = "faults")]
             "quorate-lab faults storm --kills 3",
             "quorate-lab dev",
         ] {

@@ -15,7 +15,8 @@ use std::io::{self, BufWriter, Write};
 use std::time::Instant;
 
 use quorate_sim::{
-    Failure, FaultClass, Group, KNOBS, Options, Plant, Protocol, Recorder, Report, TraceEntry, explore, run,
+    FILE_FAULTS, Failure, FaultClass, Group, KNOBS, Options, Plant, Protocol, Recorder, Report, TraceEntry,
+    explore, run,
 };
 
 pub(crate) use args::SimArgs;
@@ -59,14 +60,22 @@ fn plants(protocols: &[Protocol]) -> String {
     Plant::ALL.iter().filter(wanted).map(line).collect()
 }
 
-/// Lists the fault classes, by group.
-fn classes() -> String {
+/// Lists the fault classes, by group. The world of files has names of its own.
+fn classes(is_files: bool) -> String {
     let mut list =
         "all                          every class below\nnone                         no faults\n".to_owned();
     for group in Group::ALL {
         list.push_str(&format!("{:<28} every class of this group:\n", group.name()));
         for class in FaultClass::ALL.iter().filter(|class| class.group() == group) {
-            list.push_str(&format!("  {:<26} {}\n", class.name(), class.description()));
+            if let Some(name) = if is_files { class.name_in_files() } else { Some(class.name()) } {
+                list.push_str(&format!("  {name:<26} {}\n", class.description()));
+            }
+        }
+    }
+    for (word, classes) in FILE_FAULTS.iter().filter(|_| is_files) {
+        let meaning = classes.iter().filter_map(|class| class.name_in_files()).collect::<Vec<_>>().join(",");
+        if meaning != *word {
+            list.push_str(&format!("{word:<28} the same as {meaning}\n"));
         }
     }
     list
@@ -291,6 +300,37 @@ mod tests {
         let line = "sim --seed 5 --protocol paxos --nodes 3 --plant ack-before-fsync --faults loss --set load.keys=1,roll=2 --actions a2";
         let options = args(line).worlds().expect("options").remove(0);
         assert_eq!(options.command(), format!("cargo lab {line}"));
+    }
+
+    #[test]
+    fn the_world_of_files_reads_its_own_names_and_refuses_what_it_cannot_have() {
+        let command = |flags: &str| {
+            let worlds = args(&format!("sim --seed 5 --protocol {flags}")).worlds();
+            worlds.map(|worlds| worlds.last().expect("a world").command()).map_err(|error| error.to_string())
+        };
+        for (flags, printed) in [
+            ("files --faults late,crash,disk-full", "blocks-full,kill,power,reorder,slow"),
+            ("files --faults kill,log-full", "kill,log-full"),
+            ("all --faults crash,disk-full,bit-flip --groups none --set mixed=1", "kill,log-full"),
+        ] {
+            assert_eq!(
+                command(flags),
+                Ok(format!("cargo lab sim --seed 5 --protocol files --faults {printed}"))
+            );
+        }
+        for (flags, message) in [
+            ("files --faults loss,lost-write", "cannot have lost-write"),
+            ("files --faults mixed", "cannot have mixed"),
+            ("files --set faults.bit-flip=1", "cannot have faults.bit-flip"),
+            ("files --groups none", "choose one of raft, paxos, zab"),
+            ("raft --faults late", "no fault class"),
+        ] {
+            assert!(command(flags).expect_err(flags).contains(message), "{flags}");
+        }
+        let list = args("sim --protocol files --faults list").list().expect("a list");
+        assert!(
+            list.contains("log-full") && list.contains("the same as block-flip") && !list.contains("mixed")
+        );
     }
 
     #[test]

@@ -9,6 +9,7 @@
 pub mod allowed;
 pub mod chord;
 pub mod commit;
+pub mod file_faults;
 pub mod files;
 mod keyspaces;
 pub mod knobs;

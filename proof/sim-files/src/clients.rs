@@ -15,6 +15,7 @@ use quorate_files::{
 };
 
 use super::groups::{tag, version_of};
+use super::requests::{Progress, Sent};
 use super::world::{Sim, World, is_masked, note};
 use crate::draw::one_of;
 use crate::faults::Fault;
@@ -68,20 +69,28 @@ impl Request {
         let (files, id) = sim.with(|world| Some((world.files(member)?, world.stamp())))?;
         sim.with(|world| note!(world, "request {id} for {bucket} at member {member}"));
         let request = Request { sim: sim.clone(), member, files, bucket, id };
-        let result =
-            sim.runtime.within(REQUEST_MS, sim.runtime.run(Some(member), act(request.clone()))).await;
+        let task = request.clone().judged(act(request));
+        let result = sim.runtime.within(REQUEST_MS, sim.runtime.run(Some(member), task)).await;
         let mut world = sim.world();
         note!(world, "request {id} -> {result:?}");
         world.count("requests");
-        match result {
-            None => world.fail("Liveness", format!("request {id} at member {member} does not end")),
-            Some(Some(Err(error))) => request.judge(&mut world, error),
-            Some(_) => {}
+        if result.is_none() {
+            world.fail("Liveness", format!("request {id} at member {member} does not end"));
         }
         result.flatten()
     }
 
-    fn judge(&self, world: &mut World, error: Error) {
+    /// Runs the request in the current task, and checks its error if it has one.
+    async fn judged(self, act: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        let task = self.sim.runtime.current_task();
+        self.sim.world().requests.insert(task, Progress::default());
+        let result = act.await;
+        let mut world = self.sim.world();
+        let undecided = world.requests.remove(&task).and_then(|progress| progress.undecided);
+        result.inspect_err(|error| self.judge(&mut world, *error, undecided))
+    }
+
+    fn judge(&self, world: &mut World, error: Error, undecided: Option<Sent>) {
         let Request { id, bucket: name, .. } = *self;
         match error {
             Error::NoSuchBucket => {
@@ -95,11 +104,14 @@ impl Request {
             }
             Error::BucketExists | Error::BucketNotEmpty | Error::NoSuchKey | Error::PreconditionFailed => {}
             Error::Unavailable if world.refused_at > id => world.count("requests failed"),
-            Error::OutcomeUnknown if world.must_be_available() && world.is_lost_by_replica(id, name) => {
+            Error::OutcomeUnknown
+                if world.must_be_available()
+                    && undecided.is_some_and(|sent| world.may_stay_undecided(sent)) =>
+            {
                 world.count("writes left undecided")
             }
             _ if world.must_be_available() => {
-                world.fail("Available", format!("request {id} has failed: {error}"))
+                world.fail("Available", format!("request {id} has failed: {error}; undecided: {undecided:?}"))
             }
             _ => world.count("requests failed"),
         }
@@ -144,7 +156,7 @@ impl Request {
                 self.id,
                 Step::Listed { prefix: String::new(), has_folders: false, entries: Vec::new() },
             );
-            self.sim.with(|world| self.judge(world, Error::NoSuchBucket));
+            self.sim.with(|world| self.judge(world, Error::NoSuchBucket, None));
             return self.create_bucket().await;
         }
         result
@@ -429,14 +441,6 @@ impl World {
                 self.fail("Prompt", format!("an upload at member {member} has waited since {began_ms} ms"));
             }
         }
-    }
-
-    /// Returns true if, since a request began, a replica of a bucket that has moved or was deleted has taken
-    /// a command without learning its outcome. A replica that stops or leaves is not told what commits.
-    fn is_lost_by_replica(&self, request: u64, name: &str) -> bool {
-        let mut buckets = self.undecided.range(request..).map(|(_, id)| &self.buckets[id]);
-        buckets
-            .any(|bucket| bucket.name == name && (bucket.moved_at > request || bucket.open_since.is_none()))
     }
 
     /// Returns true if all faults so far are masked. Any fault of a single disk counts as masked, unless a

@@ -85,6 +85,8 @@ impl World {
     pub fn check_move(&mut self, before: &DirectoryEntry, after: &DirectoryEntry) {
         let stamp = self.stamp();
         if before.replicas != after.replicas {
+            let old = before.replicas.iter().filter(|member| !after.replicas.contains(member));
+            self.left.extend(old.map(|member| ((after.id, *member), stamp)));
             let new = after.replicas.iter().filter(|member| !before.replicas.contains(member));
             return self.joined.extend(new.map(|member| ((after.id, *member), stamp)));
         }
@@ -100,6 +102,10 @@ impl World {
                 |(block, since): &(BlockId, Moment)| block.volume == after.id && since.stamp < joined;
             let is_missing = |block: &BlockId| !member.has_sound(*block) && !member.flipped.contains(block);
             let missing = self.named().filter(is_due).map(|(block, _)| block).find(is_missing);
+            let left = self.left.get(&(after.id, *id));
+            if left.is_some_and(|left| self.named().filter(is_due).any(|(_, since)| since.stamp > *left)) {
+                self.count("returns to newer volumes");
+            }
             if let Some(block) = missing {
                 self.fail("MoveComplete", format!("{before:?} has settled, but member {id} lacks {block:?}"));
             }

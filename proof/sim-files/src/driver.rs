@@ -20,6 +20,7 @@ use quorate_sim_nodes::node::service::Cx;
 use quorate_sim_nodes::world::cluster::Cluster;
 
 use super::executor::Executor;
+use super::host::NO_START;
 use super::member::Member;
 use super::settings::Settings;
 use super::world::{Order, Sim, complete, note};
@@ -154,8 +155,8 @@ impl<C: Consensus> FilesWorld<C> {
             return;
         }
         world.members.entry(id).or_insert_with(|| Member::new(Origin::Joined));
-        world.catch_up(id, view.index);
         drop(world);
+        self.sim.follow(id, view.index);
         self.sim.start(id);
         if let Some(director) = self.director.take() {
             self.sim.runtime.spawn(None, director);
@@ -200,9 +201,17 @@ impl<C: Consensus> FilesWorld<C> {
         let folder = refounding::beside(world.member(id).folder.clone(), &mut world.random);
         other.sim.world().member(id).folder = folder;
         other.sim.world().member(id).disk = world.member(id).disk.clone();
-        let has_started = simulate(other, &options, None).stats.files.contains_key("stores started");
+        let report = simulate(other, &options, None);
+        let has_started = report.stats.files.contains_key("stores started");
         world.count(if has_started { "folders taken" } else { "folders refused" });
         world.check_foreign(id, &held);
+        env.checks.check(world.violation.take().map_or(Ok(()), Err));
+        if let Some(failure) = report.failure
+            && !(failure.property == "Available" && failure.detail.contains(NO_START))
+        {
+            let detail = format!("with a new data directory at member {id}: {}", failure.detail);
+            env.checks.fail(&failure.property, detail);
+        }
         Some(())
     }
 

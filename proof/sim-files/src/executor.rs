@@ -30,6 +30,7 @@ struct Queues {
     random: Random,
     timers: BTreeMap<u64, Vec<Waker>>,
     woken: Vec<usize>,
+    current_task: usize,
     orders: Vec<Order>,
     paused_until: BTreeMap<u64, u64>,
 }
@@ -46,6 +47,7 @@ impl Runtime {
             random,
             timers,
             woken: Vec::new(),
+            current_task: 0,
             orders: Vec::new(),
             paused_until,
         })))
@@ -54,6 +56,11 @@ impl Runtime {
     /// Returns the virtual time in milliseconds.
     pub fn now(&self) -> u64 {
         lock(&self.0).now_ms
+    }
+
+    /// Returns the number of the task that is being polled.
+    pub fn current_task(&self) -> usize {
+        lock(&self.0).current_task
     }
 
     pub fn spawn(&self, owner: Owner, task: impl Future<Output = ()> + Send + 'static) {
@@ -209,6 +216,7 @@ impl Executor {
                 queues.timers.entry(until).or_default().push(waker.clone());
                 continue;
             }
+            queues.current_task = number;
             drop(queues);
             if task.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
                 self.tasks[number] = None;

@@ -12,6 +12,7 @@ use quorate_kv::{self as kv, GroupKind, MemoryStorage, State};
 use super::executor::channel;
 use super::expiry::Lifecycle;
 use super::records::Records;
+use super::requests::Sent;
 use super::world::{BucketGroup, Order, Sim, World, note};
 use crate::base::event::{Reply, Request};
 use crate::base::notice::View;
@@ -44,15 +45,19 @@ fn request_of(command: &Command) -> Option<u64> {
 }
 
 impl World {
-    /// Records that a member has applied the first group's log up to an index.
-    pub fn catch_up(&mut self, id: u64, index: u64) {
-        let view = self.views.partition_point(|view| view.index <= index) - 1;
+    /// Shows a member's object store one of the [views](World::views).
+    fn show(&mut self, id: u64, view: usize) {
         if self.member(id).applied != view {
             note!(self, "member {id} has directory {view}");
             self.member(id).applied = view;
             self.member(id).applied_ms = self.runtime.now();
             self.files(id).inspect(|files| files.on_directory());
         }
+    }
+
+    /// Ends the lag of a member's object store behind its node.
+    pub fn catch_up(&mut self, id: u64) {
+        self.show(id, self.members[&id].node_applied);
     }
 
     /// Records and checks a state of the first group, if it is a new one.
@@ -68,20 +73,22 @@ impl World {
         self.views.push(view.clone());
         for (name, group) in view.directory.of_kind(GroupKind::Bucket) {
             let stamp = self.stamp();
-            let bucket = self.buckets.entry(group.id).or_insert_with(|| BucketGroup {
+            self.buckets.entry(group.id).or_insert_with(|| BucketGroup {
                 name: name.into(),
                 state: State::restore(MemoryStorage::new()),
                 open_since: Some(stamp),
-                moved_at: 0,
                 records: Records::default(),
                 rules: Vec::new(),
                 named: Default::default(),
                 hidden_sweeps: 0,
             });
-            if !group.is_settled() {
-                bucket.moved_at = u64::MAX;
-            } else {
-                bucket.moved_at = bucket.moved_at.min(stamp);
+            for &member in before.group(group.id).iter().flat_map(|before| &before.replicas) {
+                if !group.replicas.contains(&member) {
+                    self.absent_until.insert((group.id, member), u64::MAX);
+                }
+            }
+            for &member in &group.replicas {
+                self.absent_until.entry((group.id, member)).and_modify(|until| *until = stamp.min(*until));
             }
         }
         for (_, after) in view.directory.of_kind(GroupKind::Volume) {
@@ -160,7 +167,26 @@ impl World {
 }
 
 impl Sim {
-    /// Sends a request to a member's replica of the first group. Returns `None` if it times out.
+    /// Records that a member's node has applied the first group's log up to an index. An object store that
+    /// runs sees this after a lag, which is not a fault.
+    pub fn follow(&self, id: u64, index: u64) {
+        let mut world = self.world();
+        let view = world.views.partition_point(|view| view.index <= index) - 1;
+        let is_new = std::mem::replace(&mut world.member(id).node_applied, view) != view;
+        if !world.is_up(id) {
+            world.catch_up(id);
+        } else if is_new {
+            let sim = self.clone();
+            let lag = self.runtime.sleep(world.delay(self.settings.store.lag_ms));
+            self.runtime.spawn(Some(id), async move {
+                lag.await;
+                sim.with(|world| world.show(id, view.max(world.members[&id].applied)));
+            });
+        }
+    }
+
+    /// Sends a request to a member's replica of the first group. Returns `None` if it times out. As in the
+    /// server, a member that gets a reply sees the directory from which it came.
     async fn ask_first(&self, member: u64, request: Request) -> Option<Reply> {
         let (end, reply) = channel();
         self.with(|world| {
@@ -168,7 +194,11 @@ impl Sim {
             world.waiting.requests.insert(number, end);
             world.orders.push(Order::Request { member, number, request: Box::new(request) });
         });
-        self.runtime.within(self.settings.store.timeout_ms, reply).await.flatten()
+        let reply = self.runtime.within(self.settings.store.timeout_ms, reply).await.flatten()?;
+        if self.world().is_up(member) {
+            self.world().catch_up(member);
+        }
+        Some(reply)
     }
 
     /// Performs a linearizable read of the first group.
@@ -201,18 +231,21 @@ impl Sim {
         let (end, outcome) = channel();
         let request = self.with(|world| {
             let request = world.stamp();
-            world.undecided.insert(request, group);
             world.waiting.commands.insert(request, end);
             world.proposed_ms.insert(request, world.true_ms());
             let proposal = Box::new(Proposal { origin, request, time_ms, command });
             world.orders.push(Order::Execute { group, proposal });
             request
         });
-        let outcome = self.runtime.within(self.settings.store.timeout_ms, outcome).await;
-        let outcome = outcome.flatten().unwrap_or(Err(Error::OutcomeUnknown));
-        if outcome != Err(Error::OutcomeUnknown) {
-            self.world().undecided.remove(&request);
+        let answer = self.runtime.within(self.settings.store.timeout_ms, outcome).await.flatten();
+        let mut world = self.world();
+        // A replica says this only when it ends.
+        if answer == Some(Err(Error::OutcomeUnknown)) {
+            let stamp = world.stamp();
+            world.ended_at.insert((group, origin), stamp);
         }
+        let outcome = answer.unwrap_or(Err(Error::OutcomeUnknown));
+        world.end_command(Sent { origin, group, stamp: request }, &outcome);
         outcome
     }
 

@@ -16,11 +16,15 @@ use quorate_kv::{Directory, DirectoryChange, Members};
 use quorate_sim_nodes::node::call::Call;
 
 use super::executor::{channel, lock};
+use super::requests::Sent;
 use super::world::{Order, Sim, World, complete, note};
 use crate::plant::Plant;
 
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 1_000;
+
+/// Part of the evidence against Available if a member refuses its folder.
+pub const NO_START: &str = "does not start";
 
 type Reply = Result<Response, Error>;
 
@@ -42,7 +46,7 @@ impl Sim {
         }
         note!(world, "member {id} starts");
         if let Err(reason) = self.open_folder(&mut world, id) {
-            return world.fail("Available", format!("member {id} does not start: {reason}"));
+            return world.fail("Available", format!("member {id} {NO_START}: {reason}"));
         }
         world.count("stores started");
         world.member(id).started_at = world.stamp();
@@ -264,6 +268,10 @@ impl Host for Process {
 
     fn call(&self, to: u64, request: Request) -> Task<'static, Reply> {
         let (sim, from) = (self.sim.clone(), self.id);
+        let stamp = sim.with(World::stamp);
+        if let Request::Store { block, .. } = request {
+            sim.world().send_block(from, block);
+        }
         let reply: Task<'static, Reply> = match sim.with(|world| world.files(to)) {
             Some(files) if to == from => {
                 let served = sim.runtime.run(Some(to), sim.clone().serve(files, to, request.clone()));
@@ -279,7 +287,13 @@ impl Host for Process {
             }
             _ => Box::pin(async { Err(Error::Unavailable) }),
         };
-        Box::pin(async move { sim.misread(from, &request, reply.await) })
+        Box::pin(async move {
+            let reply = reply.await;
+            if let Request::Execute { bucket, .. } = request {
+                sim.world().end_command(Sent { origin: to, group: bucket, stamp }, &reply);
+            }
+            sim.misread(from, &request, reply)
+        })
     }
 
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {

@@ -16,6 +16,7 @@
 //! | `operator`, `clients`, `disks` | changes of the cluster, load, faults of disks |
 //! | `host`, `folder` | a member's process, its calls to others, and its folder of blocks |
 //! | `groups` | commands and queries, and the checks of what is committed |
+//! | `requests` | what each request of a client has sent |
 //! | `copies`, `expiry` | how many copies each block has, and must have; what may expire |
 //! | `world`, `member`, `records` | the state that all these share |
 //! | `settings`, `executor` | the settings of a run, tasks in virtual time |
@@ -35,7 +36,7 @@
 //! | OneRevision | the pages of a listing have one revision, unless that was compacted |
 //! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
 //! | BucketFound | a bucket that exists throughout a request is found |
-//! | Available | no request fails because of moves, flipped bits, duplicates, wrong clocks or one disk alone, unless a volume returns during its hand-over, or consensus leaves a command's outcome open while its bucket moves or is deleted. A member starts on any disk, and reads from one that is full or read-only |
+//! | Available | no request fails because of moves, flipped bits, duplicated or reordered messages, a lagging directory, wrong clocks or one disk alone, unless a volume returns during its hand-over, or the replica that took the request's command leaves or ends, or its bucket is closed. A member starts on any disk, and reads from one that is full or read-only |
 //! | Prompt | no upload waits for a member that has hung for two seconds, if all else is well |
 //! | Liveness | after the faults, moves settle, what is due expires, every replica has every block, and all is readable at every member |
 //! | NoGarbage | then two sweeps leave nothing else on any disk |
@@ -57,6 +58,7 @@ mod records;
 mod recovery;
 mod refounding;
 mod removal;
+mod requests;
 mod settings;
 mod status;
 mod world;

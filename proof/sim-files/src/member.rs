@@ -38,8 +38,10 @@ pub struct Member {
     /// error beyond that.
     pub skew_ms: u64,
     pub clock_error_ms: i64,
-    /// The member's position in [`World::views`](super::world::World::views).
+    /// The position in [`World::views`](super::world::World::views) that the member's object store sees. It
+    /// lags behind that of its node, `node_applied`.
     pub applied: usize,
+    pub node_applied: usize,
     /// The time at which `applied` last changed.
     pub applied_ms: u64,
     /// The groups that the member believes it leads.
@@ -77,6 +79,7 @@ impl Member {
             skew_ms: 0,
             clock_error_ms: 0,
             applied: 0,
+            node_applied: 0,
             applied_ms: 0,
             leads: BTreeSet::new(),
             written: BTreeMap::new(),

@@ -15,6 +15,7 @@ use quorate_sim_nodes::node::call::Call;
 use super::executor::{End, Runtime, lock};
 use super::member::Member;
 use super::records::Records;
+use super::requests::Progress;
 use super::settings::Settings;
 use crate::base::event::{Reply, Request};
 use crate::base::notice::View;
@@ -99,8 +100,6 @@ pub struct BucketGroup {
     pub state: State<MemoryStorage>,
     /// The [stamp](World::stamp) of the bucket's creation; `None` once it is closed.
     pub open_since: Option<u64>,
-    /// The stamp at which the bucket's last move ended; `u64::MAX` during a move.
-    pub moved_at: u64,
     pub records: Records,
     /// The lifecycle rules, as clients have set them.
     pub rules: Vec<Rule>,
@@ -148,8 +147,13 @@ pub struct World {
     pub waiting: Waiting,
     /// The true time at which each command was proposed.
     pub proposed_ms: BTreeMap<u64, u64>,
-    /// The commands that a replica has taken without telling their outcome, each with its bucket.
-    pub undecided: BTreeMap<u64, u32>,
+    /// The clients' requests in progress, by the number of their task.
+    pub requests: BTreeMap<usize, Progress>,
+    /// The stamp at which a member that had left a bucket's replicas last returned, by bucket and member;
+    /// `u64::MAX` while it has not.
+    pub absent_until: BTreeMap<(u32, u64), u64>,
+    /// The stamp at which a replica last ended with a command in progress, by bucket and member.
+    pub ended_at: BTreeMap<(u32, u64), u64>,
     /// The calls with a command that have arrived. A connection never delivers one twice.
     pub delivered: BTreeSet<u64>,
     /// The committed states of the first group, one for each change of the members or the directory.
@@ -161,6 +165,8 @@ pub struct World {
     pub fewest_replicas: BTreeMap<u32, usize>,
     /// The stamp at which a member last began to join a volume, by volume and member.
     pub joined: BTreeMap<(u32, u64), u64>,
+    /// The stamp at which a member last left a volume, likewise.
+    pub left: BTreeMap<(u32, u64), u64>,
     /// The stamp at which a replica last refused a block because it was still handing over a volume that had
     /// returned to it.
     pub refused_at: u64,
@@ -273,8 +279,8 @@ pub fn complete<T>(waiting: &mut BTreeMap<u64, End<T>>, number: u64, result: T) 
 
 /// Returns true if no request may fail because of this fault.
 pub fn is_masked(fault: Fault) -> bool {
-    use Fault::{BlockFlip, Drain, Duplicate, Grow, Move, WrongClock};
-    matches!(fault, Duplicate | BlockFlip | Move | Drain | Grow | WrongClock)
+    use Fault::{BlockFlip, Drain, Duplicate, Grow, Move, Reorder, WrongClock};
+    matches!(fault, Duplicate | Reorder | BlockFlip | Move | Drain | Grow | WrongClock)
 }
 
 /// A handle to the world.
@@ -303,13 +309,16 @@ impl Sim {
             orders: Vec::new(),
             waiting: Waiting::default(),
             proposed_ms: BTreeMap::new(),
-            undecided: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            absent_until: BTreeMap::new(),
+            ended_at: BTreeMap::new(),
             delivered: BTreeSet::new(),
             views: Vec::new(),
             buckets: BTreeMap::new(),
             losses: BTreeMap::new(),
             fewest_replicas: BTreeMap::new(),
             joined: BTreeMap::new(),
+            left: BTreeMap::new(),
             leapt_ms: 0,
             wrong_clocks: BTreeSet::new(),
             troubled_disks: BTreeSet::new(),

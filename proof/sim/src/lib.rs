@@ -42,6 +42,7 @@ pub use run::explore::explore;
 pub use run::run;
 pub use run::shrink::{Effort, Shrunk, Size, shrink};
 pub use settings::allowed::Allowed;
+pub use settings::file_faults::FILE_FAULTS;
 pub use settings::knobs::{KNOBS, Knob};
 pub use settings::options::Options;
 pub use settings::plan::{Plan, PlanError};

@@ -67,6 +67,8 @@ pub(super) enum Mistake {
     Protocol(String),
     /// No such kind of site.
     Groups(String),
+    /// Buckets without replication.
+    UnreplicatedBuckets,
     /// More nodes than a world of this protocol can have.
     Nodes(Protocol),
     /// No such bug.
@@ -87,6 +89,10 @@ impl fmt::Display for Mistake {
             Mistake::Groups(name) => {
                 let known = Sites::ALL.map(Sites::name).join(", ");
                 write!(f, "no site is replicated by {name:?}: choose one of {known}")
+            }
+            Mistake::UnreplicatedBuckets => {
+                let known = names(&Protocol::CONSENSUS);
+                write!(f, "buckets are always replicated: choose one of {known} for --groups")
             }
             Mistake::Nodes(protocol) if protocol.is_atomic() => f.write_str(
                 "no world has so few or so many sites: choose from 2, to 50 processes or 16 groups",
@@ -135,6 +141,25 @@ impl SimArgs {
         }
     }
 
+    /// Returns true if the world of files is requested by name. Among other worlds, it leaves out what it
+    /// cannot have, and fault classes have their usual names.
+    fn is_files(&self) -> bool {
+        self.protocol.as_deref() == Some(Protocol::Files.name())
+    }
+
+    /// Returns the requested changes to what the seeds draw.
+    fn plan(&self) -> Result<Plan, PlanError> {
+        let mut plan = Plan::default();
+        let allow = if self.is_files() { Plan::allow_in_files } else { Plan::allow };
+        self.faults.iter().try_for_each(|list| allow(&mut plan, list))?;
+        self.set.iter().try_for_each(|list| plan.set(list))?;
+        self.actions.iter().try_for_each(|list| plan.enable_only(list))?;
+        if self.is_files() {
+            plan.check_for_files()?;
+        }
+        Ok(plan)
+    }
+
     /// Returns the requested list, if any.
     pub(super) fn list(&self) -> Option<String> {
         let asked = |flag: &Option<String>| flag.as_deref() == Some("list");
@@ -143,7 +168,7 @@ impl SimArgs {
             return Some(super::plants(&named.unwrap_or_else(|| Protocol::ALL.to_vec())));
         }
         if asked(&self.faults) {
-            return Some(super::classes());
+            return Some(super::classes(self.is_files()));
         }
         asked(&self.set).then(|| {
             let seed = self.seed.unwrap_or(self.start);
@@ -170,14 +195,17 @@ impl SimArgs {
                 return Err(Mistake::Foreign(plant, *foreign));
             }
         }
-        let mut plan = Plan::default();
-        self.faults.iter().try_for_each(|list| plan.allow(list)).map_err(Mistake::Plan)?;
-        self.set.iter().try_for_each(|list| plan.set(list)).map_err(Mistake::Plan)?;
-        self.actions.iter().try_for_each(|list| plan.enable_only(list)).map_err(Mistake::Plan)?;
+        let plan = self.plan().map_err(Mistake::Plan)?;
         let seed = self.seed.unwrap_or(self.start);
         let nodes = self.nodes.map(usize::from);
         let sites = self.sites()?;
-        let of = |protocol| Options { protocol, seed, nodes, sites, plant, plan: plan.clone() };
+        if self.is_files() && sites == Some(Sites::Processes) {
+            return Err(Mistake::UnreplicatedBuckets);
+        }
+        let of = |protocol| {
+            let sites = sites.filter(|sites| protocol != Protocol::Files || *sites != Sites::Processes);
+            Options { protocol, seed, nodes, sites, plant, plan: plan.clone() }
+        };
         let worlds: Vec<Options> = protocols.into_iter().map(of).collect();
         let wrong = worlds.iter().find(|options| options.nodes.is_some_and(|nodes| !fits(options, nodes)));
         match wrong {

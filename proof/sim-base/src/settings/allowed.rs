@@ -22,7 +22,7 @@ macro_rules! switches {
                 }
             }
 
-            fn switch_off(&mut self, class: FaultClass) {
+            pub(super) fn switch_off(&mut self, class: FaultClass) {
                 match class {
                     $(FaultClass::$setting => self.$($field).+ = $off,)*
                     _ => self.faults.set(class, 0),

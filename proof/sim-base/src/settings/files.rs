@@ -14,13 +14,16 @@ pub const LATE_MS: u64 = 4_000;
 
 /// The classes that the world of files cannot have. Damage to a log and changes of the membership could cost
 /// a member at a moment when its blocks cannot be spared, so the object store's own operator changes the
-/// members. Buckets need the newest level, which rules out older releases.
-const EXCLUDED: [FaultClass; 5] = [
+/// members. Buckets need the newest level, which rules out older releases. Reads do not rely on leases
+/// here, so no leader needs to be deposed.
+pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::LostWrite,
     FaultClass::Misdirected,
     FaultClass::BitFlip,
     FaultClass::StateLoss,
     FaultClass::Change,
+    FaultClass::Mixed,
+    FaultClass::Depose,
 ];
 
 /// The classes of other worlds that are as frequent as those of the group `files`.
@@ -38,6 +41,8 @@ pub struct Store {
     pub expiry_ms: u64,
     /// The longest usual duration of a sync of blocks.
     pub sync_ms: u64,
+    /// The longest usual time for which the object store does not see a directory that its node has applied.
+    pub lag_ms: u64,
     /// The timeout of a call or a command.
     pub timeout_ms: u64,
     /// The time after which the replicas of a member that is down are replaced.
@@ -63,6 +68,7 @@ impl Store {
             repair_ms: one_of(random, if is_attended { &[500, 2_000, 15_000] } else { &[500, 1_000, 2_000] }),
             expiry_ms: if has_lifecycle { one_of(random, &[300, 1_000]) } else { 20_000 },
             sync_ms: one_of(random, &[1, 8, 40]),
+            lag_ms: one_of(random, &[5, 100, 1_500]),
             timeout_ms: one_of(random, &[2_000, 2_000, 5_000]),
             dead_ms: one_of(random, &[500, 3_000, 60_000]),
             has_versions: random.percent(if has_lifecycle { 75 } else { 20 }),
@@ -115,6 +121,7 @@ impl Swarm {
         }
         swarm.faults.every_us = one_of(random, &[100_000, 350_000, 1_000_000]);
         swarm.faults.down_us = one_of(random, &[30_000, 500_000, 500_000, LATE_MS * 1_000]);
+        swarm.timing.fifo = random.percent(40);
         swarm.restrict_to_files();
         swarm
     }
@@ -125,7 +132,6 @@ impl Swarm {
         // Some runs also have the faults that are aimed at consensus, as the other worlds draw them.
         if random.percent(percent / 2) {
             self.faults = Faults::draw(random, self.election_us() / 2, self.timing.network_us.1, false);
-            self.timing.fifo = random.percent(50);
         }
         let mut weights = 0;
         for &class in FaultClass::ACTIONS {
@@ -139,7 +145,6 @@ impl Swarm {
         }
         if random.percent(percent) {
             self.timing.tail_percent = mishap_percent;
-            self.timing.fifo = false;
         }
         self.faults.set(FaultClass::Power, 70);
         if is_restless {
@@ -152,8 +157,7 @@ impl Swarm {
 
     /// Switches off what the world of files cannot have.
     pub(super) fn restrict_to_files(&mut self) {
-        EXCLUDED.into_iter().for_each(|class| self.faults.set(class, 0));
-        self.mixed = false;
+        EXCLUDED.into_iter().for_each(|class| self.switch_off(class));
         self.keyspaces = 0;
         self.write_quorum = 0;
         self.files.buckets = self.files.buckets.max(1);

@@ -134,6 +134,7 @@ macro_rules! knobs {
             knob!("files.repair_ms" in 100..=60_000: files.repair_ms),
             knob!("files.expiry_ms" in 100..=60_000: files.expiry_ms),
             knob!("files.sync_ms" in 0..=1_000: files.sync_ms),
+            knob!("files.lag_ms" in 0..=60_000: files.lag_ms),
             knob!("files.timeout_ms" in 100..=60_000: files.timeout_ms),
             knob!("files.dead_ms" in 100..=600_000: files.dead_ms),
             knob!("files.has_versions" in 0..=1: files.has_versions),
@@ -164,7 +165,7 @@ const fn name_all_fields(swarm: &Swarm) {
     } = swarm;
     let Store {
         buckets: _, block_bytes: _, volumes: _, sweep_ms: _, repair_ms: _, expiry_ms: _, sync_ms: _, timeout_ms: _,
-        dead_ms: _, has_versions: _, has_lifecycle: _, is_attended: _, has_one_victim: _,
+        lag_ms: _, dead_ms: _, has_versions: _, has_lifecycle: _, is_attended: _, has_one_victim: _,
     } = files;
     let Ring { successors: _, gentle: _ } = ring;
     let QueueLimits { uncommitted_bytes: _, proposals: _, reads: _, patience_tenths: _ } = limits;

@@ -36,7 +36,11 @@ impl Options {
             false => format!(" --protocol {}", self.protocol.name()),
         };
         let sites = self.sites.map_or(String::new(), |sites| format!(" --groups {}", sites.name()));
-        let flags = format!("--seed {}{protocol}{sites}{nodes}{plant}{}", self.seed, self.plan);
+        let plan = match self.protocol {
+            Protocol::Files => self.plan.flags_for_files(),
+            _ => self.plan.to_string(),
+        };
+        let flags = format!("--seed {}{protocol}{sites}{nodes}{plant}{plan}", self.seed);
         format!("cargo lab sim {flags}")
     }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::allowed::Allowed;
+use super::files::EXCLUDED;
 use super::knobs::{self, KNOBS};
 use super::swarm::Swarm;
 use crate::faults::actions::ActionId;
@@ -36,6 +37,8 @@ const MAX_RANGE: u64 = 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlanError {
     UnknownFault(String),
+    /// The world of files cannot have this class.
+    NotInFiles(&'static str),
     /// The argument is not of the form `name=number`.
     Syntax(String),
     UnknownNumber(String),
@@ -55,6 +58,10 @@ impl fmt::Display for PlanError {
             PlanError::UnknownFault(word) => {
                 write!(f, "there is no fault class {word:?}: see quorate-lab sim --faults list")
             }
+            PlanError::NotInFiles(name) => write!(
+                f,
+                "the world of files cannot have {name}: see quorate-lab sim --protocol files --faults list"
+            ),
             PlanError::Syntax(word) => {
                 write!(f, "{word:?} is not a setting: write name=number, as in --set load.clients=1")
             }
@@ -79,6 +86,26 @@ impl Plan {
     pub fn allow(&mut self, list: &str) -> Result<(), PlanError> {
         self.faults = Some(Allowed::parse(list).map_err(PlanError::UnknownFault)?);
         Ok(())
+    }
+
+    /// Parses the value of `--faults` under `--protocol files`.
+    pub fn allow_in_files(&mut self, list: &str) -> Result<(), PlanError> {
+        self.faults = Some(Allowed::parse_for_files(list)?);
+        Ok(())
+    }
+
+    /// Refuses a setting that switches on a class that the world of files cannot have.
+    pub fn check_for_files(&self) -> Result<(), PlanError> {
+        let excluded = self.set.iter().find(|(name, value)| is_excluded(name) && **value > 0);
+        excluded.map_or(Ok(()), |(name, _)| Err(PlanError::NotInFiles(name)))
+    }
+
+    /// Returns the flags as `--protocol files` reads them, each preceded by a space.
+    pub(super) fn flags_for_files(&self) -> String {
+        let mut rest = self.clone();
+        rest.set.retain(|name, _| !is_excluded(name));
+        let faults = rest.faults.take().map(|faults| format!(" --faults {}", faults.list_for_files()));
+        format!("{}{rest}", faults.unwrap_or_default())
     }
 
     /// Parses the value of `--set`.
@@ -144,6 +171,11 @@ impl Plan {
     pub fn random_seed(&self, seed: u64) -> u64 {
         seed.wrapping_add(self.roll.wrapping_mul(0x2545_f491_4f6c_dd1d))
     }
+}
+
+/// Returns true if a setting is that of a class that the world of files cannot have.
+fn is_excluded(setting: &str) -> bool {
+    EXCLUDED.iter().any(|class| class.name() == setting.trim_start_matches("faults."))
 }
 
 /// Formats actions in the form that [`Plan::enable_only`] reads.

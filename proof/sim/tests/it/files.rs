@@ -4,13 +4,16 @@
 use std::collections::BTreeSet;
 
 use quorate_sim::{
-    Effort, Failure, FaultClass, Group, Options, Plant, Protocol, TraceEntry, explore, run, shrink,
+    Effort, Failure, FaultClass, Group, Options, Plan, Plant, Protocol, TraceEntry, explore, run, shrink,
 };
 
 const SEEDS: u64 = 1_000;
 
 /// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
 const CORRECT: u64 = 200;
+
+/// The number of seeds that are run without a bug under the settings that are meant to find it.
+const DIRECTED: u64 = 16;
 
 fn options(seed: u64) -> Options {
     Options { protocol: Protocol::Files, seed, ..Options::default() }
@@ -65,29 +68,29 @@ fn the_same_seed_is_the_same_run() {
 /// Each bug with the property that it must be seen to violate, and the seed that found it last. That seed is
 /// tried first, and all seeds only if it no longer finds the bug.
 const PLANTED: &[(Plant, &str, u64)] = &[
-    (Plant::AckBeforeSync, "Durable", 2),
-    (Plant::OneAckSuffices, "Durable", 15),
+    (Plant::AckBeforeSync, "Durable", 4),
+    (Plant::OneAckSuffices, "Durable", 7),
     (Plant::SweptTooEarly, "Durable", 38),
-    (Plant::CommitWithoutFence, "Durable", 2),
-    (Plant::ReservationIgnored, "Available", 37),
+    (Plant::CommitWithoutFence, "Durable", 38),
+    (Plant::ReservationIgnored, "Available", 54),
     (Plant::GarbageKept, "NoGarbage", 1),
-    (Plant::RemovedTooSoon, "CopiesKept", 11),
+    (Plant::RemovedTooSoon, "CopiesKept", 110),
     (Plant::SettledEarly, "MoveComplete", 1),
-    (Plant::ChecksumNotChecked, "ReadWhole", 90),
-    (Plant::StaleRead, "Linearizability", 1),
-    (Plant::StaleDirectory, "BucketFound", 5),
+    (Plant::ChecksumNotChecked, "ReadWhole", 85),
+    (Plant::StaleRead, "Linearizability", 2),
+    (Plant::StaleDirectory, "BucketFound", 1),
     (Plant::ConditionNotChecked, "Linearizability", 2),
-    (Plant::PagesOfThePresent, "Linearizability", 48),
-    (Plant::RenameInSteps, "Linearizability", 60),
-    (Plant::CommandRepeated, "AppliedOnce", 3),
-    (Plant::ReadErrorDropsBlock, "CopiesKept", 15),
-    (Plant::StartDropsPacks, "CopiesKept", 53),
-    (Plant::RemovalUnconfirmed, "RemovalSafe", 89),
-    (Plant::RankNotChecked, "ExpiryDue", 2),
+    (Plant::PagesOfThePresent, "Linearizability", 54),
+    (Plant::RenameInSteps, "Linearizability", 112),
+    (Plant::CommandRepeated, "AppliedOnce", 7),
+    (Plant::ReadErrorDropsBlock, "CopiesKept", 40),
+    (Plant::StartDropsPacks, "CopiesKept", 32),
+    (Plant::RemovalUnconfirmed, "RemovalSafe", 828),
+    (Plant::RankNotChecked, "ExpiryDue", 0),
     (Plant::ForeignFolderTaken, "ForeignKept", 24),
-    (Plant::OwnClockTrusted, "ExpiryDue", 26),
-    (Plant::HangUnnoticed, "Prompt", 14),
-    (Plant::UnknownTakenForNone, "StatusTrue", 1),
+    (Plant::OwnClockTrusted, "ExpiryDue", 33),
+    (Plant::HangUnnoticed, "Prompt", 21),
+    (Plant::UnknownTakenForNone, "StatusTrue", 3),
 ];
 
 /// Returns the options of a run with a bug. Two bugs need a rare race, which their settings make frequent.
@@ -101,8 +104,10 @@ fn planted(seed: u64, plant: Plant) -> Options {
         Plant::RankNotChecked => {
             options.nodes = Some(3);
             options.plan.allow("none").expect("a list of faults");
+            // Under this load a short log would make followers get images. A replica never learns the outcome
+            // of a command that an image covers, and Available does not excuse that.
             "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,\
-             load.clients=10,chaos_us=2000000,timing.network_max_us=15000"
+             load.clients=10,chaos_us=2000000,timing.network_max_us=15000,retain_entries=1000"
         }
         _ => "",
     };
@@ -132,6 +137,19 @@ fn every_planted_bug_is_found() {
     assert!(missed.is_empty(), "not found within {SEEDS} seeds: {missed:?}");
 }
 
+/// Otherwise these settings, and not the bugs, could be what violates the properties.
+#[test]
+fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
+    for (plant, _, seed) in PLANTED.iter().filter(|(plant, ..)| planted(0, *plant).plan != Plan::default()) {
+        let options = Options { plant: None, ..planted(*seed, *plant) };
+        assert_eq!(run(&options, None).failure, None, "with the settings and the seed of {plant:?}");
+        explore(0..DIRECTED, 2, options, |report| {
+            assert_eq!(report.failure, None, "with the settings of {plant:?}");
+            true
+        });
+    }
+}
+
 /// Volumes leave and return, and move twice during one upload. A member once reported a volume as complete
 /// because of the time before it had left, and a block was once sent only twice.
 #[test]
@@ -139,10 +157,19 @@ fn overlapping_moves_lose_no_block_and_fail_no_upload() {
     let mut options = Options { nodes: Some(6), ..options(0) };
     options.plan.allow("duplicates,grow,drain,move,block-flip").expect("a list of faults");
     options.plan.set("faults.move=20,faults.every_us=100000,chaos_us=4000000").expect("settings");
-    explore(0..8, 2, options, |report| {
+    explore(0..8, 2, options.clone(), |report| {
         assert_eq!(report.failure, None);
         true
     });
+    // Two moves within one upload are rare. If this seed no longer has both situations, pin one that has.
+    let hectic = "faults.every_us=30000,files.volumes=1,files.buckets=1,load.clients=10,\
+                  timing.network_max_us=15000";
+    options.plan.set(hectic).expect("settings");
+    let report = run(&Options { seed: 14, ..options }, None);
+    assert_eq!(report.failure, None);
+    for name in ["returns to newer volumes", "blocks sent across moves"] {
+        assert!(report.stats.files.contains_key(name), "the run had no {name}");
+    }
 }
 
 #[test]

@@ -1,0 +1,58 @@
+//! What a client's request has asked of the members, and when consensus may leave its outcome unknown.
+//!
+//! A request runs in one task, so the task that is being polled tells whose command or block it is. The
+//! commands of other clients and of background tasks excuse nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_files::{BlockId, Error};
+
+use super::world::World;
+
+#[derive(Default)]
+pub struct Progress {
+    /// The request's last command, if its outcome is unknown.
+    pub undecided: Option<Sent>,
+    /// The generations of its volume in which each block was sent.
+    generations: BTreeMap<BlockId, BTreeSet<u64>>,
+}
+
+/// A command that was given to the replica of the bucket `group` at the member `origin`.
+#[derive(Clone, Copy, Debug)]
+pub struct Sent {
+    pub origin: u64,
+    pub group: u32,
+    pub stamp: u64,
+}
+
+impl World {
+    /// Returns the progress of the request that is being polled, or `None` in any other task.
+    fn progress(&mut self) -> Option<&mut Progress> {
+        self.requests.get_mut(&self.runtime.current_task())
+    }
+
+    /// Records how a command has ended for the task that sent it.
+    pub fn end_command<T>(&mut self, sent: Sent, result: &Result<T, Error>) {
+        if let Some(progress) = self.progress() {
+            progress.undecided = matches!(result, Err(Error::OutcomeUnknown)).then_some(sent);
+        }
+    }
+
+    /// Records that a member sends a block.
+    pub fn send_block(&mut self, member: u64, block: BlockId) {
+        let generation = self.view_of(member).group(block.volume).map(|volume| volume.generation);
+        let Some((progress, generation)) = self.progress().zip(generation) else { return };
+        let generations = progress.generations.entry(block).or_default();
+        if generations.insert(generation) && generations.len() == 3 {
+            self.count("blocks sent across moves");
+        }
+    }
+
+    /// Returns true if the replica that took a command may never learn its outcome. A replica that stops or
+    /// leaves is not told what commits.
+    pub fn may_stay_undecided(&self, Sent { origin, group, stamp }: Sent) -> bool {
+        let has_left = self.absent_until.get(&(group, origin)).is_some_and(|until| *until > stamp);
+        let has_ended = self.ended_at.get(&(group, origin)).is_some_and(|at| *at > stamp);
+        has_left || has_ended || self.buckets[&group].open_since.is_none()
+    }
+}
