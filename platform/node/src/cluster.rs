@@ -1,6 +1,6 @@
 //! The cluster as one member knows it: the directory, the members, the level, and the services that run here.
 //!
-//! Directory, members and level are in the state of the first group. That group has a kind like any other,
+//! Directory, members and level are in the state of the first group. That group is the default keyspace,
 //! whose host proposes the cluster's commands as a [`FirstGroup`].
 
 mod announcement;
@@ -84,8 +84,8 @@ impl Cluster {
         self.first.view.table()
     }
 
-    /// Returns the directory as applied here. It is empty until the first group runs, which it does by
-    /// [`Service::start`].
+    /// Returns the directory as applied here. It is empty until the first group has started, which is before
+    /// [`Service::start`] is called.
     pub fn directory(&self) -> Arc<Directory> {
         self.read_meta(|meta| meta.directory.clone()).flatten().unwrap_or_default()
     }
