@@ -79,13 +79,22 @@ impl Upgrade<'_> {
         self.write("after an exchange");
     }
 
+    /// Writes until it succeeds: a member may still forward the first attempt to a leader that has stopped.
     fn write(&self, when: &str) {
         let at = (0..self.cluster.len()).find(|&at| self.cluster.runs(at)).expect("two members run");
         let value = bytes::Bytes::copy_from_slice(when.as_bytes());
         let put = pb::PutRequest { key: "upgrade".into(), value, ..Default::default() };
         let endpoint = self.cluster.endpoint(at);
-        let written = self.runtime.block_on(async { raw::at(&endpoint).call(put).await });
-        assert!(written.is_ok(), "no majority {when}: {written:?}: {}", self.cluster.post_mortem());
+        let mut written;
+        wait_until!(
+            {
+                written = self.runtime.block_on(async { raw::at(&endpoint).call(put.clone()).await });
+                written.is_ok()
+            },
+            TIMEOUT,
+            "no majority {when}: {written:?}: {}",
+            self.cluster.post_mortem()
+        );
     }
 
     fn kill_leader(&mut self) {

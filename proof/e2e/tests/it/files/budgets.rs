@@ -207,7 +207,10 @@ fn a_member_that_stops_waits_for_transfers_and_for_nothing_else() {
         send(port, b"GET / HT"),
         send(port, head("POST /nowhere?delete", BLOCK_BYTES).as_bytes()),
     ];
-    let mut upload = send(port, head("PUT /public/new", 50 * 1024).as_bytes());
+    let opening = head("PUT /public/new", 50 * 1024).replacen("\r\n", "\r\nExpect: 100-continue\r\n", 1);
+    let mut upload = send(port, opening.as_bytes());
+    // Until the member has read the request, the connection is an idle one to it.
+    expect(&mut upload, "100 Continue");
     store.cluster.member(0).signal(Signal::TERM);
     // The upload lasts longer than a request to a keyspace may take.
     for _ in 0..50 {
