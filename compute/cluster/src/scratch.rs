@@ -22,8 +22,12 @@ impl Scratch {
     pub fn new(parent: &Path) -> io::Result<Self> {
         remove_abandoned(parent)?;
         let folder = Builder::new().prefix(PREFIX).tempdir_in(parent)?;
-        let lock = File::create(folder.path().join(LOCK))?;
+        // The file gets its name once it is locked. An unlocked one would tell other executors to remove the
+        // folder.
+        let unnamed = folder.path().join("new-lock");
+        let lock = File::create(&unnamed)?;
         lock.lock()?;
+        fs::rename(unnamed, folder.path().join(LOCK))?;
         Ok(Scratch { folder, _lock: lock })
     }
 
@@ -45,4 +49,21 @@ fn remove_abandoned(parent: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn executors_that_start_together_keep_their_folders() {
+        let parent = tempfile::tempdir().unwrap();
+        let start_often = || {
+            for _ in 0..2_000 {
+                let scratch = Scratch::new(parent.path()).unwrap();
+                assert!(scratch.path().join(LOCK).exists());
+            }
+        };
+        std::thread::scope(|scope| (0..4).for_each(|_| _ = scope.spawn(start_often)));
+    }
 }
