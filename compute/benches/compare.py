@@ -57,13 +57,13 @@ POLARS = {
     ".group_by('name').agg(pl.col('value').str.len_bytes().sum()).sink_csv('{output}')",
 }
 
-# As lines of text.
+# The queries for a cluster, whose output is lines of text.
 CLUSTER_QUERIES = {
     "sort": "SELECT * FROM rows ORDER BY id",
     "join": "SELECT name, sum(length(value)) FROM rows JOIN names USING (key) GROUP BY name",
 }
 
-# During these an executor is killed. Their results do not depend on the order of additions.
+# The jobs during which an executor is killed. Their results do not depend on the order of additions.
 KILLED = ["words", "sessions"]
 
 SHELL = "cat {data}/text/* | tr ' ' '\\n' | LC_ALL=C sort | uniq -c >{output}"
@@ -213,7 +213,7 @@ def main():
             for name, measured in runs.items():
                 seconds = medians[job][name]
                 processor = statistics.median(processor for _, processor in measured)
-                # The work of the others is done in other processes.
+                # These programs work in other processes, whose processor time is not measured.
                 processor = "" if name in ("cluster", "one killed", "PySpark") else f"{processor:.1f}"
                 print(f"| {job} | {name} | {seconds:.2f} | {seconds / medians[job]['quorate']:.2f} | {processor} |", flush=True)
     if arguments.plot:

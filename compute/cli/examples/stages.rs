@@ -4,7 +4,7 @@
 //! cargo run --example stages -- run lengths '{"files": "/data/*.txt", "commands": ["cat", "cat", "cat"]}'
 //! ```
 //!
-//! The tests let the commands wait, and kill executors meanwhile.
+//! The tests pass commands that block, and kill executors while they do.
 
 use std::fmt::Debug;
 use std::process::ExitCode;

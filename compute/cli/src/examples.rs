@@ -57,8 +57,8 @@ pub enum Example {
 }
 
 impl Example {
-    /// Returns the name and the parameters of the example's job. On a cluster, paths must not depend on where
-    /// the command runs.
+    /// Returns the name and the parameters of the example's job. For a cluster, paths are made absolute, so
+    /// that they do not depend on the working directory.
     pub fn job(mut self, on_cluster: bool) -> Result<(String, Value), Error> {
         let paths = match &mut self {
             Example::Failures(logs) => vec![&mut logs.requests, &mut logs.responses],
@@ -72,7 +72,7 @@ impl Example {
         for path in paths {
             *path = input::path(path, on_cluster)?;
         }
-        // An enum is written as its variant's name with its content.
+        // Serde writes an enum as an object with one member: the variant's name and its content.
         match serde_json::to_value(self)? {
             Value::Object(variant) => variant.into_iter().next(),
             _ => None,

@@ -11,7 +11,7 @@ use quorate_dataset::datafusion::arrow::array::{ArrayRef, RecordBatch, StringArr
 use quorate_dataset::datafusion::arrow::util::pretty::pretty_format_batches;
 use quorate_dataset::reader::{ColumnLayout, FileLayout, Form, Layout, Options};
 
-/// An option for all tables, or for one.
+/// A parsed `--read` option: the table (`None` for all tables), the option's name, and its value.
 pub type Reading = (Option<String>, String, String);
 
 /// Parses `[TABLE:]OPTION=VALUE`.

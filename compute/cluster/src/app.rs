@@ -10,7 +10,7 @@ use crate::command::Command;
 use crate::jobs::Jobs;
 use crate::run_target::RunTarget;
 
-/// A program of jobs: client, scheduler and executor in one.
+/// A program that defines jobs. The same binary acts as client, scheduler and executor.
 ///
 /// ```no_run
 /// use quorate_cluster::App;
@@ -61,7 +61,7 @@ impl App {
         App(self.0.with(name, job))
     }
 
-    /// Does what the command line says.
+    /// Parses the command line and runs the command.
     pub fn main(self) -> ExitCode {
         log_to_stderr();
         let done = match Cli::parse().verb {

@@ -32,8 +32,8 @@ pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result
     let output = absolute(&output)?;
     let state = State::Queued;
     let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
-    // A signature needs the revision at which the key is created. Until then, the job must look like one that
-    // must not run.
+    // A signature covers the revision at which the key is created, which is not known yet. So the key is
+    // first created with a cancelled record, which no scheduler runs, and then replaced by the signed one.
     let reserved = Record { state: State::Cancelled, ..record.clone() };
     let value = serde_json::to_vec(if secret.is_set() { &reserved } else { &record })?;
     for number in 1.. {
@@ -51,7 +51,7 @@ pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result
     Err(Error::new("no number is free"))
 }
 
-/// Writes a record, unless its key has changed since `entry` was read.
+/// Writes a record, unless its key has changed since `entry` was read. Returns true if it was written.
 async fn replace(
     store: &Client,
     secret: &Secret,
@@ -144,7 +144,7 @@ fn waits_for(schedulers: &Keys, executors: &Keys) -> &'static str {
     }
 }
 
-/// One line of progress: rewritten on a terminal, and otherwise written when it says something new.
+/// One line of progress. On a terminal it is updated in place; elsewhere it is printed whenever it changes.
 struct Screen {
     id: String,
     begun: Instant,

@@ -1,4 +1,4 @@
-//! The commands of a cluster's processes, and those that look at its jobs.
+//! The subcommands that start a cluster's processes, and those that list, inspect and cancel its jobs.
 
 use std::sync::Arc;
 

@@ -3,8 +3,8 @@
 //! complete its output.
 //!
 //! Each change of the record succeeds only if this scheduler still leads and nobody else has changed the
-//! record. So of two schedulers that both believe they lead, one makes the output visible, and a job that was
-//! cancelled stays so.
+//! record. So if two schedulers both believe that they lead, only one makes the output visible, and a
+//! cancelled job stays cancelled.
 
 use std::convert::Infallible;
 use std::io;
@@ -50,7 +50,7 @@ struct Held {
     entry: Entry,
 }
 
-/// A job is no longer ours: it was cancelled, or another scheduler leads.
+/// This scheduler no longer owns the job: it was cancelled, or another scheduler leads.
 struct Taken;
 
 impl Driver {
@@ -102,7 +102,8 @@ impl Driver {
         let Files { folder, counters, lineage, warnings, .. } = files;
         let seconds = begun.elapsed().as_secs_f64();
         self.set(held, State::Done { records, seconds, counters, lineage, warnings }).await?;
-        // Until now, the next scheduler might have needed the files that became keys.
+        // Remove the files only now: had this scheduler died before the job was done, the next one would have
+        // needed them to write the keys again.
         drop(Scratch(folder));
         Ok(Ok(()))
     }
@@ -136,7 +137,7 @@ impl Driver {
                     return Ok(());
                 }
                 Ok(_) => {
-                    // An answer may have been lost after the change was made.
+                    // An earlier try may have succeeded and lost its response. If so, the key has our value.
                     let now = self.store.clone().get(key.clone(), None).await;
                     let Ok(now) = now else { continue };
                     let Some(kv) = now.kvs().first().filter(|kv| kv.value() == value) else {
@@ -266,7 +267,7 @@ impl Drop for Scratch {
     }
 }
 
-/// Runs a job, and waits for its files. Their lineage is not known here.
+/// Runs a job, and waits for its files. `lineage` is left empty for the caller to fill in.
 fn write_files(jobs: &Jobs, job: &Job, cx: &Context, folder: PathBuf) -> Result<Files, Error> {
     let Built { output, is_escaped, .. } = jobs.build(cx, job)?;
     let parts =

@@ -131,7 +131,8 @@ pub fn leader(schedulers: &Keys) -> Option<(i64, Address)> {
     Some((oldest.created, serde_json::from_slice(&oldest.value).ok()?))
 }
 
-/// Waits until another scheduler leads. If there is no leader, the old one may only be slow.
+/// Waits until a scheduler other than `known` leads. Having no leader does not count: the old
+/// one may only be slow.
 async fn another(schedulers: &mut watch::Receiver<Keys>, known: &Option<(i64, Address)>) {
     let is_another = |now: &Keys| leader(now).is_some_and(|now| Some(now) != *known);
     if schedulers.wait_for(is_another).await.is_err() {
@@ -204,7 +205,8 @@ async fn connect(scheduler: &Address, secret: &Secret) -> Result<(String, Channe
     loop {
         match connector.connect().await {
             Ok(channel) => return Ok((endpoint, channel)),
-            // If the scheduler is gone, its key in the store will disappear too.
+            // Keep retrying: if the scheduler is dead, its key expires and its successor's
+            // election ends this loop.
             Err(error) => log::warn!("cannot reach the scheduler at {endpoint}: {error}"),
         }
         sleep(Duration::from_millis(500)).await;

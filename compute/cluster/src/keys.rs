@@ -39,7 +39,7 @@ pub fn keys(cx: &Context, prefix: &str, revision: i64) -> Dataset<(Text, Text)> 
     let access = config.get_extension::<Access>().map(|access| (*access).clone());
     let (prefix, reader) = (prefix.to_owned(), Reader { access, revision });
     let divider = reader.clone();
-    // The ranges have a shuffle of their own, so that all executors read.
+    // Repartition the key ranges, so that all executors share the reading.
     cx.parallelize([prefix])
         .try_emit(move |prefix: String, out| divider.divide(&prefix, out))
         .repartition(config.target_partitions())
@@ -65,7 +65,7 @@ impl Reader {
         wait(async {
             let mut store = self.store().await?;
             let end = end_of(prefix);
-            // There is no empty key.
+            // The store has no empty key, so `\0` is the smallest.
             let mut from = if prefix.is_empty() { vec![0] } else { prefix.as_bytes().to_vec() };
             loop {
                 let options =
@@ -114,7 +114,7 @@ fn wait(work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
 /// Returns the first key after all keys with a prefix. `\0` stands for the end of all keys.
 fn end_of(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
-    // No UTF-8 text has a byte 0xFF.
+    // This cannot overflow: UTF-8 has no byte 0xFF.
     match end.last_mut() {
         Some(last) => *last += 1,
         None => end.push(0),
@@ -122,8 +122,8 @@ fn end_of(prefix: &str) -> Vec<u8> {
     end
 }
 
-/// Puts each line of some files: a key without the prefix, a tab, and the value. `guard` must hold for each
-/// transaction. Escaped lines are unescaped first.
+/// Writes each line of `files` to the store. A line is a key without `prefix`, a tab, and the value; with
+/// `is_escaped`, both are unescaped first. Every transaction is conditional on `guard`.
 pub async fn put_lines(
     store: &Client,
     files: &[PathBuf],

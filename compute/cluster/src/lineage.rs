@@ -169,7 +169,7 @@ fn restore(stage: &mut RunningStage, tasks: &[TaskInfo], finished: &HashMap<usiz
         stage.partitions
     );
     if stage.output_links.is_empty() && done == stage.partitions {
-        // A stage ends only when a task does.
+        // Ballista completes a stage only when one of its tasks ends, so one partition must run again.
         is_done[0] = false;
     }
     stage.pending = PendingPartitions::empty(stage.partitions);
@@ -208,7 +208,7 @@ fn next_task(
         session_id: session.into(),
         key: TaskKey { job_id: job.clone(), stage_id: stage.stage_id, task_id },
         stage_attempt_num: stage.stage_attempt_num,
-        // An executor that cannot read a task reports this as the stage's attempt.
+        // If an executor cannot decode a task, it reports this field as the stage's attempt number.
         task_attempt: stage.stage_attempt_num,
         global_input_partition_ids: partitions,
         vcores_consumed: 1,

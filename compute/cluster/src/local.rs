@@ -93,7 +93,7 @@ fn start(options: &Options, is_executor: bool) -> Result<Child, Error> {
         }
     }
     if let Some(user) = &options.store.user {
-        // Use a variable, because other users can see arguments.
+        // Pass the password in the environment, because other users can see a process's arguments.
         command.env("ETCDCTL_USER", user);
     }
     if is_executor {

@@ -2,9 +2,9 @@
 //!
 //! | key | value | written by |
 //! |---|---|---|
-//! | `/compute/jobs/ID` | [`Record`] | the client, then the scheduler, each only over what it has read |
+//! | `/compute/jobs/ID` | [`Record`] | the client, then the scheduler, each by compare-and-swap |
 //! | `/compute/progress/ID` | [`Progress`] | the scheduler, under its lease |
-//! | `/compute/scheduler/…` | [`Address`] | candidates, each under its lease: an election as etcd's clients know it |
+//! | `/compute/scheduler/…` | [`Address`] | candidates, each under its lease, by etcd's election recipe |
 //! | `/compute/executors/ID` | [`Address`] | each executor, under its lease |
 //!
 //! With a [`Secret`], records and the addresses of executors are signed. A record's signature covers the

@@ -1,8 +1,8 @@
 //! Counts records, so that none is lost or read twice without notice.
 //!
 //! Each task leaves a file that says how many records its stages have read and written. When all tasks have
-//! ended, the driver compares: a stage has read what the stages before it have written. A task that ran twice
-//! has written its file twice, with the same numbers.
+//! ended, the driver checks that each stage has read as many records as the stages before it have written. A
+//! task that ran twice overwrites its file with the same numbers, so it counts once.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader};
@@ -42,7 +42,7 @@ impl Counts {
     }
 }
 
-/// A line of a task's file.
+/// A line of a task's file: the stage's number in the plan, the partition, and their counts.
 type Line = (usize, usize, Counts);
 
 /// Writes what a task has counted. Each attempt writes the same file.

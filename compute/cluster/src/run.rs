@@ -58,7 +58,7 @@ pub struct Run {
     pub history: Arc<Mutex<History>>,
 }
 
-/// The plans of a job that have ended.
+/// The accumulated progress and lineage of those plans of a job that have ended.
 #[derive(Default)]
 pub struct History {
     progress: Progress,
@@ -77,9 +77,9 @@ enum Failure {
 pub fn ballista(config: SessionConfig) -> SessionConfig {
     config
         .upgrade_for_ballista()
-        // The adaptive planner waits for ever when an executor dies.
+        // With the adaptive planner, a job hangs when an executor dies.
         .set_bool("ballista.planner.adaptive.enabled", false)
-        // A filter that a join computes stays in its process.
+        // A dynamic filter that a join computes would not reach the scans in other processes.
         .set_bool("datafusion.optimizer.enable_dynamic_filter_pushdown", false)
         .set_usize("ballista.client.grpc_max_message_size", MESSAGE_BYTES)
 }
@@ -216,7 +216,7 @@ impl Run {
                 history.lineage.push_str(&history::lineage(&graph));
                 return;
             }
-            // Ballista tells its subscribers of the end just before it keeps the graph.
+            // Ballista notifies its subscribers of the job's end just before it stores the graph, so retry.
             sleep(Duration::from_millis(10)).await;
         }
     }

@@ -167,7 +167,7 @@ impl RunTarget {
     }
 }
 
-/// Returns a path or a pattern as other processes need it.
+/// Makes a path or a pattern absolute, so that it means the same to other processes.
 pub fn absolute(path: &str) -> Result<String, Error> {
     Ok(quorate_filesystem::absolute(Path::new(path))?.to_string_lossy().into_owned())
 }

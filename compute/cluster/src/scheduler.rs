@@ -186,7 +186,7 @@ async fn refuse(store: &Client, secret: &Secret, id: &str, record: Record, entry
         return;
     };
     let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
-    // If this fails, the next change retries it.
+    // If this fails, it is retried at the next change of any job.
     let _ = store.clone().txn(Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)])).await;
 }
 
@@ -207,7 +207,7 @@ async fn forget_oldest(store: &Client, records: &BTreeMap<String, (Record, Entry
         let key = format!("{JOBS}{id}");
         let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
         let removal = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
-        // If this fails, the next change retries it.
+        // If this fails, it is retried at the next change of any job.
         let _ = store.clone().txn(removal).await;
     }
 }
@@ -223,14 +223,14 @@ async fn start(
     let mut config = SchedulerConfig {
         external_host: options.listen.host.clone(),
         bind_port: listener.local_addr()?.port(),
-        // With the other policy, a killed executor hangs its jobs.
+        // With push-based scheduling, a job hangs when one of its executors is killed.
         scheduling_policy: TaskSchedulingPolicy::PullStaged,
         // Executors ask for work at least every 5 s. One whose lease has expired is removed at once.
         executor_timeout_seconds: 10,
         expire_dead_executor_interval_seconds: 2,
         executor_termination_grace_period: 0,
         no_executors_grace_period_seconds: 30,
-        // A stage starts over for each executor that dies.
+        // Generous, because every executor that dies counts as a failure of the stage.
         stage_max_failures: 100,
         grpc_server_max_decoding_message_size: MESSAGE_BYTES as u32,
         grpc_server_max_encoding_message_size: MESSAGE_BYTES as u32,

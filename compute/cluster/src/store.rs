@@ -1,4 +1,5 @@
-//! The store, as the processes of a cluster use it: keys that are kept current, and leases.
+//! Access to the store for a cluster's processes: local copies of keys that a watch keeps
+//! current, and leases.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -206,7 +207,7 @@ impl Lease {
         Ok(Lease { id, lost, client })
     }
 
-    /// Waits until the lease has certainly expired.
+    /// Waits until the lease has expired, or may have because it was not renewed in time.
     pub async fn lost(&self) {
         // If the sender is gone, nothing renews the lease.
         let _ = self.lost.clone().wait_for(|is_lost| *is_lost).await;
@@ -257,8 +258,8 @@ async fn renew(mut client: Client, access: &Access, id: i64) {
                 sleep(limit / 4).await;
             }
         }
-        // A machine that is gone closes no connection, and pings notice it too late. Another endpoint may
-        // answer.
+        // A dead machine does not close its connections, and keep-alive pings would notice only after the
+        // lease has expired. So reconnect to whichever endpoint answers first.
         match timeout_at(renewed + limit, first_to_answer(access)).await {
             Ok(Some(connected)) => client = connected,
             Ok(None) => sleep(RETRY).await,

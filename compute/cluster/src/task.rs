@@ -135,7 +135,7 @@ fn with_config(context: &TaskContext, config: SessionConfig) -> Arc<TaskContext>
 fn for_driver(error: DataFusionError) -> DataFusionError {
     let root = root(&error);
     if is_broken_transfer(root) {
-        // Only an I/O error is tried again. The next attempt finds out whether the sender is gone.
+        // Ballista retries only I/O errors. The retry finds out whether the sending executor is gone.
         log::warn!("a transfer broke off, the task will be tried again: {error}");
         return DataFusionError::IoError(std::io::Error::other(for_user(&error)));
     }

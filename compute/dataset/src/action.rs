@@ -1,4 +1,4 @@
-//! Actions: they run the steps and return to the program.
+//! Actions: the methods that run a dataset's steps and return a result to the program.
 
 use std::sync::Arc;
 

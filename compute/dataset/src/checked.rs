@@ -78,7 +78,7 @@ pub fn checked_function(name: &str) -> Option<ScalarUDF> {
     NAMES.iter().find(|(_, known)| *known == name).map(|(checked, _)| checked.function())
 }
 
-/// Puts these operators into a plan, and the functions of [`extreme`].
+/// An analyzer rule that puts these operators, and the functions of [`extreme`], in place of DataFusion's.
 #[derive(Debug)]
 pub struct Arithmetic;
 
@@ -99,8 +99,8 @@ impl AnalyzerRule for Arithmetic {
             let names = NamePreserver::new(&node);
             node.map_expressions(|expression| {
                 let name = names.save(&expression);
-                // An exact cast has a different name than a cast, and a grouping set cannot get its old name
-                // back.
+                // Casts in a grouping set are left alone: replacing one changes the expression's name, and
+                // the name of a grouping set cannot be restored.
                 let keeps_casts = matches!(expression, Expr::GroupingSet(_));
                 let rewritten = expression.transform_up(|part| match part {
                     Expr::Cast(_) | Expr::TryCast(_) if keeps_casts => Ok(Transformed::no(part)),
@@ -260,7 +260,7 @@ fn divisor(values: &ArrayRef) -> Result<ArrayRef, ArrowError> {
 }
 
 fn check_finite(values: &ArrayRef) -> Result<()> {
-    // The child array of a slice of lists also has the items of the lists that were cut off.
+    // Check list by list: the child array of a sliced list array still has items outside the slice.
     if let Some(lists) = values.as_list_opt::<i32>() {
         return lists.iter().flatten().try_for_each(|list| check_finite(&list));
     }

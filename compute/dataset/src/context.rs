@@ -29,8 +29,8 @@ use crate::step::{Flow, Step};
 ///
 /// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it, to any
 /// depth. Paths that begin with `s3://` are in a bucket of the server that the `AWS_*` variables name.
-/// Nothing is read before an action runs, so it is also an action that reports a missing file or a wrong
-/// query.
+/// Nothing is read before an action runs, so a missing file or an invalid query is
+/// reported only by the action.
 #[derive(Clone)]
 pub struct Context(Arc<Engine>);
 
@@ -125,7 +125,7 @@ impl Context {
         Dataset::from_source(&self.0, Step::here("sql"), Rows { table, types: T::types() })
     }
 
-    /// Returns the rows of a `DataFrame`, column by column.
+    /// Returns the rows of a `DataFrame` as records. Its columns map to those of `T` by position.
     #[track_caller]
     pub fn table<T: Row>(&self, table: DataFrame) -> Dataset<T> {
         Dataset::from_source(
@@ -173,7 +173,7 @@ impl Context {
     /// Like [`register_files`](Context::register_files), with options for what cannot be inferred.
     pub fn register_files_with(&self, name: &str, pattern: &str, options: &Options) -> Result<(), Error> {
         if self.0.job.is_replay() {
-            // An executor gets plans. It needs no table to make their stages.
+            // An executor receives finished plans, so it needs no tables to rebuild a job's stages.
             return Ok(());
         }
         self.0.register(name, Arc::new(self.file_table(pattern, options)?))

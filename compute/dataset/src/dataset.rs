@@ -25,7 +25,7 @@ pub type Produce<T> = Arc<dyn Fn(&Task, &mut [Input], &mut dyn FnMut(T) -> Flow)
 pub struct Dataset<T> {
     pub(crate) engine: Arc<Engine>,
     pub(crate) inputs: Vec<Arc<Node>>,
-    /// The steps since the inputs.
+    /// The steps of the current stage: those applied to `inputs` so far.
     pub(crate) steps: Vec<Step>,
     pub(crate) produce: Produce<T>,
     /// True if the records are those of the only input, unchanged.
@@ -192,7 +192,7 @@ impl<K: 'static, V: 'static> Dataset<(K, V)> {
 }
 
 impl<T: Row> Dataset<T> {
-    /// Returns the records of a node, whose columns begin at `from`.
+    /// Returns a dataset that decodes its records from a node's output, starting at the column `from`.
     pub(crate) fn read(engine: &Arc<Engine>, node: Arc<Node>, from: usize, step: Step) -> Self {
         let produce = move |_: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(T) -> Flow| {
             while let Some(batch) = inputs[0].next()? {
@@ -206,7 +206,7 @@ impl<T: Row> Dataset<T> {
 
     pub(crate) fn from_source(engine: &Arc<Engine>, step: Step, source: impl Source + 'static) -> Self {
         let node = Arc::new(Node::Source { step, source: Box::new(source) });
-        // A source has its own column names.
+        // A source has its own column names, so its batches cannot be passed on as they are.
         Dataset { is_stored: false, ..Dataset::read(engine, node, 0, step) }
     }
 

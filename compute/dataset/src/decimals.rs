@@ -1,8 +1,8 @@
-//! Mixes decimals and floating-point numbers. Whether a column of prices is one or the other must not change
-//! an answer.
+//! Arithmetic and casts that mix decimals and floating-point numbers. A query's answer must not depend on
+//! which of the two types a column of prices has.
 //!
-//! DataFusion converts between them by multiplying, so that 8.2 is not 8.20, and it truncates quotients of
-//! decimals.
+//! DataFusion converts between them by multiplying with a power of ten, which rounds: the double 8.2 then
+//! differs from the decimal 8.20. It also truncates quotients of decimals.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ impl ExprPlanner for Decimals {
         if !is_mixed || !types.iter().all(DataType::is_numeric) || !types.iter().any(DataType::is_decimal) {
             return Ok(PlannerResult::Original(binary));
         }
-        // Only a division of doubles gives infinity.
+        // Dividing exact numbers by zero must stay an error, although doubles would give infinity.
         let right = match binary.op == Divide && !types.iter().any(DataType::is_floating) {
             true => Checked::Divisor.function().call(vec![binary.right]),
             false => as_double(binary.right),
@@ -65,7 +65,8 @@ impl ExprPlanner for Decimals {
     }
 }
 
-/// The operand's type is not known yet, so a function chooses the conversion.
+/// Wraps the operand of a median in a cast to its [`median_type`]. The cast is a function, because the
+/// operand's type is not known yet.
 fn median_operand(operand: Expr) -> Expr {
     Checked::MedianOperand.function().call(vec![operand])
 }
@@ -103,7 +104,7 @@ pub fn exact_cast(values: &ArrayRef, to: &DataType, is_safe: bool) -> Result<Arr
         if !is_safe {
             doubles.iter().flatten().try_for_each(|value| check_not_tiny(value, to))?;
         }
-        // Rust prints no exponent.
+        // Convert through text. Rust never prints an exponent, so the text is a valid decimal.
         let texts: StringArray = doubles.iter().map(|value| Some(value?.to_string())).collect();
         return cast_with_options(&texts, to, &options);
     };
@@ -116,8 +117,8 @@ pub fn exact_cast(values: &ArrayRef, to: &DataType, is_safe: bool) -> Result<Arr
     Ok(Arc::new(doubles))
 }
 
-/// DataFusion unites doubles and decimals as decimals of one fixed scale. Refuses a double of which that
-/// would leave few digits, or none.
+/// Returns an error if a tiny double would lose digits in a cast to a decimal of scale 15. DataFusion inserts
+/// that cast when it needs a common type for doubles and decimals.
 fn check_not_tiny(value: f64, to: &DataType) -> Result<(), ArrowError> {
     const UNITED_SCALE: i8 = 15;
     const TINY: f64 = 1e-9;

@@ -70,10 +70,10 @@ fn machine_memory_bytes() -> usize {
 /// Returns the configuration of the engine's sessions.
 pub fn configuration(settings: &Settings) -> SessionConfig {
     let partitions = settings.partitions.max(1);
-    // Each sorting partition keeps this much for its last step. The default would be more than a low limit.
+    // Each sorting partition reserves this much for its final merge. The default could exceed a low limit.
     let for_merging = (settings.memory_bytes / partitions / 8).min(10 << 20);
-    // A shuffle gathers this many records whatever their size, and a sort holds several batches. With records
-    // of 1 KiB, a batch is an eighth of a partition's memory.
+    // A shuffle batches this many records whatever their size, and a sort holds several batches. So batches
+    // shrink with the limit: with records of 1 KiB, a batch is an eighth of a partition's memory.
     let batch_rows = (settings.memory_bytes / partitions / (8 << 10)).clamp(64, BATCH_ROWS);
     SessionConfig::new()
         .with_target_partitions(partitions)
@@ -98,7 +98,8 @@ pub struct Engine {
     /// The runtime, which is taken out when the engine is dropped.
     runtime: Option<Runtime>,
     pub session: SessionContext,
-    /// Why nothing can run. Actions report this error, so code that only builds datasets need not handle it.
+    /// The error of setting up the engine, if any. Actions report it, so code that only builds
+    /// datasets need not handle it.
     failure: Option<Error>,
     /// The program whose datasets these are.
     pub job: Job,
@@ -146,7 +147,8 @@ impl Engine {
         }
     }
 
-    /// Runs an action, and runs it again if a value contradicts what samples of the files had shown.
+    /// Runs an action. If it fails on a value that does not fit the type inferred from a sample, infers the
+    /// types again from all values, and repeats the action.
     pub fn run<R: Send + 'static>(&self, action: impl Fn() -> Result<R, Error>) -> Result<R, Error> {
         loop {
             let mismatches = self.inputs.mismatches();

@@ -64,8 +64,8 @@ pub struct Setting {
     /// What the driver computed before the stage started. It is data and not part of a closure, so that it
     /// can be sent to executors.
     pub side: Option<RecordBatch>,
-    /// Whether the stage reads only data from outside the plan. Errors of its inputs are then errors of its
-    /// first step.
+    /// Whether the stage reads only data from outside the plan, such as files. Errors of its inputs are then
+    /// reported as errors of its first step.
     pub reads_source: bool,
 }
 

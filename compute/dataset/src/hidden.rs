@@ -1,4 +1,4 @@
-//! [`DatasetExec`]: the plan of a dataset within that of a query.
+//! [`DatasetExec`]: embeds the plan of a dataset in the plan of a query.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Joining: each value of a key with each value that another dataset has for it.
+//! Inner join: pairs each value of a key with each value that another dataset has for that key.
 //!
-//! The other dataset becomes a hash table. If it does not fit into memory, both go through the engine's sort,
-//! which spills. The engine's own hash join would fail then, and its results would have to be decoded for the
-//! closures that follow.
+//! The other dataset becomes a hash table. If it does not fit into memory, both datasets go through the
+//! engine's sort, which spills, and are merged. The engine's own hash join is not used: it fails when its
+//! table does not fit, and its results would have to be decoded for the closures that follow.
 
 use std::hint::black_box;
 
@@ -121,8 +121,8 @@ pub fn join<K: Key, V: Row + Clone, W: Row + Clone>(
     merge(Groups::<K, V>::new(&mut left, 0), Groups::<K, W>::new(&mut right, 0), sink)
 }
 
-/// Looks up the keys of a batch one after the other, before anything else happens with them: this way the
-/// processor overlaps many cache misses.
+/// Joins `left` with the hash table. All keys of a batch are looked up before any match is processed, so that
+/// the processor can overlap their cache misses.
 fn probe<K: Key, V: Row + Clone, W: Row + Clone>(
     matches: &Matches<K, W>,
     left: &mut Input,

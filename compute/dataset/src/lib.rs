@@ -25,14 +25,14 @@
 //! |---|---|
 //! | `context` | where datasets begin: files, tables, queries |
 //! | `dataset`, `keyed`, `sort`, `pipe`, `streaming`, `mapreduce` | the steps |
-//! | `action`, `output` | what runs them |
+//! | `action`, `output` | the actions, which run the steps and return or save the result |
 //! | `row`, `encode`, `line`, `escape` | records as columns, and as text |
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | the graph behind a dataset, and the engine's plan of it |
 //! | `engine`, `memory`, `spill` | threads, the memory that they share, and the files for what does not fit |
-//! | `sum`, `checked`, `decimals`, `extreme` | what queries have where the engine's arithmetic gives wrong numbers |
-//! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | what lets other processes run a part |
-//! | `step`, `error`, `warnings` | what went wrong where, and what was left out |
+//! | `sum`, `checked`, `decimals`, `extreme` | replacements for the engine's SQL arithmetic where it is wrong |
+//! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | support for running on a cluster |
+//! | `step`, `error`, `warnings` | errors with their location, and warnings about skipped input |
 
 mod action;
 mod attempt;

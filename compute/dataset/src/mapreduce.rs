@@ -99,7 +99,8 @@ fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<
             encoder.push(&(routes[partition], (key, value)))
         };
         let mut table = Table::<J::Key, J::Value>::new(task, step.name);
-        // Combine until the job declines to: after that, a table is only overhead.
+        // Combine until `job.combine` first returns a value uncombined. After that, the
+        // table is only overhead.
         let mut combines = true;
         produce(task, inputs, &mut |record| {
             let mut add = |(key, value): (J::Key, J::Value)| {

@@ -10,11 +10,11 @@ use datafusion::execution::memory_pool::{
 /// A memory pool that gives each operator that can spill an equal share, but never refuses the first record
 /// batch, however small the share is.
 ///
-/// An operator that holds nothing has nothing to spill: if it is refused, it can only fail. The batch is in
-/// memory already, so a refusal would not save any either.
+/// An operator that holds nothing has nothing to spill: if it is refused, it can only fail. The batch is
+/// already allocated, so a refusal would not save memory either.
 ///
-/// An eighth is reserved for what cannot spill, such as the last step of a sort. Sorts that run at the same
-/// time would otherwise take it from each other, and one of them would fail.
+/// An eighth of the limit is reserved for what cannot spill, such as the final merge of a sort. Concurrent
+/// sorts would otherwise use up the memory that one of them needs to merge, and that one would fail.
 #[derive(Debug)]
 pub struct Memory {
     shared: FairSpillPool,

@@ -9,7 +9,7 @@
 //! | sort | `SortExec` in each partition, which spills |
 //! | union | `UnionExec` |
 //! | range | a job that samples the keys, then a stage, a shuffle and a sort |
-//! | cache | what an earlier job has left, or a job that leaves it |
+//! | cache | a scan of the persisted batches, after a job that computes them if there are none yet |
 //!
 //! The plan is complete: no optimizer runs over it, so nothing reorders or removes what the stages depend on.
 //! A dataset that is used twice is in the plan twice.

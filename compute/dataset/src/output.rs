@@ -1,9 +1,9 @@
 //! Saves a dataset as a folder of files, or as one file.
 //!
-//! Tasks write into a folder beside the output, whose name begins with a dot, each under a name of its own,
-//! and report what they have written. Only when all have succeeded do the files get their final names, and
-//! last the folder: what exists under the output's name is complete. A failure removes all of it.
-//! [`filesystem::publish`] says how that differs in a bucket.
+//! Tasks write into a hidden folder beside the output, each under a unique name, and report what they have
+//! written. Only when all have succeeded are the files renamed, and then their folder. So whatever exists
+//! under the output's name is complete. A failure removes the hidden folder. [`filesystem::publish`] says how
+//! that differs in a bucket.
 
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -50,8 +50,8 @@ pub trait TableWriter: Send {
     fn finish(&mut self) -> io::Result<()>;
 }
 
-/// Gives the parts their final names, and then the output its own. May be repeated, by any process, until it
-/// succeeds.
+/// Renames the parts, and then their folder to the output `folder`. May be repeated, by any
+/// process, until it succeeds.
 ///
 /// # Errors
 /// Something else has the name of the output.
@@ -87,7 +87,7 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         if !self.is_kept {
-            // If this fails, the leftovers are hidden.
+            // If this fails, only a hidden folder is left behind.
             let _ = filesystem::remove_folder(&self.path);
         }
     }
@@ -144,7 +144,8 @@ impl FileOutput {
             true => commit_file(&partial.path, &parts, folder),
             false => commit(&partial.path, &parts, self.extension, folder),
         };
-        // A rename that is still under way must not find half of the files.
+        // In a bucket, a rename whose request failed may still take effect. Keep the files, so that it does
+        // not publish only some of them.
         let is_refused = committed.as_ref().is_err_and(|error| error.kind() == ErrorKind::AlreadyExists);
         partial.is_kept = filesystem::is_in_bucket(folder) && !is_refused;
         committed.map_err(failed)?;
@@ -198,8 +199,8 @@ impl<T: 'static> Dataset<T> {
 }
 
 impl Context {
-    /// Returns the answer to a query as files that are not written yet, with a writer for each: one for each
-    /// partition, or only one.
+    /// Returns an output for the answer to a query, without running it yet. It has a file for each partition,
+    /// or only one with `in_one_file`. `writer` creates the writer of each file.
     pub fn sql_output(
         &self,
         step: Step,

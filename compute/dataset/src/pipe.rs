@@ -67,7 +67,8 @@ impl Dataset<Text> {
 /// Environment variables of a command.
 pub type Variables = Vec<(&'static str, String)>;
 
-/// Writes lines, and signals when a new command is to begin reading them.
+/// A function that produces the commands' input: it starts each command with [`Lines::begin`], and then
+/// writes that command's lines.
 pub type Feed<'a> = dyn FnMut(&mut Lines) -> Flow + Send + 'a;
 
 /// The input of the commands. If there are several commands, each starts when the previous one has ended.
@@ -88,7 +89,7 @@ impl Lines {
     /// stage ends.
     pub fn begin(&mut self, variables: Variables, is_last: bool) -> Flow {
         self.end()?;
-        // The receiver is gone after a failure.
+        // After a failure the thread that starts commands has dropped its ends of both channels.
         self.requests.send(variables).map_err(|_| Halt::Enough)?;
         let input = self.inputs.recv().map_err(|_| Halt::Enough)?;
         self.input = Some(BufWriter::with_capacity(1 << 16, input));
@@ -152,7 +153,7 @@ impl Pipe<'_> {
                 if matches!(&fed, Err(halt) if matches!(**halt, Halt::Failed(_))) {
                     group.kill();
                 }
-                // The other parts of `lines` end here, and with them the command's input and the loop below.
+                // This drops the rest of `lines`, which closes the command's input and ends the loop below.
                 (fed, lines.last)
             });
             let mut ended = Ok(Ok(()));
@@ -206,7 +207,7 @@ impl Pipe<'_> {
             }
             let read = self.step.contain(|| read_lines(stdout, sink, &failed));
             if read.is_err() {
-                // The command may be waiting for us to read, and the feeder for the command.
+                // Avoid a deadlock: the command may block writing to us, and the feeder writing to it.
                 group.kill();
             }
             (read, group.end(&mut child))

@@ -1,4 +1,4 @@
-//! Runs a plan where its context belongs: in this process, or on a cluster.
+//! Runs a plan in this process, or on the cluster if its context has one.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -7,7 +7,7 @@
 //! | `Option` of a number, a `bool` or a string | one that may hold nulls |
 //! | a tuple | those of its parts, side by side |
 //! | `Vec<T>` | one of lists |
-//! | `()` | one of nothing but `false`, as every record needs a column |
+//! | `()` | one that is always `false`, because every record needs a column |
 
 mod list;
 mod scalar;

@@ -19,8 +19,8 @@ use tokio_util::io::ReaderStream;
 
 const READ_BYTES: usize = 128 << 10;
 
-/// A folder that is made for the first file. It is removed once neither this value nor any of its files is
-/// left.
+/// A temporary folder that is created with its first file. It is removed once this value and all
+/// its files are dropped.
 pub struct SpillFolder {
     parent: PathBuf,
     folder: Mutex<Option<Arc<TempDir>>>,

@@ -1,8 +1,8 @@
 //! A stage: the user code between two shuffles, and what it sees while it runs.
 //!
 //! User code is synchronous and may block, so each partition of a stage has a thread, and a bounded channel
-//! provides backpressure. When the reader of that channel is gone, the thread learns it at its next record
-//! batch, and what it waits for is dropped.
+//! provides backpressure. When the channel's receiver is dropped, the thread notices at its next record
+//! batch, and stops waiting for its input.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -105,8 +105,8 @@ pub struct Input {
     stream: SendableRecordBatchStream,
     runtime: Handle,
     out: Sender<Result<RecordBatch>>,
-    /// The step that reads a source. Errors of a source are its errors; all other errors pass unchanged,
-    /// because a cluster's recovery depends on their types.
+    /// The step to blame for this input's errors, if the input is a source. Errors of other inputs pass
+    /// unchanged, because a cluster's recovery depends on their types.
     pub source: Option<Step>,
 }
 

@@ -50,7 +50,8 @@ impl Dataset<(Text, Text)> {
                 let mut current = None;
                 produce(task, inputs, &mut |(file, line)| {
                     if current.as_ref() != Some(&file) {
-                        // Another file may follow.
+                        // The command is known to be the last only if lines have no file: otherwise
+                        // another file may follow.
                         lines.begin(streaming.variables(task, &file), file.is_empty())?;
                         current = Some(file);
                     }

@@ -2,8 +2,8 @@
 //!
 //! DataFusion adds 64-bit integers and durations modulo 2^64. Here they are added as 128-bit integers, which
 //! hold the sum of any number of rows, and travel between partitions as `DECIMAL(38, 0)`. Only the result is
-//! converted back. So a sum that fits is right whatever its parts are, and does not depend on how rows are
-//! divided.
+//! converted back. So a sum that fits is right even if partial sums do not fit, however the
+//! rows are partitioned.
 
 mod decimal;
 mod groups;

@@ -50,7 +50,7 @@ impl<K: Key, V: Row> Table<K, V> {
                 let total = entry.get_mut();
                 let before = total.heap_bytes();
                 let rest = combine(total, value);
-                // `self.heap_bytes` already includes `before`.
+                // The subtraction cannot underflow: `self.heap_bytes` already includes `before`.
                 self.heap_bytes = (self.heap_bytes + total.heap_bytes()).saturating_sub(before);
                 rest.map(|rest| (entry.key().clone(), rest))
             }

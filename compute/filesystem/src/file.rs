@@ -44,7 +44,8 @@ impl Read for File {
 #[derive(Clone)]
 pub struct NewFile(Arc<Mutex<Option<Target>>>);
 
-/// How a new file on a disk is treated. An object is always durable, and the bucket says who reads it.
+/// Decides the durability and permissions of a new file on a disk. It has no effect in a bucket, where
+/// objects are always durable and the bucket controls access.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Purpose {
     /// Synced, and readable as the umask allows.

@@ -33,7 +33,7 @@ use crate::names::{exists_already, is_hidden};
 use crate::s3::Location;
 
 /// Returns the files that match a pattern. A folder means the files in it, to any depth, without those whose
-/// names begin with `.` or `_`: outputs that are not complete, and notes of other tools.
+/// names begin with `.` or `_`: incomplete outputs, and the metadata of other tools.
 ///
 /// # Errors
 /// An I/O error, or no file matches.
@@ -159,7 +159,7 @@ pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
 /// Makes some files of the folder `partial` the new folder `output`, and removes `partial`. `names` has the
 /// present and the final name of each file. May be repeated, by any process, until it succeeds.
 ///
-/// Anything else in `partial` is lost: tasks that failed have left it there, or are still writing.
+/// Anything else in `partial` is deleted: it comes from failed tasks, some of which may still be writing.
 ///
 /// # Errors
 /// [`ErrorKind::AlreadyExists`] if something else has the name of the output. After other errors in a bucket
@@ -168,7 +168,7 @@ pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io:
     match (Location::of(partial)?, Location::of(output)?) {
         (Some(partial), Some(output)) => {
             s3::publish(&partial, names, &output)?;
-            // The output exists, so the job has not failed. Any leftovers are hidden.
+            // The output is published, so an error here must not fail the job. It leaves only hidden files.
             let _ = partial.remove_all();
             Ok(())
         }
@@ -182,7 +182,7 @@ pub fn publish_file(partial: &Path, name: &str, output: &Path) -> io::Result<()>
     match (Location::of(partial)?, Location::of(output)?) {
         (Some(partial), Some(output)) => {
             s3::publish_file(&partial, name, &output)?;
-            // As in `publish`.
+            // The output is published, so an error here must not fail the job.
             let _ = partial.remove_all();
             Ok(())
         }

@@ -17,7 +17,7 @@ pub struct Match {
 pub struct Matches {
     /// The files, sorted and without duplicates.
     pub files: Vec<Match>,
-    /// Files and folders that are left out, and might have been meant.
+    /// Files and folders that are left out although the user may have meant them. They get a warning.
     pub skipped: Vec<PathBuf>,
     /// The pattern up to its first name with a wildcard.
     pub root: PathBuf,

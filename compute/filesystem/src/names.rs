@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 
 use glob::MatchOptions;
 
-/// The folder, within that of a partial output, in which the files get their final names. No task knows it.
+/// The subfolder of a partial output in which the files get their final names. Tasks never write to it.
 pub const COMPLETE: &str = "complete";
 
 /// Returns the options for matching. As in a shell, `*` does not match a leading dot.

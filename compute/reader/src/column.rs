@@ -35,9 +35,9 @@ enum Builder {
     Microseconds(TimestampMicrosecondBuilder, TimestampShape),
     Nanoseconds(TimestampNanosecondBuilder, TimestampShape),
     Text(StringBuilder),
-    /// Text that must not contain a time whose offset differs from this clock's.
+    /// JSON strings that stay text as long as no time among them has another time zone than this shape.
     QuotedTime(StringBuilder, TimestampShape),
-    /// Text that Arrow parses at the end.
+    /// Values of a declared type, collected as text and cast by Arrow in `finish`.
     Given(StringBuilder, DataType),
     List {
         offsets: Vec<i32>,
@@ -53,7 +53,7 @@ enum Builder {
 pub struct Column {
     builder: Builder,
     notation: Notation,
-    /// The user chose the type, so 007 may become 7.
+    /// Whether the user chose the type. If so, lossy parses such as 007 to 7 are accepted.
     is_chosen: bool,
 }
 

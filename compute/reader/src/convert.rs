@@ -56,7 +56,8 @@ pub fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError>
                 lists.nulls().cloned(),
             )?)
         }
-        // Arrow would multiply, and miss the nearest number.
+        // Convert through text: Arrow's direct cast scales in floating point, and can
+        // miss the nearest double.
         (DataType::Decimal128(_, 1..), DataType::Float64) => cast(&cast(values, &DataType::Utf8)?, to)?,
         (from, _) => {
             let converted =
@@ -69,8 +70,8 @@ pub fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError>
     })
 }
 
-/// Returns true if a cast can succeed and yet lose something. A fraction may become the nearest
-/// floating-point number.
+/// Returns true if a cast can succeed and yet lose something. Rounding a fraction to the nearest
+/// floating-point number does not count as a loss.
 fn may_round(from: &DataType, to: &DataType) -> bool {
     let is_whole =
         from.is_integer() || matches!(from, DataType::Decimal128(_, 0) | DataType::Decimal256(_, 0));

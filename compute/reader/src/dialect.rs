@@ -6,8 +6,8 @@ use crate::heading::{Heading, Lines, Record};
 use crate::options::Options;
 use crate::records::{Dialect, Fault, Fields};
 
-/// Separators in the order in which they are tried. Commas come last: they are in the numbers and texts of
-/// many other files.
+/// Separators in the order in which they are tried. The comma comes last, because files with other separators
+/// often have commas in their numbers and texts.
 const SEPARATORS: &[u8] = b"\t;|,";
 
 /// The number of records of a sample that are examined.
@@ -120,8 +120,7 @@ fn table_in(records: &[Record]) -> (usize, usize) {
     (first.map_or(0, |first| regular_from(&records[..=first])), width)
 }
 
-/// Returns the first record from which on all have the same number of fields, if empty ones at their ends do
-/// not count.
+/// Returns the index from which all records have the same number of fields, ignoring trailing empty fields.
 fn regular_from(records: &[Record]) -> usize {
     let (mut needed, mut width) = (0, usize::MAX);
     let is_irregular = |record: &Record| {
@@ -178,7 +177,8 @@ impl SniffedCsv {
     }
 }
 
-/// Skips the lines that the user names, and one like `sep=;`, which tells spreadsheets the separator.
+/// Skips the lines of the option `skip`, and a line like `sep=;`, which tells spreadsheets the separator.
+/// Returns the offset after them, and that separator.
 fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
     let mut from = 0;
     for _ in 0..options.skip.unwrap_or(0) {
@@ -190,7 +190,7 @@ fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
         [s, e, p, b'=', separator] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") => {
             (from + end, Some(*separator))
         }
-        // A tab counts as white space, too.
+        // `sep=` with a tab, which the trimming has removed as white space.
         [s, e, p, b'='] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") && rest.get(4) == Some(&b'\t') => {
             (from + end, Some(b'\t'))
         }

@@ -1,6 +1,6 @@
 //! Joins two logs: one has the path of a request, the other its response status.
 //!
-//! `join` brings the lines of a request together. Only failures take part, so the other log is filtered
+//! `join` brings the lines of a request together. Only failures matter, so the log of responses is filtered
 //! before the join, not after it.
 
 use quorate_dataset::{Context, Dataset, Text};

@@ -1,5 +1,5 @@
-//! Ballista's graph of stages under our policy and under its own, with executors that die, freeze and wake. A
-//! seed determines each run.
+//! Simulates Ballista's graph of stages under our scheduling policy and under Ballista's own, with executors
+//! that die, freeze and resume. A seed determines each run.
 //!
 //! No data flows. Each task looks at the files that it is told to read: every partition of its input must be
 //! there, once.
@@ -41,7 +41,7 @@ const SEEDS: u64 = 400;
 const PARTITIONS: usize = 4;
 const LOSSES: usize = 4;
 
-/// Keeps the plan of an action.
+/// A stand-in for a cluster that records the plan of an action instead of running it.
 #[derive(Default)]
 struct Recorder(Mutex<Option<Plan>>);
 

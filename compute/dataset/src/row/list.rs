@@ -27,7 +27,7 @@ impl<T: Row> Row for Vec<T> {
     }
 
     fn heap_bytes(&self) -> usize {
-        // An estimate from a few items: this is called whenever a value grows.
+        // Estimate from a few items: this is called whenever a value grows, so it must not visit them all.
         const SAMPLE: usize = 4;
         let sample: usize = self.iter().take(SAMPLE).map(Row::heap_bytes).sum();
         self.capacity() * size_of::<T>() + sample * self.len().div_ceil(SAMPLE)

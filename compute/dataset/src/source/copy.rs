@@ -56,7 +56,7 @@ pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan>
             path: copy.output_url.clone().into(),
             cause: cause.to_string(),
         };
-        // The engine takes the target for a URL, so this is where it writes.
+        // Parse the target as a URL, as the engine does, to check the path that it will really write to.
         let url = ListingTableUrl::parse(&copy.output_url)?;
         if url.get_glob().is_some() {
             return Err(

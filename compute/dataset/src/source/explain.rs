@@ -1,4 +1,4 @@
-//! Errors of queries whose cause is in the files.
+//! Explains query errors whose cause is in the files, such as a column that was inferred as text.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,7 @@ pub fn is_unknown_name(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::SchemaError(cause, _) if matches!(**cause, SchemaError::FieldNotFound { .. }))
 }
 
-/// Returns true if a statement names a column, in any case.
+/// Returns true if a statement names a column, ignoring case.
 pub fn mentions(statement: &Statement, column: &str) -> bool {
     let mut is_found = false;
     for_each_expression(&mut statement.clone(), &mut |expression| {
@@ -53,7 +53,8 @@ pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionErr
     }
 }
 
-/// Names the value that made the argument of a function text.
+/// Returns the message for a function that rejects its argument's type. If the argument is a column that was
+/// inferred as text, the message names the value that caused this.
 fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -> String {
     let mut arguments = vec![];
     for_each_expression(&mut statement.clone(), &mut |expression| {

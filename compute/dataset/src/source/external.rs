@@ -31,7 +31,7 @@ struct Factory {
     other: Arc<dyn TableProviderFactory>,
 }
 
-/// Lets the reader of this crate make the tables of a session.
+/// Replaces a session's table factories, so that external tables are read with `quorate_reader`.
 pub fn install(session: &SessionContext) {
     let state = session.state_ref();
     let mut state = state.write();
@@ -123,7 +123,8 @@ struct Declared {
     schema: SchemaRef,
     definition: CreateExternalTable,
     writer: Arc<dyn TableProviderFactory>,
-    /// The files that gave the columns. While they are kept, queries find those columns case-insensitively.
+    /// The files from which the columns were inferred. Holding them keeps their column names registered in
+    /// [`Inputs`], where queries look names up case-insensitively.
     _found: Option<FileTable>,
 }
 

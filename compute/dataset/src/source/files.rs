@@ -41,10 +41,10 @@ impl Source for ColumnFiles {
         async move {
             let config = context.session_config().clone();
             let session = SessionContext::new_with_config_rt(config, context.runtime_env());
-            // The types are known, and a guessed one could lose something: "007" would become 7.
+            // Read as text and cast to the record's types. Inferring a type could lose data: "007" becomes 7.
             let mut options = Options { format: Some(self.format), is_text: true, ..self.options.clone() };
             if self.format == Format::Parquet {
-                // The reader refuses a fraction, which the engine would cut off.
+                // Declare integer columns to the reader: it rejects a fraction that a cast would truncate.
                 let whole =
                     self.columns.iter().zip(&self.types).filter(|(_, (data_type, _))| data_type.is_integer());
                 options.types.extend(
@@ -176,7 +176,7 @@ impl TableProvider for FileTable {
             && is_text
             && let Some(file) = layout.files.iter().find(|file| has_header(file))
         {
-            // Such files are often lines without a header.
+            // Warn, because `.tsv` files often have no header.
             let path = file.path.display();
             warnings.add(format!("{path}: the first line is taken for the header. The option header or format=text decides that"));
         }

@@ -25,7 +25,7 @@ pub struct Files {
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     Format(Format),
-    /// A table with tabs, which queries can also read as lines.
+    /// A `.tsv` file: a tab-separated table, which queries can also read as lines.
     Tabs,
     Unknown,
 }

@@ -84,7 +84,7 @@ impl Inputs {
         paths.iter().any(|path| mismatched.contains(path))
     }
 
-    /// Returns the number of files that had values which did not fit.
+    /// Returns the number of files that had a value which did not fit its inferred type.
     pub fn mismatches(&self) -> usize {
         self.mismatched.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
@@ -93,7 +93,7 @@ impl Inputs {
         self.mismatched.lock().unwrap_or_else(PoisonError::into_inner).insert(mismatch.path.clone());
     }
 
-    /// Infers the layout of a table's files. It is inferred again when one of their values does not fit.
+    /// Infers the layout of a table's files, and registers the table so that `refresh` can infer it again.
     pub async fn table(&self, files: Files, format: Format, options: Options) -> Result<Arc<FileLayouts>> {
         let layout = self.infer(&files, format, &options).await?;
         let table = Arc::new(FileLayouts { files, format, options, layout: RwLock::new(Arc::new(layout)) });
@@ -116,7 +116,7 @@ impl Inputs {
         self.tables().iter().flat_map(names).collect()
     }
 
-    /// Infers the layout again for tables with files whose values did not fit.
+    /// Infers the layout again, from all values, for each table in which a value did not fit its type.
     pub async fn refresh(&self) -> Result<()> {
         for table in self.tables() {
             if self.has_mismatch(&table.files.paths) {

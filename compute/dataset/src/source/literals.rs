@@ -1,7 +1,7 @@
 //! Long integer literals.
 //!
-//! DataFusion reads an integer beyond 64 bits as a double, which equals its neighbours: a query for one id
-//! would find several.
+//! DataFusion reads an integer literal beyond 64 bits as a double, which cannot tell neighbouring integers
+//! apart: a query for one id would find several.
 
 use datafusion::sql::sqlparser::ast::{CastKind, DataType, ExactNumberInfo, Expr, UnaryOperator, Value};
 

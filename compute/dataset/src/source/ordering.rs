@@ -56,8 +56,8 @@ impl AnalyzerRule for OrderedText {
     }
 }
 
-/// Returns the operands that an expression orders or compares. A test for one value, as in `x <> 'NA'`, is
-/// meant as text.
+/// Returns the operands that an expression orders or compares. Equality with a literal, as in `x <> 'NA'`,
+/// does not count: there the user means to compare text.
 fn compared(expression: &Expr) -> Vec<&Expr> {
     let is_literal = |side: &Expr| side.column_refs().is_empty();
     match expression {
@@ -84,8 +84,8 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // The engine casts a column that is compared with an integer to that type, and its error would name
-        // the first fraction.
+        // Look through casts to integers, too: the engine inserts one when text is compared with an integer,
+        // and its own error would blame the first fraction, not the value that made the column text.
         Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
             sources(node, &cast.expr)
         }

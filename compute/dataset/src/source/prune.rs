@@ -1,5 +1,5 @@
-//! Leaves out the files and row groups in which no row can pass the filters of a query, by their folders and
-//! statistics.
+//! Skips the files and row groups in which no row can pass a query's filters, judging by partition folders
+//! (`name=value`) and Parquet statistics.
 
 use std::collections::HashSet;
 use std::convert::Infallible;

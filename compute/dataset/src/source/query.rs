@@ -1,5 +1,5 @@
-//! Queries as people write them: names in another case, `.tsv` files as lines, and sums of columns without
-//! values.
+//! Plans queries leniently. One that fails to plan is tried again: with column names in the case that the
+//! files use, with `.tsv` files read as lines, and with empty columns typed as numbers.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -106,8 +106,8 @@ impl Failed {
         Ok(None)
     }
 
-    /// Turns each empty column back into text if the statement does not need it as a number. A needless
-    /// number would convert the texts that it is compared or combined with.
+    /// Turns each empty column back into text if the statement does not need it as a number. Typing it as a
+    /// number would make the engine cast to numbers any text that it is compared or combined with.
     async fn plan_with_fewer_numbers(&self, mut plan: LogicalPlan, mut numbers: Vec<String>) -> LogicalPlan {
         for name in numbers.clone() {
             let fewer: Vec<String> = numbers.iter().filter(|other| **other != name).cloned().collect();
@@ -173,7 +173,7 @@ pub fn column_name(expression: &mut Expr) -> Option<&mut Ident> {
 fn as_in_files(statement: &mut Statement, names: &[String]) -> bool {
     let mut by_lower_case = BTreeMap::<String, Option<&String>>::new();
     for name in names {
-        // Two names that differ only in their case stay apart.
+        // Names that differ only in their case are ambiguous, so they are not rewritten.
         by_lower_case
             .entry(name.to_lowercase())
             .and_modify(|known| *known = known.filter(|known| *known == name))

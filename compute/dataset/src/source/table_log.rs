@@ -26,7 +26,8 @@ pub fn check(found: &Matches) -> Result<(), String> {
     concurrently(&Vec::from_iter(tops), refusal).map(drop)
 }
 
-/// Returns the folders where the log would be: above the folders of partitions, and for Iceberg above `data`.
+/// Returns the folders that could hold the log of a table with files in `folder`: the nearest one that is not
+/// a partition (`name=value`), and its parent if it is Iceberg's `data`.
 fn possible_tops(folder: &Path) -> impl Iterator<Item = &Path> {
     let is_partition =
         |folder: &Path| folder.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b'='));

@@ -33,7 +33,8 @@ use crate::step::{Flow, Halt, Step, beginning, with_record};
 /// A path, and the byte range in which the split's lines begin.
 type Split = (String, u64, u64);
 
-/// The end offset of a file whose decoded text differs in length from its bytes.
+/// The end offset of a split that is read to the end of its file, because the file is compressed or not in
+/// UTF-8, and its decoded length is unknown.
 const UNKNOWN: u64 = u64::MAX;
 
 pub struct TextFiles(pub String);
@@ -171,7 +172,7 @@ impl Lines {
         if buffer.is_empty() {
             return Err(std::io::Error::other("became shorter while it was read"));
         }
-        // Lines that begin at `to` or later are not ours, but the one that reaches there is.
+        // Lines that begin at `to` or later belong to the next split. A line that crosses `to` is read whole.
         let ours = usize::try_from(self.to - at).unwrap_or(usize::MAX).min(buffer.len());
         let end = match memchr::memchr(b'\n', &buffer[ours - 1..]) {
             Some(length) => Some(ours + length),

@@ -1,5 +1,5 @@
-//! Sums of decimals. No wider type is available, so a sum that has left its range is marked, and the mark is
-//! an error at the end.
+//! Sums of decimals. No wider type is available, so a sum that overflows becomes a sentinel value, which is
+//! reported as an error at the end.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use datafusion::physical_expr::NullState;
 use super::{Whole, passing};
 use crate::error::Error;
 
-/// The mark of an overflow. It has 39 digits, so no decimal has this value.
+/// The sentinel for an overflowed sum. It has 39 digits, so no decimal has this value.
 const OVERFLOW: i128 = i128::MAX;
 
 #[inline]

@@ -79,7 +79,7 @@ impl<T: ArrowPrimitiveType<Native: Into<i128> + TryFrom<i128>> + Send> GroupsAcc
         filter: Option<&BooleanArray>,
         total_groups: usize,
     ) -> Result<()> {
-        // Only a duration is cast, and keeps its numbers.
+        // This cast affects only durations, which become integers with the same values.
         let values = cast(&values[0], &T::DATA_TYPE)?;
         self.sums.small.resize(total_groups, T::Native::ZERO);
         let add = |group, value| self.sums.add(group, value);

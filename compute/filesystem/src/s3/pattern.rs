@@ -22,8 +22,8 @@ const RECURSIVE: &str = "**";
 /// literally. `is_folder` says that the pattern ends with a slash, and so matches no file itself.
 pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     let mut found = Matches::default();
-    // The listing comes first, because the answer to a HEAD has no body that explains an error. But reading
-    // one object needs no permission to list.
+    // List first, because the answer to a HEAD has no body that explains an error. A denied listing is
+    // tolerated if the pattern names an object: reading one needs no permission to list.
     let listing = match pattern.list() {
         Err(error) if error.kind() != ErrorKind::PermissionDenied || pattern.head().is_err() => {
             return Err(error);

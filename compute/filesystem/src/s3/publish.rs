@@ -6,11 +6,11 @@
 //! | does not | [`STARTED`] is created with `If-None-Match: *`, the files are copied, [`SUCCESS`] is written | when it has [`SUCCESS`] |
 //!
 //! Every step may be repeated, also by two processes at a time: a scheduler that has lost its leadership may
-//! not know it yet. For the same reason a copy that has failed is not undone. The other process might be
-//! about to declare it complete.
+//! not know it yet. For the same reason a failed copy is not undone: the other process might be about to
+//! declare the output complete.
 //!
 //! A server that does not know RenameObject may take the request for a PUT of an empty object, and
-//! answer 200. So no status is proof: a rename is tried with a throwaway folder.
+//! answer 200. So the status proves nothing, and support is probed by renaming a throwaway folder.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -48,8 +48,8 @@ pub fn publish(partial: &Location, names: &[Names], output: &Location) -> io::Re
     }
 }
 
-/// Makes one file the output. A server that cannot rename is asked whether the name is free, just before the
-/// copy.
+/// Publishes one file as the output. If the server cannot rename, the file is copied after a check that the
+/// name is free; the two steps are not atomic.
 pub fn publish_file(partial: &Location, name: &str, output: &Location) -> io::Result<()> {
     let file = partial.join(name)?;
     let done_before = || match file.head() {
@@ -134,7 +134,7 @@ fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Res
     }
 }
 
-/// Reserves an output. This succeeds for only one attempt, which may repeat the call.
+/// Reserves an output for `attempt`. Only one attempt can succeed; repeating the call for it succeeds again.
 fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
     let started = output.join(STARTED)?;
     if !output.exists()? {

@@ -29,7 +29,7 @@ impl<T: Send + 'static> Pending<T> {
     pub fn start(request: impl Future<Output = io::Result<T>> + Send + 'static) -> io::Result<Self> {
         let (send, answer) = sync_channel(1);
         let task = runtime()?.spawn(async move {
-            // The caller may have lost interest.
+            // The receiver may have been dropped.
             let _ = send.send(request.await);
         });
         Ok(Pending { answer, task: task.abort_handle() })

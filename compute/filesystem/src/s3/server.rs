@@ -24,7 +24,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// A server that has never answered is given up sooner, since its address is most likely wrong.
+/// The shorter retry timeout for a server that has never answered: its address is most likely wrong.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 static SERVER: LazyLock<io::Result<Server>> =

@@ -10,7 +10,8 @@ use object_store::multipart::{MultipartStore, PartId};
 use crate::s3::location::Location;
 use crate::s3::request::Pending;
 
-/// An object has at most 10,000 parts. So they grow by this much after every thousand, to 429 GiB in all.
+/// The initial size of a part. An object has at most 10,000 parts, so the size grows by this much after every
+/// thousand, which allows 429 GiB in all.
 const PART_BYTES: usize = 8 << 20;
 
 pub struct Upload {
