@@ -5,9 +5,9 @@
 //!
 //! 1. Each acknowledged put (or successful compare-and-swap) has exactly one event with its key, revision and
 //!    value; each acknowledged delete that deleted has exactly one delete event with its key and revision.
-//! 2. A value is found in no more events of its key than there were operations that may have written it. With
-//!    a distinct value per put, as hosts should choose them, this is "applied at most once", retries through
-//!    a new leader included, and "a failed write has no effect".
+//! 2. A value appears in no more events of its key than there were operations that may have written it. Hosts
+//!    should give every put a distinct value. Then this rule means that a write is applied at most once, even
+//!    if it is retried through a new leader, and that a failed write has no effect.
 
 use crate::Violation;
 use crate::events::{Change, Event};

@@ -1,13 +1,15 @@
-//! Property **ChordRing**: every member has a live successor, and there are at least r + 1 principals. Hence
-//! there is one ring, in order, and every member leads to it.
+//! Property **ChordRing**: every member has a live successor, and there are at least r + 1 principals, where
+//! r is the length of a successor list and a principal is a member that no such list skips. Hence there is
+//! one ring, in order, and every member leads to it.
 //!
 //! Source: Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct" (IEEE Transactions on
 //! Software Engineering 2017). The invariant is her theorem's; its consequences are checked separately, so
 //! that a mistake in either shows. It holds as long as no live node is considered dead, and no node leaves or
 //! fails that would break it: see [`may_go`].
 //!
-//! Positions are numbers on a circle. A node changes its pointers after an answer, and until then does not
-//! reveal them: with messages in flight, pass the nodes as they will be when the answers have arrived.
+//! Positions are numbers on a circle. A node changes its pointers when an answer arrives, and does not reveal
+//! them while it waits. So with answers in flight, pass the nodes in the states that they will have once
+//! these have arrived.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;
@@ -30,7 +32,8 @@ pub struct Node {
     pub successors: Vec<u64>,
 }
 
-/// Returns true if `place` is between `from` and `upto`, going around; everything is, if the two are equal.
+/// Returns true if `place` lies strictly between `from` and `upto`, going around the ring. If the two are
+/// equal, every other position does.
 fn between(place: u64, from: u64, upto: u64) -> bool {
     let to = |other: u64| other.wrapping_sub(from);
     place != from && place != upto && (from == upto || to(place) < to(upto))
@@ -42,8 +45,8 @@ pub fn check(nodes: &[Node], principals: usize) -> Result<(), Violation> {
     wrong(&members, principals).map_or(Ok(()), |what| Err(Violation::new(PROPERTY, what)))
 }
 
-/// Returns true if a member may fail or leave within the theorem's assumptions. `principals` is the required
-/// number without it.
+/// Returns true if the member `gone` may fail or leave within the theorem's assumptions. `principals` is the
+/// number of principals that must remain.
 pub fn may_go(nodes: &[Node], gone: u64, principals: usize) -> bool {
     let mut members = members(nodes);
     members.remove(&gone);

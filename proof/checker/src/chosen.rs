@@ -6,9 +6,9 @@
 //! LeaderCompleteness; for Paxos it is the purpose of phase 1. It checks the writes of acceptors instead of
 //! the beliefs of leaders.
 //!
-//! Fed with every entry that any node writes to its log, and with every commit. The ballot of a commit is the
-//! promise of the committing node when it learned of it, which is at or after the one under which the value
-//! was chosen; that makes the check weaker, never wrong. The order of feeding does not matter.
+//! Fed with every entry that any node writes to its log, and with every commit, in any order. The ballot of a
+//! commit is the ballot that the committing node had promised when it learned of the commit. That is at or
+//! after the ballot under which the value was chosen, which makes the check weaker, but never wrong.
 
 use crate::Violation;
 use crate::log::{Ballot, Entry};
@@ -18,10 +18,10 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "ChosenStays";
 
-/// A slot of the ghost log.
+/// Everything that any node has accepted or committed in one slot.
 #[derive(Clone, Debug, Default)]
 struct Slot {
-    /// The earliest ballot by which a value was chosen, and its digest.
+    /// The earliest ballot by which a value is known to have been chosen, and the value's digest.
     chosen: Option<(Ballot, u64)>,
     /// Each accepted value, with the first node that accepted it.
     accepted: Vec<(u64, Entry)>,

@@ -2,8 +2,8 @@
 //! ever.
 //!
 //! Source: Raft, fig. 3, State Machine Safety (TLA+ `StateMachineSafety`; Paxos: at most one value is chosen
-//! per slot). It is the ghost log of the simulation: every node's every commit is fed in, also those repeated
-//! after a restart.
+//! per slot). The checker keeps one global log of committed entries. Every commit of every node is fed in,
+//! including those repeated after a restart.
 //!
 //! Caveat: Multi-Paxos rewrites an entry's ballot in place when a later leader proposes the same value again,
 //! so there only the contents must agree: use [`Committed::ignoring_ballots`].
@@ -21,7 +21,7 @@ struct First {
     digest: u64,
 }
 
-/// The ghost log of committed entries.
+/// The entries that any node has committed, by index.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
     entries: BTreeMap<u64, First>,

@@ -4,8 +4,8 @@
 //! most one established leader per epoch. A Paxos ballot includes its node, so several nodes may lead the
 //! same round, and the property is about the whole ballot.
 //!
-//! A node that restarts and is seen leading the same round again is a violation only if it is another node: a
-//! leader never resumes a term after a restart, but that is the core's own invariant to assert.
+//! The same node may be seen leading the same round again, even after a restart. A leader never resumes a
+//! term after a restart, but the core asserts that itself.
 
 use crate::Violation;
 use crate::log::Ballot;

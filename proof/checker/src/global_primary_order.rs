@@ -2,7 +2,7 @@
 //!
 //! Source: Junqueira and others, "Zab" (DSN 2011), §III: of two primaries of epochs i < j, "if a process
 //! delivers both (v, z) and (v', z'), then it must deliver (v, z) before (v', z')". Raft has it, too: terms
-//! never decrease along a log. In Multi-Paxos ballots are rewritten and it says nothing.
+//! never decrease along a log. It does not apply to Multi-Paxos, where ballots are rewritten.
 //!
 //! Fed with every commit, of any node, in any order.
 

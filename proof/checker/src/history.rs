@@ -252,8 +252,8 @@ impl Recorder {
         Ticket(self.operations.len() - 1)
     }
 
-    /// Records the end of an operation. A second end of a ticket is ignored, as is `Ambiguous`, which is the
-    /// initial state.
+    /// Records the end of an operation. It is ignored if the operation has ended already, or if `outcome` is
+    /// `Ambiguous`, which is the initial state.
     pub fn end(&mut self, ticket: Ticket, outcome: Completion) {
         let answered = self.now();
         if outcome == Completion::Ambiguous {

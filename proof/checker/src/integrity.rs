@@ -2,8 +2,8 @@
 //! delivered.
 //!
 //! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if some process delivers (v, z), then some process
-//! has broadcast (v, z)". It holds for Raft as well; not by whole ballots for Paxos, where a later leader
-//! proposes an old value again.
+//! has broadcast (v, z)". It holds for Raft as well. It is not checked for Paxos, where a later leader
+//! proposes an old value again under its own ballot.
 //!
 //! Fed with what each leader writes under its own ballot, which is its broadcast, and with every commit.
 

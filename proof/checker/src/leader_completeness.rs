@@ -13,8 +13,8 @@
 //! 2001, §3). There a later leader proposes the value again under its own ballot, so only contents must
 //! agree: use [`LeaderCompleteness::ignoring_ballots`].
 //!
-//! Caveat: the round to give for a commit is the round in which the committing node *was* when it learned of
-//! it, which is at or after the round of the commit itself; that makes the check weaker, never wrong.
+//! Caveat: for a commit, pass the round that the committing node was in when it learned of the commit. That
+//! is at or after the round in which the entry was committed, which makes the check weaker, but never wrong.
 
 use crate::Violation;
 use crate::log::{Ballot, Entry, Log};

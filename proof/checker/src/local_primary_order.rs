@@ -3,8 +3,8 @@
 //!
 //! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if a primary broadcasts (v, z) before it broadcasts
 //! (v', z'), then a process that delivers (v', z') must also deliver (v, z) before (v', z')". Raft has it,
-//! too. Multi-Paxos does not: of two values in flight a later leader may find the second only (§II of that
-//! paper), and that is why Zab is not Paxos.
+//! too. Multi-Paxos does not: of two values in flight, a later leader may find only the second (§II of that
+//! paper). This is the main difference between Zab and Paxos.
 //!
 //! Fed with what each leader writes under its own ballot, in that order, and with every commit.
 

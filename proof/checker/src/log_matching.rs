@@ -5,8 +5,9 @@
 //! PrefixConsistency. It does not hold for Multi-Paxos, whose logs are sparse and whose ballots are rewritten
 //! in place.
 //!
-//! Checked per pair over the indices both hold as entries; what a snapshot replaced is [`crate::committed`]'s
-//! concern. Uncommitted entries are included: the property holds for them too.
+//! Checked for each pair of logs, over the indices at which both hold entries. Entries that a snapshot has
+//! replaced are checked by [`crate::committed`]. Uncommitted entries are included: the property holds for
+//! them too.
 
 use crate::Violation;
 use crate::log::{Entry, Log};

@@ -7,9 +7,9 @@
 //!
 //! # Caveats
 //!
-//! The bucket is empty at first. There are no ambiguous operations: the host must find out whether a change
-//! without an answer was made, and record it with a time by which it was, or leave it out. The search is
-//! exponential in the number of changes that overlap.
+//! The bucket is empty at first. There are no ambiguous operations: the host must find out whether an
+//! unanswered change was made. If so, it records the change with a time by which it had been made; otherwise
+//! it leaves the change out. The search is exponential in the number of changes that overlap.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -64,8 +64,8 @@ pub enum Step {
         key: String,
         value: Option<u64>,
     },
-    /// A listing: all its pages together, in ascending order. With `has_folders`, keys that have a slash
-    /// after the prefix are cut after it, and have no value.
+    /// A listing: all its pages together, in ascending order. With `has_folders`, a key that has a slash
+    /// after the prefix is truncated after that slash, and has no value.
     Listed {
         prefix: String,
         has_folders: bool,
@@ -151,7 +151,8 @@ pub fn check(operations: &[Operation]) -> Result<(), Violation> {
         let ready = left.iter().filter(|at| operations[**at].invoked <= deadline);
         let mut next: Vec<_> =
             ready.filter_map(|at| Some((*at, operations[*at].step.after(&objects)?))).collect();
-        // An operation that changes nothing and fits now need not be tried later.
+        // If an operation that changes nothing fits now, take it and try no alternative: ordering it later
+        // gains nothing.
         if let Some(read) = next.iter().position(|(at, _)| !matches!(operations[*at].step, Step::Changed(_)))
         {
             next = vec![next.swap_remove(read)];

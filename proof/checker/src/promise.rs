@@ -18,7 +18,7 @@ const PROPERTY: &str = "PromiseKept";
 /// A node's promise, and the leader whose history it adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promise {
-    /// The promise, including its receiver; 0 if there is none yet.
+    /// The promised ballot. Its `node` is the node that received the promise, or 0 if none has in this round.
     pub promised: Ballot,
     /// Zab's currentEpoch; round 0 elsewhere.
     pub joined: Ballot,

@@ -54,7 +54,8 @@ fn run(verb: &Verb) -> u8 {
     }
 }
 
-/// Replaces this process by a laboratory that is built with the feature `faults`. Returns only if that fails.
+/// Replaces this process by `cargo lab-faults`, which runs this binary with the feature `faults`. Returns an
+/// exit code only if that fails.
 #[cfg(not(feature = "faults"))]
 fn run_with_faults(words: &[std::ffi::OsString]) -> u8 {
     use std::os::unix::process::CommandExt;

@@ -136,7 +136,8 @@ impl Faults {
             let mut cluster = Cluster::start(self.setup());
             let outages = outage::measure(&mut cluster, how, rounds, seed);
             println!("{outages}");
-            // A stopped member keeps its connections open, so clients wait for it: only the kill has a bound.
+            // A stopped member keeps its connections open, so clients keep waiting for it. The bound
+            // therefore applies only to the outages after a kill.
             passed &= how == outage::How::Stop || outages.percentile(99) <= bound;
         }
         if !passed {

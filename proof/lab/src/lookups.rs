@@ -1,8 +1,9 @@
 //! `quorate-lab lookups`: lookups per second of each placement function, beside a public crate's.
 //!
 //! There are a hundred nodes. Every function looks up a million random keys, the slow ones fewer. The public
-//! crates hash keys themselves, which costs some of them more than the lookup. Ours take a hashed key; the
-//! last column of ours adds hashing eight bytes. Takes about two seconds.
+//! crates hash keys themselves, which costs some of them more than the lookup. Quorate's functions take a
+//! hashed key, so they have two columns: "placed" without hashing, and "hashed" with the hashing of eight
+//! bytes. Takes about two seconds.
 
 use std::hash::Hash;
 use std::hint::black_box;
@@ -30,7 +31,7 @@ fn row<P: Placement>(what: &str, keys: u64, ours: P, theirs: f64, whose: &str) {
     println!("| {what} | {bare:.1} | {hashed:.1} | {theirs:.1} | {whose} |");
 }
 
-/// A virtual node of the other ring.
+/// A virtual node for the ring of the crate `hashring`.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Virtual {
     node: u64,

@@ -32,7 +32,8 @@ impl Search {
             return 0;
         }
         let protocols = match self.protocol.as_deref().map(|name| (name, Searched::named(name))) {
-            // A bug belongs to some protocol, so use the first protocol that knows it.
+            // Without `--protocol`, search the first protocol that has the planted bug, or all protocols if
+            // no bug is planted.
             None => match &self.plant {
                 Some(bug) => {
                     Searched::ALL.into_iter().filter(|one| one.plant(bug).is_some()).take(1).collect()

@@ -1,8 +1,8 @@
 //! The foundation of every world: nodes, the environment that they share, the event loop and the nemesis.
 //!
-//! Worlds differ in their nodes. A replica has a disk and an operator; a node of Chord has only memory. The
-//! faults that can hit any kind of node are implemented here once, for every [`SimNode`]: links fail,
-//! processes crash, pause and restart, clocks go wrong.
+//! Worlds differ in their nodes. A node with replicas has a disk and is managed by a simulated operator; a
+//! Chord node has only memory. The faults that can hit any kind of node are implemented here once, for every
+//! [`SimNode`]: links fail, processes crash, pause and restart, clocks go wrong.
 //!
 //! | subject | file |
 //! |---|---|
@@ -59,8 +59,8 @@ pub trait SimNode {
 
     fn handle(&mut self, event: NodeEvent, env: &mut Env);
 
-    /// Ends the process and restarts it after `down_us`. If `power` fails, unsynced writes are lost or torn.
-    /// Returns false if the node is down already or must not crash now.
+    /// Ends the process and restarts it after `down_us`. With `power`, the crash is a power failure: unsynced
+    /// writes are lost or torn. Returns false if the node is down already or must not crash now.
     fn crash(&mut self, power: bool, down_us: u64, env: &mut Env) -> bool;
 
     /// Sets the length of a tick, in thousandths of an accurate tick.

@@ -1,21 +1,21 @@
 //! The table of fault classes: everything that can go wrong in a run.
 //!
 //! A class is one row of [`with_fault_classes`]. The row names the class and describes it, says how often
-//! runs have it, which counters report it, and what brings it about. Everything else is derived from the row:
-//! the class's name in `--faults`, its number `faults.NAME` in `--set`, its counters in the summary, the call
-//! of its function. A test compares the list in `docs/develop/checking.md` with this table.
+//! runs have it, which counters report it, and which function injects it. Everything else is derived from the
+//! row: the class's name in `--faults`, its number `faults.NAME` in `--set`, its counters in the summary, the
+//! call of its function. A test compares the list in `docs/develop/checking.md` with this table.
 //!
 //! To add a class, add a row and write its function. There are three kinds of classes:
 //!
 //! | kind | level | effect |
 //! |---|---|---|
 //! | action | how often the nemesis chooses it, relative to the other actions | the method that the row names: of [`Base`](crate::base::Base) if the row says `any`, of `Cluster` if it says `replica`; `quorate-sim-files` is notified if it says `files` |
-//! | rate | a probability: of a hundred, a thousand or ten thousand | the code that asks for [`Faults::level`] |
+//! | rate | a probability, in 1/100, 1/1,000 or 1/10,000 | the code that asks for [`Faults::level`] |
 //! | setting | a setting of the run that is not a level | the code that reads the setting |
 //!
 //! Each run draws the levels from its seed, 0 for a class that the run does not have. The order of the rows
 //! is the order of these draws, so adding or reordering rows changes the run that every seed produces. The
-//! group `files` is drawn apart, by [`Swarm::with_files`](crate::settings::swarm::Swarm::with_files).
+//! group `files` is drawn separately, by [`Swarm::with_files`](crate::settings::swarm::Swarm::with_files).
 
 pub mod actions;
 mod levels;
@@ -57,8 +57,8 @@ macro_rules! with_fault_classes {
                 Stall "stall" Files (0, 0, 100)
                     "a client stops for several sweeps in the middle of a transfer" [Stall "transfers stalled"];
             }
-            // Columns: class, name, group: percentage of runs that have it, highest level drawn; what it
-            // needs and its function; description; counters.
+            // Columns: class, name, group: percentage of runs that have it, highest level drawn; the kind of
+            // node that it applies to, and the function that injects it; description; counters.
             actions {
                 Crash "crash" Process (60, 8) any crash
                     "a node crashes and restarts after a while"
@@ -269,7 +269,8 @@ macro_rules! define {
                 }
             }
 
-            /// Returns the counters that belong to this class. Other classes may add to them.
+            /// Returns the counters that belong to this class. Faults of other classes may increment them
+            /// too.
             pub fn counters(self) -> &'static [Fault] {
                 match self {
                     $(FaultClass::$rate => &[$(Fault::$rate_counter),*],)*

@@ -1,5 +1,5 @@
-//! The foundation of the simulator: everything that does not depend on the kind of node. `quorate-sim` states
-//! the purpose and the invariants.
+//! The foundation of the simulator: everything that does not depend on the kind of node. The simulator's
+//! purpose and invariants are documented in `quorate-sim`.
 //!
 //! Each module may only use the ones below it in this table:
 //!

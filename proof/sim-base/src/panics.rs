@@ -1,4 +1,4 @@
-//! Panics during a run are kept as findings instead of being printed.
+//! Captures panics during a run, so that they are reported as violations instead of being printed.
 
 use std::cell::RefCell;
 use std::panic;
@@ -11,7 +11,7 @@ thread_local! {
 
 static INSTALL: Once = Once::new();
 
-/// Calls `run`. Meanwhile a panic of this thread is not printed, but available from [`last`].
+/// Calls `run`. If this thread panics meanwhile, the message is not printed but kept for [`last`].
 pub fn keeping<T>(run: impl FnOnce() -> T) -> T {
     INSTALL.call_once(|| {
         let before = panic::take_hook();

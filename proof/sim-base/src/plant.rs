@@ -20,21 +20,22 @@
 //!
 //! No run is known in which one of these violates a property:
 //!
-//! * A follower of Zab that keeps an orphaned entry. The entry that the leader names leaves it nothing to
-//!   keep; a script constructs a history that no run has (`protocols/zab/tests/scripts/orphan.txt`).
-//! * A membership of Paxos that is proposed while earlier slots are not chosen. It would have to be forgotten
-//!   and to return after many other changes. A script shows that the core waits
-//!   (`protocols/paxos/tests/scripts/far_membership.txt`).
+//! * A Zab follower that keeps an orphan: an entry that the leader's history does not have. In simulated
+//!   runs, synchronization starts at an entry that leaves the follower no orphan to keep. Only a script
+//!   constructs a history in which the rule matters (`protocols/zab/tests/scripts/orphan.txt`).
+//! * A Paxos membership change that is proposed while earlier slots are not chosen yet. To do harm, the
+//!   proposal would have to be lost with its leader and be recovered after many other changes. A script shows
+//!   that the core waits (`protocols/paxos/tests/scripts/far_membership.txt`).
 //! * A membership change that begins before an entry of the leader's own term is committed (Ongaro's erratum
 //!   to single-server changes), or before the last change is. Every change of voters is joint, and each joint
 //!   membership needs a majority of the one before; we know of no schedule that does harm. For Zab a script
 //!   shows the difference (`protocols/zab/tests/scripts/change_waits.txt`).
-//! * A younger transaction that waits for an older one, too. Coordinators resolve the deadlocks by timeouts,
-//!   so this only costs time.
+//! * A younger transaction that waits for an older one's lock, against the wait-die rule. Coordinators
+//!   resolve the resulting deadlocks by timeouts, so this only costs time.
 //! * A site that accepts transactions of forgotten epochs. No message in these worlds is late enough.
-//! * A member that confirms blocks of a volume while it hands that over. Four members with two opposite views
-//!   of the directory would have to remove the same block at once. A script checks that rule
-//!   (`services/s3/files/tests/it/member.rs`).
+//! * A member that confirms a volume's blocks while it is handing that volume over. To lose a block, four
+//!   members with two opposite views of the directory would have to remove it at once. A script checks that
+//!   rule (`services/s3/files/tests/it/member.rs`).
 
 use std::cell::Cell;
 
@@ -69,7 +70,8 @@ macro_rules! broken_rules {
 }
 
 thread_local! {
-    /// The bug in the run on this thread. Rules are functions and cannot hold it.
+    /// The bug that is planted in the run on this thread. It is thread-local because the methods of `Rules`
+    /// take no `self` that could hold it.
     static PLANTED: Cell<Option<Plant>> = const { Cell::new(None) };
 }
 
@@ -101,7 +103,8 @@ pub use store::{begin_checkpoint, outdated_image, persists_image};
 pub use table::Plant;
 pub use watch::{resume_from, serve_from};
 
-/// Returns what a node recovers from its log under the planted bug.
+/// Returns the state that a node recovers from its log: `found`, less the vote or promise that the planted
+/// bug forgets.
 pub fn recovered(plant: Option<Plant>, found: Recovered) -> Recovered {
     match plant {
         Some(Plant::ForgetVoteOnRestart) => raft::without_vote(found),
@@ -110,7 +113,7 @@ pub fn recovered(plant: Option<Plant>, found: Recovered) -> Recovered {
     }
 }
 
-/// Returns the message that a node sends instead of this one, if any.
+/// Returns the message that the planted bug sends instead of `message`, or `None` to send it unchanged.
 pub fn altered_message<M: Encode + Decode>(
     plant: Option<Plant>,
     message: &M,

@@ -9,7 +9,8 @@
 //! | atomic commit, and how long sites are in doubt | `commit`, `doubts` |
 //! | statistics, failures | `report` |
 //!
-//! Most properties are defined in `quorate-checker`, one in each file. These need what only a simulator sees:
+//! Most properties are defined in `quorate-checker`, one in each file. The following ones need information
+//! that only a simulator has:
 //!
 //! | property | checked |
 //! |---|---|

@@ -54,7 +54,7 @@ pub struct Request {
     member: u64,
     files: ObjectStore,
     bucket: &'static str,
-    /// The request's number, which is also the stamp of its invocation.
+    /// The request's number, which is also the logical timestamp of its invocation.
     id: u64,
 }
 
@@ -80,7 +80,7 @@ impl Request {
         result.flatten()
     }
 
-    /// Runs the request in the current task, and checks its error if it has one.
+    /// Runs the request in the current task. If it fails, checks that the faults so far excuse the error.
     async fn judged(self, act: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
         let task = self.sim.runtime.current_task();
         self.sim.world().requests.insert(task, Progress::default());
@@ -237,14 +237,15 @@ impl Request {
         self.execute(bucket, command, changes).await
     }
 
-    /// Waits for several sweeps, if the fault that stalls clients strikes.
+    /// Waits for up to five sweep intervals if the fault `stall` hits this transfer.
     async fn stall(&self) {
         if self.sim.with(|world| world.strikes(Fault::Stall, world.settings.stall_percent)) {
             self.sim.idle(5 * self.sim.settings.files.sweep_ms).await;
         }
     }
 
-    /// Writes new bytes. A slow upload takes several sweeps, but writes as often as it must.
+    /// Uploads random bytes, and returns the writer and the bytes. A slow upload lasts several sweep
+    /// intervals, but writes often enough to keep its blob from being swept.
     async fn upload(&self, bucket: Bucket) -> Result<(Writer, Bytes), Error> {
         let options = self.sim.settings.files;
         let most = if self.below(8) == 0 { 7 } else { 3 } * u64::from(options.block_bytes);
@@ -326,7 +327,7 @@ impl Request {
         self.sim.with(|world| world.history.contents.insert(self.id, world.history.contents[&value].clone()));
         let put = Change::Put { key: self.key(), value: self.id, condition: objects::Condition::Always };
         match self.change(&mut bucket, vec![put], Some(source.content)).await {
-            // The source was replaced meanwhile.
+            // The source was replaced meanwhile, so its blob can no longer be committed.
             Err(Error::UploadExpired) => Ok(()),
             result => result,
         }
@@ -433,7 +434,7 @@ impl World {
     fn check_prompt(&mut self, member: u64, began_ms: u64) {
         let (now, victim) = (self.runtime.now(), self.settings.victim.filter(|victim| *victim != member));
         let Some(hang) = victim.map(|victim| self.members[&victim].hang.clone()) else { return };
-        // A call that times out sooner does not reveal a hang.
+        // A call with a timeout below `NOTICED_MS` ends before it can reveal a hang.
         let is_noticeable = self.settings.store.timeout_ms >= NOTICED_MS && self.settings.founders >= 3;
         if is_noticeable && hang.start + NOTICED_MS <= began_ms && began_ms < hang.end {
             self.count("uploads beside a hang");
@@ -443,8 +444,9 @@ impl World {
         }
     }
 
-    /// Returns true if all faults so far are masked. Any fault of a single disk counts as masked, unless a
-    /// copy has been lost or the cluster has fewer than three founders.
+    /// Returns true if no request may fail, because the store must tolerate all faults so far. An unreadable,
+    /// read-only or full disk must be tolerated only if it is the only one, no copy has been lost, and the
+    /// cluster has at least three founders.
     fn must_be_available(&self) -> bool {
         let is_one_of_three =
             self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;

@@ -20,7 +20,8 @@ impl World {
         self.view().directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume)
     }
 
-    /// Returns the blocks that records name, each with the moment since which it is named.
+    /// Returns the blocks that the records of objects and parts refer to, each with the moment of the first
+    /// such reference.
     pub fn named(&self) -> impl Iterator<Item = (BlockId, Moment)> {
         self.buckets.values().flat_map(|bucket| bucket.named.iter().map(|(block, since)| (*block, *since)))
     }
@@ -43,12 +44,14 @@ impl World {
         self.losses.get(&block).copied().unwrap_or(0)
     }
 
-    /// Returns the smallest majority that the block's volume has had. No volume has more than three replicas.
+    /// Returns the number of copies that make a majority of the block's volume, at the smallest size that the
+    /// volume has had. No volume has more than three replicas.
     fn majority(&self, block: BlockId) -> usize {
         self.fewest_replicas.get(&block.volume).map_or(1, |replicas| 2.min(*replicas))
     }
 
-    /// Checks blocks that may have lost a copy. Blocks that no record names are skipped.
+    /// Checks that each of these blocks has at least one intact copy, and a majority if the copies that
+    /// faults have destroyed are counted too. Blocks that no record refers to are skipped.
     pub fn check_copies(&mut self, property: &'static str, blocks: impl IntoIterator<Item = BlockId>) {
         for block in blocks {
             let (holders, losses, majority) =
@@ -81,7 +84,8 @@ impl World {
         self.check_copies("Durable", new);
     }
 
-    /// Checks the move of a volume after the directory has changed the volume.
+    /// Tracks a volume's move after its directory entry has changed, and checks MoveComplete once the move
+    /// has settled.
     pub fn check_move(&mut self, before: &DirectoryEntry, after: &DirectoryEntry) {
         let stamp = self.stamp();
         if before.replicas != after.replicas {
@@ -124,7 +128,8 @@ impl World {
         Some(blocks)
     }
 
-    /// Returns true if three replicas are required to tolerate the loss of one more copy of the block.
+    /// Returns true if a fault may destroy one more copy of the block: a volume with three replicas must be
+    /// able to tolerate that loss.
     pub fn can_lose_copy(&self, block: BlockId) -> bool {
         let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
         let has_spare = self.holders(block).len() >= 2

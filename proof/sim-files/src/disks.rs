@@ -1,5 +1,5 @@
-//! Faults of disks. Only a flipped bit destroys anything, so the others may hit any number of members at
-//! once.
+//! Faults of the disks that hold blocks. Only a flipped bit destroys data, so the other faults may hit any
+//! number of members at once.
 
 use quorate_files::FreeSpace;
 use quorate_wal::{Injection, Operation};

@@ -34,7 +34,7 @@ use crate::base::{Base, SimNode};
 use crate::faults::{FaultClass, Faults};
 use crate::story::trace::{Trace, log};
 
-/// The kind of a task's poll in the trace hash.
+/// The event kind under which the poll of a task enters the trace hash.
 const POLL: u8 = 70;
 
 /// The time for which a process that is restarted at once is down.
@@ -45,11 +45,11 @@ pub struct FilesWorld<C: Consensus> {
     cluster: Cluster<C>,
     sim: Sim,
     executor: Executor,
-    /// The task that directs the run, until the first node has started.
+    /// The task that directs the run. It is held here until the first member has started, and then spawned.
     director: Option<Task<'static, ()>>,
     /// The times in milliseconds for which an [`Event::Timer`] is scheduled.
     timers: BTreeSet<u64>,
-    /// The number of the partition that the members have or have not noticed, and which of the two it is.
+    /// The network's cut counter at the current partition, and whether the members notice that partition.
     partition: (u64, bool),
     has_recovered: bool,
 }
@@ -107,7 +107,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Lends the counters of faults to the tasks, which read them and add to them.
+    /// Calls `act` with the run's fault counters copied into the tasks' shared state, and copies them back
+    /// afterwards. Tasks both read and increment them.
     fn with_faults<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         self.sim.world().faults = self.cluster.base.env.stats.faults;
         let result = act(self);
@@ -163,7 +164,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Injects a fault, whose choices come from the randomness of its action.
+    /// Injects a fault of the object store. Its random choices come from `random`, which belongs to this
+    /// action of the nemesis.
     fn inject(&mut self, class: FaultClass, id: u64, mut random: Random) {
         let sim = self.sim.clone();
         let id = sim.settings.victim.unwrap_or(id);
@@ -181,7 +183,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Runs a member with another data directory. Returns `None` if the member has no blocks.
+    /// Runs a member with another data directory beside its old blocks, in a separate world, and checks that
+    /// it loses none of them. Returns `None` if the member has no blocks or cannot be crashed now.
     fn refound(&mut self, id: u64) -> Option<()> {
         let place = place_of(NodeId(id));
         let Base { env, nodes } = &mut self.cluster.base;
@@ -330,7 +333,8 @@ impl<C: Consensus> World for FilesWorld<C> {
         self.has_recovered
     }
 
-    /// Compares the logs and the states of all replicas. The director has checked the clients' history.
+    /// Compares the logs and the states of all replicas. The task that directs the run has already checked
+    /// the clients' history.
     fn check_history(&mut self) {
         self.cluster.base.env.directory = self.sim.world().view().directory.clone();
         self.cluster.compare_logs();
@@ -346,7 +350,7 @@ impl<C: Consensus> World for FilesWorld<C> {
     }
 }
 
-/// Members refer to the world that holds them.
+/// Breaks the reference cycles: tasks and members refer to the world that holds them.
 impl<C: Consensus> Drop for FilesWorld<C> {
     fn drop(&mut self) {
         self.executor.clear();

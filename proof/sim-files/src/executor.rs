@@ -15,7 +15,7 @@ use quorate_protocol::Random;
 /// The member that owns a task, if any. The task ends and pauses with that member's process.
 pub type Owner = Option<u64>;
 
-/// Locks a mutex even if it is poisoned: a panic is a finding, and the run must still be reported.
+/// Locks a mutex even if it is poisoned: a panic is a violation, and the run must still be reported.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -145,7 +145,7 @@ pub fn channel<T>() -> (End<T>, impl Future<Output = Option<T>>) {
     (end, result)
 }
 
-/// The sender of a [`channel`]. It wakes the waiter when it ends, in whatever way.
+/// The sender of a [`channel`]. It wakes the receiver when it is dropped, whether or not it has sent a value.
 pub struct End<T>(Arc<Mutex<Slot<T>>>);
 
 impl<T> End<T> {
@@ -243,7 +243,7 @@ impl Executor {
         }
     }
 
-    /// Drops all tasks and timers, which refer to the runtime that holds them.
+    /// Drops all tasks and timers. This breaks a reference cycle: they refer to the runtime that holds them.
     pub fn clear(&mut self) {
         self.follow_orders();
         self.tasks.clear();

@@ -5,8 +5,8 @@
 //! just before that command: by true time, by the rules that were in force, and by its tags and its rank
 //! among the versions of its key.
 //!
-//! A run takes seconds, so true time leaps: by 25 hours at once, on all clocks. That way no age comes near a
-//! whole number of days, and the seconds by which healthy clocks differ do not matter.
+//! A run lasts only seconds, so true time is advanced in leaps of 25 hours, on all clocks at once. That way
+//! no age comes near a whole number of days, and the seconds by which healthy clocks differ do not matter.
 
 use quorate_files::Rule;
 
@@ -22,18 +22,19 @@ const TOLERANCE_MS: u64 = 60_000;
 /// The number of days after which an upload expires if no rule applies to it.
 const UPLOAD_DAYS: u32 = 7;
 
-/// Returns the earliest write time of these versions. A late command can put an earlier time above a later
-/// one.
+/// Returns the earliest write time of these versions. It need not be the oldest version's: a delayed command
+/// gives a newer version an earlier time.
 fn earliest(versions: &[Version]) -> u64 {
     versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
 }
 
-/// Returns the write time of the last version: its true time or its recorded time, whichever is later.
+/// Returns the write time of the last version in the slice: its true time or its recorded time, whichever is
+/// later.
 fn latest(versions: &[Version]) -> u64 {
     versions.last().map_or(0, |version| version.written_ms.max(version.summary.modified_ms))
 }
 
-/// A bucket's rules at a true time.
+/// A bucket's lifecycle rules, evaluated at the true time `now_ms`.
 pub struct Lifecycle<'a> {
     pub rules: &'a [Rule],
     pub now_ms: u64,
@@ -52,9 +53,9 @@ impl Lifecycle<'_> {
         self.rules.iter().filter(move |rule| rule.is_enabled && key.starts_with(&rule.prefix))
     }
 
-    /// Returns true if the version at `rank` is due to expire. `versions` are the key's versions, the newest
-    /// first. `since` returns the time from which an age counts, given the versions down to the one that
-    /// decides it.
+    /// Returns true if the version at the index `rank` is due to expire. `versions` are the key's versions,
+    /// the newest first. `since` returns the time from which an age counts; it receives the newest versions,
+    /// up to the one whose write started that age.
     fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
         let version = &versions[rank];
         let size = version.summary.size;

@@ -1,5 +1,5 @@
-//! The folder of a member's blocks, used as the server uses it: validated at startup, labelled before the
-//! first write, and checked once a second while it has failed or packs are left out.
+//! The folder of a member's blocks, used as the server uses it. It is validated at startup, labelled before
+//! the first write, and checked once a second while it has failed or has pack files that could not be loaded.
 
 use quorate_blocks::BlockError;
 use quorate_files::Request;
@@ -18,7 +18,7 @@ pub struct Folder {
     pub label: Option<Label>,
     /// The data directory's copy of the label.
     pub remembered: Option<Label>,
-    /// The origin that the data directory records until its first start.
+    /// How the data directory was created. It is known only until the first start.
     pub origin: Option<Origin>,
     /// The label that the process has yet to write.
     pub unrecorded: Option<Label>,
@@ -62,7 +62,7 @@ impl World {
         })
     }
 
-    /// Loads the packs that are left out. Returns true if none remains.
+    /// Loads the pack files that could not be loaded so far. Returns true if all are loaded now.
     fn load(&mut self, id: u64) -> bool {
         let member = self.member(id);
         let held = member.block_ids();

@@ -18,12 +18,14 @@ use crate::base::event::{Reply, Request};
 use crate::base::notice::View;
 use crate::plant::Plant;
 
-/// Returns an operation without effect that distinguishes a change from all others.
+/// Returns an operation without effect that tags a command with the number of its request, so that the checks
+/// can recognize the command when it is committed.
 pub fn tag(request: u64) -> Operation {
     Operation::Check { key: request.to_string(), condition: Condition::Always }
 }
 
-/// Returns a deletion without effect that distinguishes a client's deletions of versions from expiry.
+/// Returns a deletion without effect that marks a command as a client's, so that the checks do not take its
+/// deletions for expiry.
 pub fn tag_of_deletes() -> Delete {
     Delete { key: "client".into(), version: Some(VersionId::Null), condition: Condition::Always }
 }
@@ -45,7 +47,7 @@ fn request_of(command: &Command) -> Option<u64> {
 }
 
 impl World {
-    /// Shows a member's object store one of the [views](World::views).
+    /// Makes a member's object store see the directory at this index of [`World::views`].
     fn show(&mut self, id: u64, view: usize) {
         if self.member(id).applied != view {
             note!(self, "member {id} has directory {view}");
@@ -55,7 +57,8 @@ impl World {
         }
     }
 
-    /// Ends the lag of a member's object store behind its node.
+    /// Makes a member's object store see the newest directory that its node has applied, without the usual
+    /// lag.
     pub fn catch_up(&mut self, id: u64) {
         self.show(id, self.members[&id].node_applied);
     }
@@ -148,7 +151,8 @@ impl World {
         }
     }
 
-    /// Records in the history how a command has changed the current objects, if no client records that.
+    /// Adds to the history how a command has changed the current objects. Called for the commands whose
+    /// effect no client records, such as expiry.
     fn record_effect(&mut self, id: u32, before: &Records) {
         let (stamp, group) = (self.stamp(), &self.buckets[&id]);
         let (after, condition) = (&group.records, objects::Condition::Always);
@@ -167,8 +171,8 @@ impl World {
 }
 
 impl Sim {
-    /// Records that a member's node has applied the first group's log up to an index. An object store that
-    /// runs sees this after a lag, which is not a fault.
+    /// Records that a member's node has applied the first group's log up to an index. If the member's object
+    /// store is running, it sees the new state after a lag, which does not count as a fault.
     pub fn follow(&self, id: u64, index: u64) {
         let mut world = self.world();
         let view = world.views.partition_point(|view| view.index <= index) - 1;
@@ -186,7 +190,7 @@ impl Sim {
     }
 
     /// Sends a request to a member's replica of the first group. Returns `None` if it times out. As in the
-    /// server, a member that gets a reply sees the directory from which it came.
+    /// server, after a reply the member sees a directory that is at least as new as the reply.
     async fn ask_first(&self, member: u64, request: Request) -> Option<Reply> {
         let (end, reply) = channel();
         self.with(|world| {
@@ -239,7 +243,7 @@ impl Sim {
         });
         let answer = self.runtime.within(self.settings.store.timeout_ms, outcome).await.flatten();
         let mut world = self.world();
-        // A replica says this only when it ends.
+        // A replica answers `OutcomeUnknown` only when it ends; a timeout gives no answer at all.
         if answer == Some(Err(Error::OutcomeUnknown)) {
             let stamp = world.stamp();
             world.ended_at.insert((group, origin), stamp);

@@ -23,7 +23,7 @@ use crate::plant::Plant;
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 1_000;
 
-/// Part of the evidence against Available if a member refuses its folder.
+/// The text by which a violation of Available is recognized as a member's refusal to start on its folder.
 pub const NO_START: &str = "does not start";
 
 type Reply = Result<Response, Error>;
@@ -38,7 +38,7 @@ struct Process {
 }
 
 impl Sim {
-    /// Starts a member's object store, unless it runs or its disk is gone.
+    /// Starts a member's object store, unless it is running already or its disk is gone.
     pub fn start(&self, id: u64) {
         let mut world = self.world();
         if world.is_up(id) || !world.members.contains_key(&id) {
@@ -301,7 +301,8 @@ impl Host for Process {
             self.sim.delay(1).await;
             let (appended, sim, id, unsynced) =
                 (self.append(block, data)?, self.sim.clone(), self.id, self.unsynced.clone());
-            // As on a thread of its own, the sync goes on if this task is dropped.
+            // The sync is a task of its own, so it continues if this task is dropped, as it would on the
+            // server's disk thread.
             let synced = self.sim.runtime.run(Some(id), async move {
                 sim.disk_delay(id, sim.settings.store.sync_ms).await;
                 lock(&unsynced).remove(&block);

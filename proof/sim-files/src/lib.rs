@@ -3,7 +3,8 @@
 //! This world runs the production code: [`ObjectStore`](quorate_files::ObjectStore) with all its background
 //! tasks, and the store of blocks on a disk that tears writes. They run on the nodes of `quorate-sim-nodes`,
 //! whose replicas hold the directory and the buckets, and whose network carries the calls between members.
-//! `Files` is written as futures, so the event loop polls an executor after each event that can wake one.
+//! The object store is written as futures, so the event loop polls an executor after each event that can wake
+//! one.
 //!
 //! Each module may only use the ones below it in this table:
 //!
@@ -12,7 +13,7 @@
 //! | `driver` | passes events from the nodes to the tasks, and orders from the tasks to the nodes |
 //! | `recovery` | the course of a run, and what must hold once the faults have ended |
 //! | `nemesis`, `status` | faults; the status that members report |
-//! | `removal`, `refounding` | removals without a drain; a new cluster beside old blocks |
+//! | `removal`, `refounding` | removals without a drain; a new cluster that finds an old cluster's blocks |
 //! | `operator`, `clients`, `disks` | changes of the cluster, load, faults of disks |
 //! | `host`, `folder` | a member's process, its calls to others, and its folder of blocks |
 //! | `groups` | commands and queries, and the checks of what is committed |
@@ -24,10 +25,10 @@
 //! | property | what it demands |
 //! |---|---|
 //! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
-//! | CopiesKept | while a record names a blob, only a flipped bit or a lost disk takes a block below that |
+//! | CopiesKept | while a record names a blob, only bit flips and lost disks cost its blocks that majority |
 //! | RemovalSafe | the removal of a member that answers does not take a block below that majority |
 //! | ForeignKept | a cluster removes no block of another |
-//! | ExpiryDue | what expires is due at that moment: by true time, and by its bucket's rules, its tags and its rank |
+//! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by true time |
 //! | StatusTrue | members that report no missing blocks have all their blocks |
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
 //! | MoveComplete | when a move settles, the new replicas have what was committed before they joined |
@@ -39,7 +40,7 @@
 //! | Available | no request fails because of moves, flipped bits, duplicated or reordered messages, a lagging directory, wrong clocks or one disk alone, unless a volume returns during its hand-over, or the replica that took the request's command leaves or ends, or its bucket is closed. A member starts on any disk, and reads from one that is full or read-only |
 //! | Prompt | no upload waits for a member that has hung for two seconds, if all else is well |
 //! | Liveness | after the faults, moves settle, what is due expires, every replica has every block, and all is readable at every member |
-//! | NoGarbage | then two sweeps leave nothing else on any disk |
+//! | NoGarbage | after that, two sweeps leave no block on any disk that no record names |
 #![forbid(unsafe_code)]
 
 mod clients;

@@ -20,12 +20,14 @@ pub struct Member {
     /// The running object store. This and `blocks` are `None` while the member's process is down.
     pub files: Option<ObjectStore>,
     pub blocks: Option<Blocks<MemoryDisk>>,
-    /// The stamp of the member's last start. `agreed_at` is the stamp at which it last agreed to its removal.
+    /// The logical timestamp of the member's last start. `agreed_at` is the one at which it last agreed to
+    /// its removal.
     pub started_at: u64,
     pub agreed_at: u64,
     pub disk: MemoryDisk,
     pub folder: Folder,
-    /// Blocks that were durable and are still on the disk, but that no process lists, with their bytes there.
+    /// Blocks that were durable and are still on the disk, but that the member's process does not list (or
+    /// the process is down), each with its bytes on the disk.
     dormant: BTreeMap<BlockId, Bytes>,
     pub room: FreeSpace,
     pub is_slow: bool,
@@ -38,8 +40,8 @@ pub struct Member {
     /// error beyond that.
     pub skew_ms: u64,
     pub clock_error_ms: i64,
-    /// The position in [`World::views`](super::world::World::views) that the member's object store sees. It
-    /// lags behind that of its node, `node_applied`.
+    /// The index in [`World::views`](super::world::World::views) of the directory that the member's object
+    /// store sees. It lags behind `node_applied`, the index that the member's node has applied.
     pub applied: usize,
     pub node_applied: usize,
     /// The time at which `applied` last changed.
@@ -99,7 +101,8 @@ impl Member {
         all.into_iter().collect()
     }
 
-    /// Returns true if the member's process knows of the block, even if it is in doubt.
+    /// Returns true if the member's process knows of the block, even if the block is in doubt after a failed
+    /// read.
     pub fn lists(&self, block: BlockId) -> bool {
         self.blocks.as_ref().is_some_and(|blocks| blocks.locate(block.to_key()).is_some())
     }
@@ -130,7 +133,7 @@ impl Member {
         self.has(block) && !self.has_damaged(block)
     }
 
-    /// Returns true if a start has left out blocks that are on the disk.
+    /// Returns true if the disk has blocks that the member's process has not loaded.
     pub fn has_dormant(&self) -> bool {
         !self.dormant.is_empty()
     }

@@ -1,12 +1,12 @@
-//! The faults of the object store. The nemesis of `quorate-sim-base` chooses them, and itself causes those of
-//! links, processes and logs.
+//! The faults of the object store. The nemesis of `quorate-sim-base` chooses them and passes them here; the
+//! faults of links, processes and logs are injected elsewhere.
 
 use super::expiry::{DAY_MS, LEAP_MS};
 use super::world::{LATE_MS, Order, Sim, World, note};
 use crate::draw::one_of;
 use crate::faults::FaultClass;
 
-/// Advances true time by days while there are clients.
+/// Advances true time by a day at random intervals, until the faults end.
 pub async fn leap(sim: Sim) {
     loop {
         sim.idle(sim.settings.faults_ms / 4).await;
@@ -42,7 +42,7 @@ impl Sim {
         Some(())
     }
 
-    /// Ends a fault after a short or a long time.
+    /// Calls `end` after a random delay, which may be short or long, to end a fault.
     fn later(&self, end: impl FnOnce(&Sim) + Send + 'static) {
         let (sim, most_ms) = (self.clone(), one_of(&mut self.world().random, &[30, 500, 500, LATE_MS]));
         self.runtime.spawn(None, async move {
@@ -51,8 +51,8 @@ impl Sim {
         });
     }
 
-    /// Injects a fault into one disk, or into several that share their storage. Their members may be
-    /// restarted meanwhile.
+    /// Injects a fault into one member's disk, or into the disks of several members at once, as on shared
+    /// storage. The members may be restarted while the fault lasts.
     fn trouble_disks(&self, fault: FaultClass, member: u64) {
         let (members, is_restarted) = self.with(|world| {
             let (percent, mut members) = (one_of(&mut world.random, &[0, 0, 0, 50, 100]), world.up());
@@ -73,7 +73,7 @@ impl Sim {
     }
 
     /// Makes a member's clock wrong for a while, or until the faults end. The clocks that have ever been
-    /// wrong must be a minority, because answers can be old.
+    /// wrong must stay a minority, because a member may still use an old reading of another's clock.
     fn set_clock(&self, id: u64) -> Option<()> {
         let mut world = self.world();
         let count = world.wrong_clocks.len() + usize::from(!world.wrong_clocks.contains(&id));
@@ -118,8 +118,8 @@ impl Sim {
 }
 
 impl World {
-    /// Makes a member hang, but only once all members know of volumes, because until then they do not monitor
-    /// each other.
+    /// Makes a member hang. Does nothing until every member has seen a directory with entries, because
+    /// members do not monitor each other before that.
     fn hang(&mut self, id: u64) -> Option<()> {
         let (ms, now) = (self.random.between(LATE_MS / 2, 2 * LATE_MS), self.runtime.now());
         let are_watching = self.members.keys().all(|id| !self.view_of(*id).directory.is_empty());

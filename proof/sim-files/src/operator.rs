@@ -1,8 +1,9 @@
-//! The requests of an operator, and the one change of the directory that the server makes for the store.
+//! The actions of the object store's operator, and the one change of the directory that the server makes by
+//! itself: giving the store its id.
 //!
-//! A cluster that begins with three members or more keeps three that may have replicas. A member loses its
-//! blocks at the moment at which the operator decides to remove it, so that the checks know whether they can
-//! be spared. Its node goes on voting until the removal is committed.
+//! A cluster that begins with three members or more always keeps three that can hold replicas. A member loses
+//! its blocks as soon as the operator decides to remove it, so that the checks can tell at that moment
+//! whether the loss is tolerable. Its node goes on voting until the removal is committed.
 
 use quorate_group::FIRST_GROUP;
 use quorate_kv::{DirectoryChange, GroupKind, NodeSettings, Placement};
@@ -80,7 +81,8 @@ impl World {
 
 /// The operator's actions. Each returns `None` if it cannot be done now.
 impl Sim {
-    /// Asks any member for a change of the directory. Returns true if it is known to be made.
+    /// Proposes a change of the directory at a random member. Returns true if the change is known to be
+    /// committed.
     async fn commit(&self, change: DirectoryChange) -> bool {
         let Some(member) = self.with(|world| world.pick(&world.up())) else { return false };
         let sim = self.clone();
@@ -138,7 +140,7 @@ impl Sim {
         Some(())
     }
 
-    /// Places a group on any three members, and often back soon after.
+    /// Moves a bucket or a volume to three random members, and often moves it back soon after.
     pub fn move_group(&self) -> Option<()> {
         let (group, replicas) = self.with(|world| {
             let (groups, mut replicas): (Vec<_>, _) =

@@ -10,7 +10,7 @@ use quorate_kv::{MemoryStorage, State};
 pub struct Version {
     pub summary: Summary,
     pub tags: Vec<(String, String)>,
-    /// The true time of the write, whatever the summary says.
+    /// The true time of the write. The time in `summary` comes from a member's clock, which may be wrong.
     pub written_ms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The course of a run: a phase with clients and faults, a phase without them, and the checks of the
+//! The phases of a run: clients and faults first, then recovery without them, and the checks of that
 //! recovery.
 
 use std::collections::BTreeSet;
@@ -91,14 +91,14 @@ async fn recover(sim: &Sim) -> Verdict {
     read_everything(sim).await
 }
 
-/// Restarts the members that could not read some entries of a pack. Only the next start retries those, as the
-/// member's log says.
+/// Restarts the members that could not read some entries of a pack file. A member retries such entries only
+/// at its next start, and says so in its log.
 async fn restart_incomplete(sim: &Sim) {
     let incomplete = |world: &mut World| {
         world.up().into_iter().filter(|id| world.members[id].has_dormant()).collect::<Vec<_>>()
     };
     if !sim.with(incomplete).is_empty() {
-        // Whole packs are loaded without a restart.
+        // Wait first: pack files that were unreadable as a whole are loaded again without a restart.
         sim.runtime.sleep(2 * folder::CHECK_MS).await;
     }
     for id in sim.with(incomplete) {

@@ -1,9 +1,9 @@
 //! A member that is started with a new or restored data directory, while its folder still has the blocks of
 //! the old one.
 //!
-//! The member then runs in a world of its own, without faults, while the first stands still. It has the
-//! same cluster id, and gives out the same ids of groups. Afterwards the member gets its old data
-//! directory back, and must have all that it had.
+//! The member then runs in a separate world without faults, while the original world is suspended. The new
+//! cluster has the same cluster id, and assigns the same group ids. Afterwards the member gets its old data
+//! directory back, and must still have all its blocks.
 
 use quorate_files::BlockId;
 use quorate_files::folder::{Label, Origin};
@@ -27,7 +27,8 @@ pub fn beside(folder: Folder, random: &mut Random) -> Folder {
     Folder { origin, remembered, ..folder }
 }
 
-/// The course of the other world: its only member creates a bucket and sweeps it until all garbage is gone.
+/// Directs the separate world: its only member creates a bucket and sweeps until everything that it takes for
+/// garbage is gone.
 pub async fn direct(sim: Sim) {
     if let Some((id, files)) =
         sim.with(|world| world.up().first().and_then(|id| Some((*id, world.files(*id)?))))

@@ -1,8 +1,10 @@
-//! An operator who removes members without draining them, and relies on the guard, as the server does.
+//! An operator who removes members without draining them, and relies on the *guard*: `secure_blocks_of`,
+//! which the server calls before it proposes a removal.
 //!
-//! The guard vouches for the blocks of a member that answers. Any other member is lost with its disk as by a
-//! fault, so the operator gives up if three replicas are not required to tolerate that loss. For a block that
-//! a start could not read, the guard promises only that it is not the last copy of a named one.
+//! If the member responds, the guard ensures that the remaining replicas have its blocks. Otherwise the
+//! removal loses the member's disk as a fault would, so the operator gives up unless three replicas must
+//! tolerate that loss. For a block that the member could not read at its start, the guard promises only that
+//! it is not the last copy of a block that a record refers to.
 
 use quorate_files::BlockId;
 use quorate_kv::GroupKind;
@@ -11,7 +13,7 @@ use super::member::Member;
 use super::world::{Order, Sim, World, is_masked, note};
 use crate::faults::Fault;
 
-/// When a removal was asked for.
+/// When a removal was requested: the logical timestamp, and the index of the directory view at that time.
 #[derive(Clone, Copy)]
 struct Asked {
     stamp: u64,
@@ -62,7 +64,8 @@ impl Sim {
         let blocks = world.discard(id, &lost)?;
         world.change_members(Order::Remove(id));
         world.count("members removed");
-        // The guard has relied on the replicas that stay, as they were at some time since it was asked.
+        // The guard has counted the remaining replicas in some view of the directory since the request. It is
+        // unknown which, so require only the majority of the smallest.
         let World { views, fewest_replicas, .. } = &mut *world;
         for view in &views[began.view..] {
             for (_, volume) in view.directory.of_kind(GroupKind::Volume) {
@@ -76,8 +79,8 @@ impl Sim {
 }
 
 impl World {
-    /// Returns true if the node can be spared, a voter remains that is not drained, and wrong clocks
-    /// remain a minority.
+    /// Returns true if this member may be removed: every group keeps a quorum, another voter remains that is
+    /// not drained, and wrong clocks remain a minority.
     fn can_shrink(&self, id: u64) -> bool {
         let voters = self.view().members.voters().filter(|voter| *voter != id).count();
         self.is_faulty
@@ -86,15 +89,16 @@ impl World {
             && 2 * self.wrong_clocks.len() < voters
     }
 
-    /// Returns the member's copies for which the guard does not vouch, or `None` if their loss cannot be
-    /// tolerated.
+    /// Returns the member's blocks that the removal guard has not secured on other replicas, or `None` if
+    /// their loss cannot be tolerated.
     fn unsecured(&self, id: u64, began: u64) -> Option<Vec<BlockId>> {
         let member = self.members.get(&id)?;
         let has_answered = member.agreed_at > began.max(member.started_at)
             || self.faults_so_far().all(|fault| is_masked(fault) || fault == Fault::Remove);
         let mut blocks = member.block_ids();
         blocks.retain(|block| !has_answered || !member.lists(*block));
-        // A replica confirms a block without reading it.
+        // A replica confirms a block without reading it, so the guard could rely on a damaged copy. Remove no
+        // member while any copy is damaged.
         let has_damage = |member: &Member| member.flipped.iter().any(|block| member.has_damaged(*block));
         let can_lose =
             blocks.iter().all(|block| (has_answered && self.is_named(*block)) || self.can_lose_copy(*block));

@@ -1,7 +1,8 @@
 //! What a client's request has asked of the members, and when consensus may leave its outcome unknown.
 //!
-//! A request runs in one task, so the task that is being polled tells whose command or block it is. The
-//! commands of other clients and of background tasks excuse nothing.
+//! A request runs in one task, so the task that is being polled identifies the request that sends a command
+//! or a block. An undecided command of another client or of a background task does not excuse a request's
+//! failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use super::world::World;
 pub struct Progress {
     /// The request's last command, if its outcome is unknown.
     pub undecided: Option<Sent>,
-    /// The generations of its volume in which each block was sent.
+    /// For each block, the generations (placements) of its volume under which it was sent.
     generations: BTreeMap<BlockId, BTreeSet<u64>>,
 }
 

@@ -3,10 +3,10 @@
 //! A member reports itself healthy if it has counted its missing blocks and found none. At first only the
 //! writer knows which blocks of an upload a member has missed. So there are two requirements:
 //!
-//! | if this is healthy | it lacks no block that records have named |
+//! | who reports itself healthy | must have every block that records have referred to |
 //! |---|---|
-//! | a member | since before it started |
-//! | every member, while all know the directory and none has left another out | for some seconds, unless a crash since then may have lost a writer's report |
+//! | one member | since before that member started |
+//! | every member, while all know the directory and no upload has skipped one | for some seconds, unless a crash since then may have lost a writer's report |
 
 use quorate_files::{BlockId, Health};
 

@@ -27,7 +27,7 @@ pub use quorate_sim_base::settings::files::LATE_MS;
 /// The true time at which a run begins, in milliseconds since 1970.
 const BEGIN_MS: u64 = 1_800_000_000_000;
 
-/// Records a remark: `note!(world, "member {id} crashes")`.
+/// Adds a note to the trace: `note!(world, "member {id} crashes")`.
 macro_rules! note {
     ($world:expr, $($text:tt)*) => {
         if $world.is_recording {
@@ -98,14 +98,14 @@ pub struct BucketGroup {
     pub name: String,
     /// The state of the replica that has applied the most. Only the checks and planted bugs read it.
     pub state: State<MemoryStorage>,
-    /// The [stamp](World::stamp) of the bucket's creation; `None` once it is closed.
+    /// The [logical timestamp](World::stamp) of the bucket's creation; `None` once it is closed.
     pub open_since: Option<u64>,
     pub records: Records,
     /// The lifecycle rules, as clients have set them.
     pub rules: Vec<Rule>,
-    /// The blocks that the bucket's records name, each with the moment since which it is named.
+    /// The blocks that the bucket's records refer to, each with the moment of the first such reference.
     pub named: BTreeMap<BlockId, Moment>,
-    /// Sweeps that [`Plant::CommitWithoutFence`] has kept from the state.
+    /// The number of sweeps that [`Plant::CommitWithoutFence`] has reported as done without proposing them.
     pub hidden_sweeps: u32,
 }
 
@@ -115,11 +115,12 @@ pub struct BucketGroup {
 pub struct History {
     /// The answered operations, by bucket name.
     pub answered: BTreeMap<String, Vec<objects::Operation>>,
-    /// Changes without an answer: bucket, stamp of the invocation, and what they do.
+    /// The changes without an answer, by request number: the bucket, the logical timestamp of the invocation,
+    /// and the changes.
     pub unanswered: BTreeMap<u64, (&'static str, u64, Vec<objects::Change>)>,
-    /// Changes whose clients were told that nothing has changed.
+    /// The numbers of the requests whose clients were told that nothing has changed.
     pub failed: BTreeSet<u64>,
-    /// Changes that a bucket has made, with the stamp.
+    /// The logical timestamp at which a bucket applied each request, by request number.
     pub applied: BTreeMap<u64, u64>,
     pub contents: BTreeMap<u64, Bytes>,
     /// Multipart uploads that their clients have aborted, and those that have expired: by the name of the
@@ -149,37 +150,38 @@ pub struct World {
     pub proposed_ms: BTreeMap<u64, u64>,
     /// The clients' requests in progress, by the number of their task.
     pub requests: BTreeMap<usize, Progress>,
-    /// The stamp at which a member that had left a bucket's replicas last returned, by bucket and member;
-    /// `u64::MAX` while it has not.
+    /// The logical timestamp at which a member that had lost its replica of a bucket last got one again, by
+    /// bucket and member; `u64::MAX` while it has none.
     pub absent_until: BTreeMap<(u32, u64), u64>,
-    /// The stamp at which a replica last ended with a command in progress, by bucket and member.
+    /// The logical timestamp at which a replica last ended with a command in progress, by bucket and member.
     pub ended_at: BTreeMap<(u32, u64), u64>,
-    /// The calls with a command that have arrived. A connection never delivers one twice.
+    /// The numbers of the `Execute` calls that have arrived. Duplicates are dropped, since a real connection
+    /// never delivers a call twice.
     pub delivered: BTreeSet<u64>,
     /// The committed states of the first group, one for each change of the members or the directory.
     pub views: Vec<View>,
     pub buckets: BTreeMap<u32, BucketGroup>,
-    /// How many copies of a block faults have destroyed.
+    /// For each block, the number of its copies that faults have destroyed.
     pub losses: BTreeMap<BlockId, usize>,
     /// The fewest replicas that each volume has ever had.
     pub fewest_replicas: BTreeMap<u32, usize>,
-    /// The stamp at which a member last began to join a volume, by volume and member.
+    /// The logical timestamp at which a member last began to join a volume, by volume and member.
     pub joined: BTreeMap<(u32, u64), u64>,
-    /// The stamp at which a member last left a volume, likewise.
+    /// The logical timestamp at which a member last left a volume, by volume and member.
     pub left: BTreeMap<(u32, u64), u64>,
-    /// The stamp at which a replica last refused a block because it was still handing over a volume that had
-    /// returned to it.
+    /// The logical timestamp at which a replica last refused a block because it was still handing over a
+    /// volume that had returned to it.
     pub refused_at: u64,
-    /// How far true time has leapt.
+    /// The sum of the leaps by which true time has been advanced, so that days pass in a short run.
     pub leapt_ms: u64,
     /// Members whose clocks have been wrong at some time.
     pub wrong_clocks: BTreeSet<u64>,
     /// Members whose disks have been full or read-only, or have failed reads, at some time.
     pub troubled_disks: BTreeSet<u64>,
-    /// The stamp at which a process last ended.
+    /// The logical timestamp at which any member's process last ended.
     pub crashed_at: u64,
     pub history: History,
-    /// True while there are faults.
+    /// True until the fault phase ends.
     pub is_faulty: bool,
     /// The time by which everything that is delayed has arrived.
     pub late_until: u64,
@@ -230,7 +232,8 @@ impl World {
         Fault::ALL.iter().copied().filter(|fault| self.faults[*fault as usize] > 0)
     }
 
-    /// Draws how long something takes: up to `usual_ms`, unless it is late.
+    /// Draws the duration of an operation: up to `usual_ms`, or up to [`LATE_MS`] if the fault `slow` hits
+    /// it.
     pub fn delay(&mut self, usual_ms: u64) -> u64 {
         let most = if self.strikes(Fault::Slow, self.settings.late_percent) { LATE_MS } else { usual_ms };
         let ms = self.random.below(most + 1);
@@ -293,7 +296,7 @@ pub struct Sim {
 }
 
 impl Sim {
-    /// Creates the world of members that have not started yet.
+    /// Creates a world whose founding members have not started yet.
     pub fn new(settings: Settings, plant: Option<Plant>, mut random: Random, founders: Range<u64>) -> Self {
         let runtime = Runtime::new(random.fork());
         let world = World {

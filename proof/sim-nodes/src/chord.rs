@@ -8,13 +8,13 @@
 //! There are two kinds of runs. *Gentle* runs keep to the assumptions of Zave's theorem: no live node is
 //! considered dead (timeouts are longer than anything that can delay a reply, and no message is lost), and no
 //! node fails or leaves if this would leave a member without a live successor or the ring with too few
-//! principals. Her invariant is checked after every step that changes a pointer. *Rough* runs lose messages,
-//! cut links and let clocks jump, so live nodes are considered dead; the only guarantee is that the ring is
-//! repaired after the faults have ended.
+//! principals (members that no successor list skips). Her invariant is checked after every step that changes
+//! a pointer. *Rough* runs lose messages, cut links and let clocks jump, so live nodes are considered dead;
+//! the only guarantee is that the ring is repaired after the faults have ended.
 //!
 //! Chord alone does not rejoin rings that a partition has separated. So in rough runs each host regularly
-//! asks a well-known node which node is responsible for its own identifier. A host that is not found leaves
-//! and joins again.
+//! asks a well-known node to look up the host's own identifier. If the lookups keep returning another node,
+//! the host leaves and joins again.
 //!
 //! | subject | file |
 //! |---|---|
@@ -136,8 +136,8 @@ impl<R: Rules + Clone> ChordWorld<R> {
         self.check_ring(node);
     }
 
-    /// Forgets the keys that only this node holds. This includes keys that it has just received: the sender
-    /// may get the acknowledgement and delete them.
+    /// Stops requiring the keys that are lost with this node, because no other node holds them. This includes
+    /// keys that it has just received: their sender may still get the acknowledgement and delete them.
     fn forget_keys_of(&mut self, lost: usize) {
         let others = self.base.nodes.iter().filter(|node| node.place() != lost);
         let others: BTreeSet<u64> = others.flat_map(|node| node.keys_not_offered_to(node_id(lost))).collect();

@@ -81,8 +81,8 @@ fn of_notice(body: Bytes) -> Option<Label> {
     Some(in_group(group, label))
 }
 
-/// Labels a message that members exchange for clients, which is the same in every protocol. `stamp` is its
-/// term, ballot or epoch.
+/// Labels a message that members exchange on behalf of clients, which is the same in every protocol. `stamp`
+/// is its term, ballot or epoch.
 fn of_client(message: &ClientMessage, stamp: (&'static str, Value)) -> Label {
     match message {
         ClientMessage::Forward { id, proposals } => {

@@ -1,5 +1,5 @@
-//! The nodes of the simulator, and the worlds that they form. `quorate-sim` states the purpose and the
-//! invariants.
+//! The nodes of the simulator, and the worlds that they form. The simulator's purpose and invariants are
+//! documented in `quorate-sim`.
 //!
 //! Each module may only use the ones below it in this table, and `quorate-sim-base`:
 //!

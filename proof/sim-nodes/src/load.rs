@@ -18,7 +18,7 @@ use crate::base::env::Env;
 use clients::Clients;
 use watchers::Watchers;
 
-/// The load, as far as recovery depends on it.
+/// The clients and watchers of a world, as the recovery phase sees them.
 pub trait Load {
     /// Ends the load: clients complete the requests in flight and send no others.
     fn stop(&mut self);

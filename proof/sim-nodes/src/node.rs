@@ -16,7 +16,7 @@
 //! | a replica: the product's orderer, and its settings | `replica`, `config` |
 //! | its state machine with the clients: of a keyspace, a site of atomic commit, or a bucket | `service`; `keyspace`, `watches`; `ledger`; `bucket` |
 //! | several keyspaces: starting and removing replicas, transactions across them | `directory`, `transactions` |
-//! | the log: its recovery, the faults of its disk, damage to copies | `durable`, `journal`, `disk_faults`, `log_fuzz` |
+//! | the log: recovery, disk faults, fuzzing on copies | `durable`, `journal`, `disk_faults`, `log_fuzz` |
 //! | calls between the object stores of nodes | `call` |
 //! | snapshots for other nodes | `images` |
 
@@ -58,7 +58,7 @@ use durable::Durable;
 use host::Host;
 use ids::node_id;
 
-/// How many bytes before the last frame count as recent.
+/// A bit flip that is aimed at recent entries hits within this many bytes before the log's last frame.
 const RECENT_BYTES: u64 = 4096;
 
 /// See the [module](self).
@@ -114,7 +114,7 @@ impl<C: Consensus> Node<C> {
     fn tick(&mut self, env: &mut Env) {
         let Some(host) = &mut self.up else { return };
         if self.stall.frozen_until > env.now {
-            // The clock may resume earlier, when the faults end.
+            // Check again within a tick: the clock resumes before `frozen_until` if the faults end first.
             self.next_tick = self.stall.frozen_until.min(env.now + self.tick_us);
         } else if self.next_tick <= env.now {
             self.next_tick = env.now + self.tick_us;
@@ -250,8 +250,8 @@ impl<C: Consensus> Node<C> {
         }
     }
 
-    /// Flips a bit on the disk where the log can detect it; with `recent`, in recent entries. Returns false
-    /// if there is nothing to flip.
+    /// Flips a bit on the disk at a position where the log can detect the damage. With `recent`, the bit is
+    /// in the most recent entries. Returns false if there is nothing to flip.
     pub fn flip_bit(&mut self, recent: bool, random: &mut Random, env: &mut Env) -> bool {
         let durable = match (&self.up, &self.down) {
             (Some(host), _) => &host.process.durable,

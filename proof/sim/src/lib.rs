@@ -14,7 +14,7 @@
 //!
 //! | crate | subject |
 //! |---|---|
-//! | `quorate-sim` | one run, many runs, shrinking a failed run; worlds that a visitor watches |
+//! | `quorate-sim` | one run, many runs, shrinking a failed run; interactive worlds for the lab |
 //! | `quorate-sim-files` | the object store on a cluster of replicas |
 //! | `quorate-sim-nodes` | replicas and nodes of Chord, with their operators, clients and worlds |
 //! | `quorate-sim-base` | event loop, network, nemesis, settings, checks, traces; the tables of faults and of bugs |

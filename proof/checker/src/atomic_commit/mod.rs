@@ -32,7 +32,7 @@ use core::fmt;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Txn {
-    /// The coarse start time, if ids have one.
+    /// The coarse time at which the transaction started, or 0 if the host's ids have none.
     pub epoch: u64,
     /// The site that coordinates the transaction.
     pub coordinator: u64,

@@ -11,7 +11,7 @@ use alloc::format;
 
 const PROPERTY: &str = "AC4";
 
-/// Transactions without a failure so far.
+/// The checker of AC4. It tracks the votes, and which transactions no failure has affected.
 #[derive(Clone, Debug, Default)]
 pub struct NonTriviality {
     polls: Polls,

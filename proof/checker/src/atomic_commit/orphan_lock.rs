@@ -1,8 +1,8 @@
 //! Property **NoOrphanLock**: every lock belongs to a transaction with an unresolved record at the site.
 //!
-//! Otherwise the lock would never be released; the site has forgotten its vote, or finished a transaction
+//! An orphaned lock would never be released: the site has forgotten its vote, or has finished a transaction
 //! without releasing its locks. Conversely, a site that voted yes and has not decided must hold its locks:
-//! see `holders` in [`check`].
+//! see `need` in [`check`].
 
 use super::Txn;
 use crate::Violation;

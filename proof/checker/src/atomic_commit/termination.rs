@@ -15,7 +15,7 @@ const PROPERTY: &str = "AC5";
 #[derive(Clone, Debug)]
 pub struct Termination {
     bound: u64,
-    /// The start time, by transaction and site.
+    /// The time since which a site has waited for a decision, by transaction and site.
     open: BTreeMap<(Txn, u64), u64>,
     healed: Option<u64>,
 }

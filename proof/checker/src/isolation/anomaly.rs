@@ -55,10 +55,10 @@ impl Kind {
     }
 }
 
-/// The order that a cycle needs in addition to the data's own edges.
+/// The ordering constraint that a cycle needs in addition to the data dependencies (ww, wr and rw edges).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Time {
-    /// The cycle has no edges of time: no serial order at all explains the reads.
+    /// The cycle has only data dependencies: no serial order at all explains the reads.
     None,
     /// The order of each process's own transactions.
     Process,

@@ -6,8 +6,8 @@
 //! a long fork; anything else is G2-item. Edges of time are left out at first, so a reported cycle has them
 //! only if it needs them. For each kind a short cycle is reported, by breadth-first search.
 //!
-//! Every cycle is found. Its kind is subject to a limit of work; beyond it, a component that has only cycles
-//! with rw edges is reported as G2-item, the weakest claim.
+//! Every component with a cycle is reported, but the work of classifying it is limited. If the limit is
+//! reached, a component whose cycles all have rw edges is reported as G2-item, the weakest claim.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -20,10 +20,10 @@ use super::index::number;
 /// The maximum number of nodes visited to find a cycle's kind, in each component.
 const WORK: usize = 3_000_000;
 
-/// The number of nodes from which the shortest cycle is searched.
+/// The maximum number of start nodes that are tried in the search for a short cycle.
 const BEGINNINGS: usize = 64;
 
-/// A cycle: nodes, each with the edge that leads to the next, the last's to the first.
+/// A cycle: its nodes, each with the edge to the next one. The last edge leads back to the first node.
 pub(super) struct Cycle {
     pub kind: Kind,
     pub time: Time,
@@ -57,7 +57,8 @@ pub(super) fn find(graph: &Graph, time: Mask) -> Vec<Cycle> {
 struct Search<'g> {
     graph: &'g Graph,
     inside: Vec<bool>,
-    /// For each node, the search that last reached it. `from` holds its predecessor and the edge.
+    /// For each node, the number of the search that last reached it. `from` holds its predecessor in that
+    /// search, and the edge.
     stamp: Vec<u32>,
     now: u32,
     from: Vec<(u32, u32)>,
@@ -175,7 +176,7 @@ impl Search<'_> {
                 if if rw { by_rw } else { !others.allows(&edge.why) } {
                     continue;
                 }
-                // A helper node lies in the middle of an rw edge.
+                // A helper node splits one rw edge in two, so its outgoing edge still counts as that rw edge.
                 let state = (edge.to, rw || by_rw && matches!(edge.why, Why::After { .. }));
                 if reached.contains_key(&state) {
                     continue;

@@ -3,7 +3,7 @@
 //! Every edge holds in every order of the transactions that explains the reads, so a cycle proves that there
 //! is none:
 //!
-//! - the versions of a chain are in its order;
+//! - the versions of a key whose order is known (its *chain*) were written in that order;
 //! - a transaction that reads a version and writes the key makes the *next* one, since nothing comes between
 //!   its read and its write;
 //! - elements of a list that are not in its longest read come after that read; writes to a register have no
@@ -74,7 +74,7 @@ impl KeyEdges<'_, '_> {
         self.key.writes.get(&value).is_some_and(|written| written.place.is_some())
     }
 
-    /// Returns the successor of a version in the chain.
+    /// Returns the version after this one in the key's known order of versions, if any.
     fn in_chain_after(&self, version: Version) -> Option<u64> {
         let at = match version {
             None => 0,
@@ -116,8 +116,8 @@ impl KeyEdges<'_, '_> {
             others.iter().for_each(|(_, value)| self.ww(base, *value));
         }
         if let Some(floor) = floor {
-            // An update of a list has a known position. If it is not in the longest read, it also comes after
-            // that read.
+            // An append by a transaction that read the list first has a known predecessor. If the append is
+            // not in the longest read, it also comes after that read.
             let firsts = self.next.values().filter_map(|touch| touch.first);
             let updates: Vec<u64> = firsts.filter(|first| !self.placed(*first)).collect();
             updates.into_iter().for_each(|first| self.ww(floor, first));
@@ -153,7 +153,8 @@ impl KeyEdges<'_, '_> {
     }
 }
 
-/// Adds a timeline for each process. A transaction without a known end may take effect after its successors.
+/// Adds the edges that order each process's own transactions. A transaction of unknown outcome has no
+/// outgoing edge: it may take effect after the later ones of its process.
 fn processes(index: &Index, graph: &mut Graph) {
     let mut of: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for at in (0..index.history.len()).filter(|at| index.happened[*at]) {
@@ -162,8 +163,9 @@ fn processes(index: &Index, graph: &mut Graph) {
     of.into_values().for_each(|own| line(index, graph, own, Why::Process));
 }
 
-/// Adds a timeline of completions: each completed transaction leads to its position, and the last position
-/// before a start leads to that transaction.
+/// Orders these transactions by time with a linear number of edges. Each completion gets a helper node, and
+/// these form a chain in time order. A committed transaction has an edge to its helper, and the last helper
+/// before an invocation has an edge to the invoked transaction.
 fn line(index: &Index, graph: &mut Graph, mut of: Vec<usize>, why: Why) {
     let mut ends = of.clone();
     ends.retain(|at| index.history[*at].status == Status::Committed);

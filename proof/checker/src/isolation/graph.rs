@@ -1,8 +1,8 @@
 //! The precedence graph, and its strongly connected components.
 //!
-//! Nodes are the transactions that happened, and helper nodes that keep the number of edges linear: one for
-//! each completion, in a line along time, and again for each process; and one for each key, between the
-//! readers of its last known version and the writers of unknown position after it.
+//! Nodes are the transactions that happened, and helper nodes that keep the number of edges linear. Each
+//! completion has one helper in the chain of real time and one in the chain of its process. Each key has one
+//! helper between the readers of its last known version and the later writers whose position is unknown.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -57,7 +57,8 @@ impl Mask {
             Why::Process => Mask::PROCESS,
             Why::Time => Mask::TIME,
         };
-        // A helper is reached by an rw edge only, so the path may continue.
+        // `After` edges are always allowed: they leave a key's helper node, which only an rw edge can have
+        // reached.
         (self.0 | Mask::AFTER.0) & kind.0 != 0
     }
 }

@@ -8,8 +8,8 @@
 //! - the **touches**: for each transaction that happened, the version it read before writing the key, and the
 //!   first and last value it wrote.
 //!
-//! A transaction of unknown outcome happened if another one that happened has read its value. It then has a
-//! start but no end.
+//! A transaction of unknown outcome counts as having happened if a transaction that happened has read one of
+//! its values. It then has an invocation time but no completion time.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -28,7 +28,7 @@ pub(super) struct Written {
     pub by: u32,
     /// True if this is the writer's last value for the key: the version that others see.
     pub last: bool,
-    /// The position in the chain.
+    /// The value's position in the key's known order of versions, if it has one.
     pub place: Option<u32>,
 }
 
@@ -89,7 +89,7 @@ impl<'h> Index<'h> {
         self.anomalies.push(Anomaly::new(kind, detail));
     }
 
-    /// Returns the key of an operation.
+    /// Returns the index in `keys` of an operation's key.
     fn key(&self, op: &Op) -> usize {
         self.names[&op.key()[..]] as usize
     }
@@ -182,7 +182,8 @@ impl<'h> Index<'h> {
         values
     }
 
-    /// Checks the values of a read on their own.
+    /// Checks that each value of a read was written by a transaction that did not abort, and that none occurs
+    /// twice.
     fn judge_values(&mut self, key: usize, at: usize, values: &[u64]) {
         let (txn, name) = (&self.history[at], Name(self.keys[key].name));
         let mut met = BTreeMap::new();
@@ -207,7 +208,7 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Processes a transaction: its external reads, and its writes.
+    /// Records, for each key, what a transaction read from other transactions and what it wrote.
     fn collect_touches(&mut self, by: u32) {
         let txn = &self.history[by as usize];
         let mut locals: Vec<(usize, Local)> = Vec::new();
@@ -257,7 +258,7 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Builds a key's chain.
+    /// Builds a key's chain: the versions whose order is known.
     fn order(&mut self, key: usize) {
         let (longest, by) = self.keys[key].longest;
         self.judge_values(key, by as usize, longest);

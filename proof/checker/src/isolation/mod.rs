@@ -23,9 +23,9 @@
 //! | [`bank`], [`fractured`], [`long_fork`] | special cases that need no graph |
 //!
 //! Every reported anomaly is real: no order explains it (tested against all possible orders in
-//! `tests/it/isolation_twin.rs`). The converse holds for histories that are *fully observed*: a last
-//! transaction reads each list completely, or each version of a register has a position. Otherwise an anomaly
-//! may remain undetected.
+//! `tests/it/isolation_twin.rs`). Conversely, every anomaly is found in histories that are *fully observed*:
+//! a last transaction reads each list completely, or each version of a register has a position. Otherwise an
+//! anomaly may remain undetected.
 //!
 //! Not checked: reads of transactions that did not happen, and ranges (phantoms); a workload that reads
 //! ranges should read a list of their content.
@@ -59,7 +59,7 @@ pub enum Level {
     Strict,
 }
 
-/// The maximum number of reported anomalies.
+/// The maximum number of further anomalies that a report names after the most severe one.
 const TOLD: usize = 16;
 
 /// Returns all anomalies with respect to a [`Level`], the most severe first. Of each component of the graph

@@ -11,7 +11,7 @@ use super::index::Index;
 
 /// Describes a cycle as an anomaly.
 pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
-    // Start with a transaction: a helper is described with the edge before it.
+    // Start with a transaction, because a helper node is described as a part of the edge that leads to it.
     let transaction = |(node, _): &(u32, Edge)| (*node as usize) < index.history.len();
     let first = cycle.steps.iter().position(transaction).unwrap_or(0);
     let steps = || cycle.steps[first..].iter().chain(&cycle.steps[..first]);
@@ -26,7 +26,7 @@ pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
             from = *node;
         }
         let to = edge.to;
-        // Edges that lead to or between helpers are described once, by the one that leaves them.
+        // A path through helper nodes is described once, at the edge that reaches the next transaction.
         if let (Some(one), Some(other)) = (name(from), name(to)) {
             let why = reason(
                 index,

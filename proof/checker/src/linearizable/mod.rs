@@ -13,15 +13,15 @@
 //! - *The order of answered operations is fixed* ([`order`]): by revision, and at one revision the write
 //!   before the reads, which commute. It only remains to compare that order with real time.
 //! - *Only ambiguous writes remain to be placed* ([`search`]). Each may go into any gap of the order that
-//!   ends after its invocation, or nowhere. A gap once open to it stays open, so ambiguous operations with
-//!   equal effect are interchangeable and only their number matters. Values that were never read are
-//!   equivalent.
+//!   ends after its invocation, or nowhere. If a write fits into one gap in time, it fits into all later
+//!   ones, so ambiguous operations with equal effect are interchangeable and only their number matters.
+//!   Values that were never read are equivalent.
 //!
 //! The revision of an ambiguous write is unknown, so the register ([`model`]) is symbolic: its revisions are
 //! intervals that each response narrows, and a read makes them exact.
 //!
-//! The search inserts a write only if a response has no other explanation. Failed states are remembered, and
-//! so is every later arrival there with fewer ambiguous operations left.
+//! The search inserts a write only if a response has no other explanation. It remembers the states that have
+//! failed, and skips a later visit to such a state unless other ambiguous operations are still available.
 //!
 //! # Caveats
 //!

@@ -1,13 +1,14 @@
 //! One key's register, with revisions known only within bounds.
 //!
-//! Invariants of [`State`]: the store's revision is at least `floor`, and was exactly the header's after an
-//! answered operation; `modified.hi` is [`OPEN`] only while the newest write is an ambiguous one that no
-//! answer has bounded yet; `create + version - 1 <= modified` in every concrete state described.
+//! Invariants of [`State`]: the store's revision is at least `floor`, and right after an answered operation
+//! it equals the revision in that response's header; `modified.hi` is [`OPEN`] only while the newest write is
+//! an ambiguous one that no answer has bounded yet; and `create + version - 1 <= modified` holds in every
+//! concrete state that the bounds allow.
 
 /// The upper bound of an unbounded revision.
 pub(super) const OPEN: u64 = u64::MAX;
 
-/// Represents every value that was never read.
+/// The number that stands for every value that no read has returned.
 pub(super) const UNSEEN: usize = 0;
 
 /// A revision between two bounds, both included.
@@ -40,7 +41,7 @@ pub(super) struct Live {
     pub version: u64,
 }
 
-/// A record as read, with its value numbered.
+/// A record that a response has shown, with its value replaced by a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Shown {
     pub value: usize,
@@ -129,7 +130,8 @@ impl State {
         let Some(old) = self.live else {
             return Some(Live { value, create: at, modified: at, version: 1 });
         };
-        // The old record's own puts lie between its creation and this one.
+        // Each of the old record's `version` puts took a revision before this put, which bounds the creation
+        // revision from above.
         let create =
             if at.hi == OPEN { old.create } else { old.create.at_most(at.hi.checked_sub(old.version)?)? };
         Some(Live { value, create, modified: at, version: old.version.saturating_add(1) })

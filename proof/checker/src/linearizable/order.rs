@@ -16,7 +16,8 @@ pub(super) struct Step<'a> {
     pub action: Action,
     /// Operations invoked later than this cannot come before this step.
     pub deadline: u64,
-    /// The nearest step, this one included, that shows the record or its absence; the end if none does.
+    /// The index of the first step, from this one on, that shows the record or its absence; the number of
+    /// steps if none does.
     pub next_shown: usize,
 }
 

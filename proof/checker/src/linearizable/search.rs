@@ -6,18 +6,19 @@
 //! - *Look-ahead.* The next response with the record determines the creation, newest write and version that
 //!   the register must reach; a state that cannot reach them is dropped ([`doomed`]).
 //! - *No idle insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the one
-//!   that will be shown, to make a key exist that the next answer needs, or to be the value shown; a delete
-//!   never directly after an inserted put.
-//! - *Reserved values.* When a value was shown at as many unexplained revisions as there are ambiguous writes
-//!   of it, all of them are needed there and none is free to serve elsewhere.
+//!   that will be shown, to make a key exist that the next answer needs, or to be the value shown. A delete
+//!   is never inserted directly after an inserted put.
+//! - *Reserved values.* A value may be shown at revisions that no answered write explains. If there are as
+//!   many such revisions as ambiguous writes of the value, all these writes are needed there and are not
+//!   tried anywhere else.
 //!
-//! The search runs twice, first section by section: a response with the record makes the register's state
-//! exact, so the history from there to the next such response must have an explanation by itself, with all
-//! ambiguous writes available. Nearly every violation shows here, early and next to its cause. The second
-//! search covers the whole history, where no write may be used twice.
+//! The search runs twice. The first search goes section by section: a response that shows the record makes
+//! the register's state exact, so the history up to the next such response must have an explanation by
+//! itself, with all ambiguous writes available. Nearly every violation is found here, early and close to its
+//! cause. The second search covers the whole history, where no write may be used twice.
 //!
-//! A failed configuration is remembered with the ambiguous writes used so far; another arrival at the same
-//! place and state that has used those and perhaps more fails too.
+//! A failed configuration is remembered with the ambiguous writes used so far. A later visit to the same
+//! position and state fails too if it has used at least those writes.
 
 use super::PROPERTY;
 use super::model::{Action, OPEN, Shown, State, UNSEEN};
@@ -33,7 +34,7 @@ use core::fmt::Write as _;
 
 /// The maximum number of search steps, after which the key is undecided.
 const STEPS_MAX: u64 = 2_000_000;
-/// The number of operations shown before the one without an explanation.
+/// The number of preceding operations that a report lists with the unexplained one.
 const CONTEXT_SHOWN: usize = 8;
 
 /// Ambiguous writes with equal effect.
@@ -44,7 +45,8 @@ struct Class {
     free: bool,
 }
 
-/// One configuration on the path: the next answered operation, the state before it.
+/// One configuration on the search path: the index of the next answered operation, and the register's state
+/// before it.
 struct Frame {
     at: usize,
     state: State,
@@ -63,7 +65,8 @@ pub(super) struct Search<'a> {
     classes: Vec<Class>,
     /// Classes to try in every gap.
     free: Vec<usize>,
-    /// The other classes, by value. They are tried only where their value is shown.
+    /// The classes that are not free, by the value that they write. They are tried only where a response
+    /// shows that value.
     reserved: BTreeMap<usize, Vec<usize>>,
     used: Vec<u32>,
     stack: Vec<Frame>,
@@ -140,7 +143,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Explains the responses from `from`, where the register is in `state`, up to `to`.
+    /// Searches for an explanation of the steps `from..to`, starting with the register in `state`.
     fn explore(&mut self, from: usize, state: State, to: usize) -> Result<(), Violation> {
         self.used.fill(0);
         self.failed.clear();
@@ -245,7 +248,8 @@ impl<'a> Search<'a> {
         is_shown || (free && (wanted || needed))
     }
 
-    /// Returns the record as the nearest answer at or after `at` shows it, if one shows that it exists.
+    /// Returns the record that the first read at or after `at` shows, or `None` if it shows none or no read
+    /// follows.
     fn shown_next(&self, at: usize) -> Option<Shown> {
         let next = self.order.steps.get(at)?.next_shown;
         match self.order.steps.get(next)?.action {

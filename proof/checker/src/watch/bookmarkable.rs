@@ -1,7 +1,7 @@
 //! Property **WatchBookmarkable**: after a progress response at revision `R` no event at or below `R` comes.
 //!
-//! Progress revisions do not go back either. That every event up to `R` came before it is checked by
-//! [`super::reliable`], for which progress extends what must have been received.
+//! Progress revisions never decrease either. [`super::reliable`] checks that every event up to `R` arrived
+//! before the progress response.
 
 use super::{Delivery, Stream};
 use crate::Violation;

@@ -68,14 +68,16 @@ pub struct Stream {
     pub start_revision: u64,
     /// The messages received, in order of arrival.
     pub received: Vec<Received>,
-    /// The host waited until the watcher must have received everything up to this revision; 0 for none.
+    /// The watcher must have received every event up to this revision, because the host has waited for that;
+    /// 0 for no such requirement.
     pub complete_through: u64,
 }
 
 /// A complete response, with joined fragments.
 #[derive(Clone, Debug)]
 pub(crate) enum Delivery<'a> {
-    /// A connection asked for events from this revision on; none if it is not known.
+    /// A connection starts and asks for the events from the revision `from` on; `None` if that revision is
+    /// not known.
     Start {
         from: Option<u64>,
         resumed: bool,

@@ -1,9 +1,9 @@
 //! Property **WatchReliable**: no event is missing between a watch's start and its last response.
 //!
-//! Checked per connection against the history: the events received are exactly the matching ones from the
-//! revision asked for to the newest revision an event or a progress response reached, and, on the last
-//! connection, to [`Stream::complete_through`]. The other direction is checked too: each event received is
-//! one the store made, in all its fields, and one this watcher asked for.
+//! Each connection is checked against the history. It must have received exactly the matching events from the
+//! requested revision up to the newest revision of its events and progress responses. The last connection
+//! must also reach [`Stream::complete_through`]. Conversely, each received event must be in the store's
+//! history, with all its fields, and must match the watch.
 
 use super::{Delivery, Stream};
 use crate::Violation;
@@ -61,7 +61,8 @@ fn complete(stream: &Stream, coverage: &Coverage<'_>, history: &[Event]) -> Resu
             return Err(Violation::new(PROPERTY, detail));
         }
     }
-    // A connection that began "now" and was never answered has no known start; its first event gives one.
+    // A connection that watches "from now" and got no `Created` response has no known start; use its first
+    // event.
     let Some(from) = coverage.from.or(coverage.events.first().map(|event| event.revision)) else {
         return Ok(());
     };

@@ -23,8 +23,8 @@ fn name(event: &Event) -> Name<'_> {
 
 /// Checks that no event is repeated, across connections too.
 ///
-/// A transaction that puts and deletes one key in turn can make events that look alike; as many as the
-/// history has of them may come.
+/// A transaction that alternately puts and deletes one key can produce identical events. Such an event may
+/// arrive as often as the history contains it.
 pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     let mut seen: BTreeMap<Name<'_>, usize> = BTreeMap::new();
     for delivery in stream.deliveries() {

@@ -64,7 +64,7 @@ fn ac4_fails_on_an_abort_that_nothing_excuses() {
     let mut calm = NonTriviality::new();
     calm.begun(T, [1, 2]);
     calm.voted(1, T, Vote::Yes).unwrap();
-    // An abort before the last vote is checked with that vote.
+    // If the abort is reported before the last vote, the violation is found at that vote.
     calm.decided(3, T, Decision::Abort).unwrap();
     broken(calm.voted(2, T, Vote::Yes), "AC4", "site 3 decided abort");
 

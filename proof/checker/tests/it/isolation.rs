@@ -118,14 +118,14 @@ fn a_fractured_read_is_found_without_an_order() {
     let torn = [pair(1), pair(2), txn(3, &[read("x", 1), read("y", 2)])];
     assert_eq!(fractured::check(&torn).unwrap_err().property, "NoFracturedRead");
     fractured::check(&[pair(1), pair(2), txn(3, &[read("x", 2), read("y", 2)])]).unwrap();
-    // Another transaction wrote only one of them, possibly later.
+    // T2 wrote only `y`, possibly after T1, so this read is not fractured.
     fractured::check(&[pair(1), txn(2, &[write("y", 2)]), txn(3, &[read("x", 1), read("y", 2)])]).unwrap();
 }
 
 #[test]
 fn a_lost_update_is_found() {
     is(Kind::LostUpdate, &[txn(1, &[nothing("x"), write("x", 1)]), txn(2, &[nothing("x"), write("x", 2)])]);
-    // The result need not have been read.
+    // The lost update is found even though no transaction reads the final list.
     is(
         Kind::LostUpdate,
         &[
@@ -304,8 +304,8 @@ fn cost_of_checking(history: &[Transaction]) -> Duration {
 
 #[test]
 fn the_cost_of_a_hundred_thousand_transactions_is_far_from_quadratic() {
-    // As many transactions in 50 histories cost the same if the check is linear, and 50 times less if it is
-    // quadratic.
+    // Compare with the same number of transactions split into 50 histories. That costs the same if the check
+    // is linear, and 50 times less if it is quadratic.
     let short = serial(2000);
     let in_parts: Duration = (0..50).map(|_| cost_of_checking(&short)).sum();
     let mut history = serial(100_000);

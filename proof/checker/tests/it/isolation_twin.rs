@@ -68,7 +68,8 @@ fn explained(remaining: &[&Transaction], store: &Store, level: Level, versions: 
 /// A transaction's operations, outcome and timing.
 #[derive(Clone, Debug)]
 struct Plan {
-    /// Kind, key, and how many transactions back a read looks.
+    /// For each operation: its kind (0 writes, 1 reads), its key, and by how many transactions a read is
+    /// stale.
     ops: Vec<(u8, u8, u8)>,
     fate: u8,
     process: u8,

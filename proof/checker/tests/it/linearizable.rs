@@ -87,7 +87,7 @@ fn unseen_ambiguous_writes_explain_versions_and_generations() {
     let puts = [put((1, 2), "a", 2), lost_put(3, "x"), lost_put(4, "y"), put((5, 6), "b", 7)];
     check(&[&puts[..], std::slice::from_ref(&read)].concat()).unwrap();
     broken(check(&[&puts[1..], std::slice::from_ref(&read)].concat()), NAME, "no order explains");
-    // No room for two revisions between 2 and 4.
+    // The two ambiguous puts need two revisions between 2 and 4, but there is only one.
     let tight = get((9, 10), 4, Some(record("b", 2, 4, 4)));
     broken(
         check(&[puts[0].clone(), puts[1].clone(), puts[2].clone(), put((5, 6), "b", 4), tight]),
@@ -105,7 +105,7 @@ fn ambiguous_swap_takes_effect_only_when_its_comparison_holds() {
         |value: &str, modified, version| get((9, 10), modified, Some(record(value, 2, modified, version)));
     check(&[put((1, 2), "a", 2), lost_cas(3, 2, "x"), read("x", 4, 2)]).unwrap();
     broken(check(&[put((1, 2), "a", 2), lost_cas(3, 3, "x"), read("x", 4, 2)]), NAME, "no order explains");
-    // A swap on the revision an ambiguous put took.
+    // A swap that expects the revision of an ambiguous put.
     check(&[put((1, 2), "a", 2), lost_put(3, "y"), cas((5, 6), 4, "x", 5), read("x", 5, 3)]).unwrap();
     broken(
         check(&[put((1, 2), "a", 2), lost_put(3, "y"), cas((5, 6), 6, "x", 5)]),
@@ -183,7 +183,7 @@ fn long_history(operations: u64, lose_one_in: u64, values: u64) -> Vec<Operation
     recorder.into_operations()
 }
 
-/// Makes room between revisions, as writes to other keys do.
+/// Multiplies an operation's revisions by ten, which leaves gaps as writes to other keys would.
 fn spread(operation: &mut Operation) {
     let Completion::Ok(answer) = &mut operation.outcome else { return };
     let (Return::Put { revision }
@@ -234,8 +234,8 @@ fn long_histories_with_many_ambiguous_writes_are_decided_quickly() {
     }
 }
 
-/// Ambiguous writes have to be counted over the whole history: each piece alone is explicable, all together
-/// are not, once more versions are shown than writes were lost.
+/// Ambiguous writes have to be counted over the whole history. If the reads show more extra versions than
+/// there are ambiguous writes, each section alone has an explanation, but the whole history has none.
 #[test]
 fn versions_borrowed_from_too_few_ambiguous_writes_fail() {
     for lose_one_in in [20, 200, 1_000] {

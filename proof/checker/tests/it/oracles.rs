@@ -45,7 +45,7 @@ fn revision_order_fails_on_stale_reads_across_keys() {
     let stale = [put((1, 2), "a", 5), on("other", get((3, 4), 4, None))];
     broken(revision_order::check(&stale), "RevisionOrder", "older revision");
     revision_order::check(&[put((1, 3), "a", 5), on("other", get((3, 4), 4, None))]).unwrap();
-    // Many operations between the two must not hide the violation.
+    // Many operations between the put and the stale read must not hide the violation.
     let mut far = vec![put((1, 2), "a", 9), get((20, 21), 8, None)];
     far.extend((3..18).map(|at| get((at, at + 1), 10, None)));
     broken(revision_order::check(&far), "RevisionOrder", "[20..21]");
@@ -56,9 +56,10 @@ fn revision_order_fails_on_repeated_revisions() {
     let twice = [put((1, 9), "a", 2), Operation { client: 2, ..on("other", put((1, 9), "b", 2)) }];
     broken(revision_order::check(&twice), "RevisionOrder", "two writes were given revision 2");
     broken(revision_order::check(&[put((1, 9), "a", 2), put((1, 9), "b", 2)]), "RevisionOrder", "two writes");
-    // Parts of one transaction.
+    // Writes of one client to different keys, at the same times, are one transaction and may share a
+    // revision.
     revision_order::check(&[put((1, 9), "a", 2), on("other", put((1, 9), "b", 2))]).unwrap();
-    // A write that follows an answer cannot take the revision that was answered.
+    // A write that is invoked after a response must get a higher revision than that response had.
     broken(
         revision_order::check(&[get((1, 2), 4, None), put((3, 4), "a", 4)]),
         "RevisionOrder",

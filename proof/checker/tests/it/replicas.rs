@@ -91,7 +91,7 @@ fn logs_that_agree_late_and_differ_early_fail() {
     let name = "LogMatching";
     // A follower that took entry 3 without checking what precedes it.
     broken(log_matching::check(&[log(1, 0, &[1, 1, 2]), log(2, 0, &[1, 2, 2])]), name, "differ at or before");
-    // Equal id, other contents.
+    // The same index and ballot, but different contents.
     let mut other = log(2, 0, &[1, 1, 2]);
     other.entries[2].digest = 0;
     broken(log_matching::check(&[log(1, 0, &[1, 1, 2]), other]), name, "index 3");
@@ -253,7 +253,8 @@ fn a_leaders_proposals_keep_their_order() {
     [of(5, 50), of(6, 60), of(7, 70)].iter().for_each(|entry| order.observe_proposal(entry));
     order.observe_commit(1, &of(5, 50)).unwrap();
     let name = "LocalPrimaryOrder";
-    // The second is lost and another takes its place, or nothing does; the third is delivered all the same.
+    // The second proposal is lost, and its slot stays empty or gets another entry. The third proposal is
+    // delivered nevertheless.
     broken(
         order.clone().observe_commit(2, &of(7, 70)),
         name,

@@ -69,7 +69,8 @@ fn brute(remaining: &[Operation], store: &Store, newest: u64) -> bool {
                 if revision < store.revision || (answer.wrote() && revision == store.revision) {
                     continue;
                 }
-                // Other keys' writes bring the store to where the answer says it was.
+                // Assume that writes to other keys have raised the store's revision to the one in the
+                // response.
                 let mut next = store.clone();
                 next.revision = revision - u64::from(answer.wrote());
                 if next.run(&operation.call, revision) == *answer && brute(&rest, &next, newest) {
@@ -248,7 +249,7 @@ proptest! {
     }
 }
 
-/// The comparison means something only if both verdicts are common.
+/// Comparing the check with brute force is meaningful only if both valid and invalid histories are common.
 #[test]
 fn mutations_break_a_good_share_of_histories() {
     use proptest::strategy::ValueTree;

@@ -142,7 +142,7 @@ fn reliable_fails() {
     broken(run(vec![given(vec![event(3, "b", "other", 3, 1)])]), "WatchReliable", "never made");
     let outside = history().into_iter().filter(|event| event.key == b("z")).collect();
     broken(run(vec![given(outside)]), "WatchReliable", "outside the range");
-    // Nothing is required beyond the last revision seen, unless the host says so.
+    // Nothing is required beyond the last revision seen, unless `complete_through` is set.
     let short = stream(vec![events(3..=5)]);
     reliable::check(&short, &history()).unwrap();
     let claimed = Stream { complete_through: 7, ..short };

@@ -28,7 +28,7 @@ const LOADS: [(&str, &[&str], u32, u32); 4] = [
     ("linearizable range, 1,000 clients", &["range"], 1_000, 60_000),
 ];
 
-/// The load tool's output.
+/// One measurement, as the load tool reports it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
     per_second: f64,

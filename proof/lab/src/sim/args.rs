@@ -141,8 +141,8 @@ impl SimArgs {
         }
     }
 
-    /// Returns true if the world of files is requested by name. Among other worlds, it leaves out what it
-    /// cannot have, and fault classes have their usual names.
+    /// Returns true for `--protocol files`. Under `--protocol all` the world of files also runs, but it then
+    /// ignores the faults that it cannot have, and fault classes keep their usual names.
     fn is_files(&self) -> bool {
         self.protocol.as_deref() == Some(Protocol::Files.name())
     }
@@ -160,7 +160,7 @@ impl SimArgs {
         Ok(plan)
     }
 
-    /// Returns the requested list, if any.
+    /// Returns the text to print if `--plant`, `--faults` or `--set` has the value `list`.
     pub(super) fn list(&self) -> Option<String> {
         let asked = |flag: &Option<String>| flag.as_deref() == Some("list");
         if asked(&self.plant) {
@@ -255,5 +255,6 @@ fn fits(options: &Options, nodes: usize) -> bool {
     }
 }
 
-/// The events that a machine processes per second. Used to divide the time among the steps of shrinking.
+/// An estimate of the events that a machine simulates per second. It converts `--shrink` into a budget of
+/// events, which the steps of shrinking share.
 const EVENTS_A_SECOND: u64 = 500_000;

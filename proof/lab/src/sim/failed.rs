@@ -21,7 +21,7 @@ const LONGEST_US: u64 = 1_200_000_000;
 /// How long before a failure the page starts to show the run.
 const BEFORE_US: u64 = 100_000;
 
-/// Reports a failure. The command is printed before anything else is tried.
+/// Reports a failure. The command that repeats it is printed first, before shrinking starts.
 pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     println!("{failure}");
     let smaller = effort.map(|effort| {

@@ -52,7 +52,8 @@ impl Ord for Scheduled {
     }
 }
 
-/// A source of randomness for each subject, so that a change to one does not shift what the others draw.
+/// A separate source of randomness for each part of the world, so that a change to one part does not shift
+/// the numbers that the others draw.
 pub struct Randomness {
     pub network: Random,
     pub disk: Random,
@@ -91,7 +92,8 @@ pub struct Env {
     /// Nodes with a slow disk, and until when it is slow.
     pub slow_disks: BTreeMap<usize, u64>,
     pub releases: Releases,
-    /// The notices that the object store has yet to receive, each with the place of its node.
+    /// The notices that the object store has yet to receive, each with the index of the node that it
+    /// concerns.
     pub notices: Vec<(usize, Notice)>,
     queue: BinaryHeap<Scheduled>,
     scheduled: u64,

@@ -1,11 +1,11 @@
-//! Transaction epochs: how long a transaction can be referred to by its name.
+//! Transaction epochs: coarse periods of time that limit how long a transaction's id can be used.
 
 use quorate_commit::{Protocol, Termination};
 
 use super::env::Env;
 use crate::plant::Plant;
 
-/// Clients stop using the name of a transaction after this many epochs; sites forget it one epoch later.
+/// Clients stop using a transaction's id after this many epochs; sites forget the id one epoch later.
 pub const NAME_EPOCHS: u64 = 2;
 
 impl Env {
@@ -26,7 +26,7 @@ impl Env {
         self.now / self.epoch_us()
     }
 
-    /// Returns the first epoch that sites must remember.
+    /// Returns the oldest epoch whose transactions sites must still remember.
     pub fn oldest_epoch(&self) -> u64 {
         self.epoch().saturating_sub(NAME_EPOCHS + 1)
     }

@@ -91,14 +91,15 @@ pub enum NodeEvent {
     /// An event for a group other than the first.
     InGroup {
         group: GroupId,
-        /// If given, the event is dropped unless the node still has this replica of the group.
+        /// If given, the event is dropped unless the node's current replica of the group has this number. A
+        /// replica that is removed and created again gets a new number.
         replica: Option<u64>,
         event: Box<NodeEvent>,
     },
 }
 
 impl NodeEvent {
-    /// Addresses an event of a client or a watcher.
+    /// Wraps an event from a client or a watcher for delivery to a node's replica of `group`.
     pub fn to(self, node: usize, group: GroupId) -> Event {
         let event = match group {
             FIRST_GROUP => self,
@@ -236,7 +237,7 @@ pub struct Connection {
 pub enum FaultAction {
     /// Choose a fault, inject it, and schedule the next.
     Next,
-    /// Repair the links, unless others were cut since.
+    /// Repair the cut links, unless a newer cut has replaced them, which has changed the counter `cuts`.
     RepairLinks {
         cuts: u64,
     },
@@ -250,20 +251,20 @@ pub enum FaultAction {
         life: u64,
         random: Random,
     },
-    /// Cut or restore a flapping link, then `left` more times.
+    /// Cut or restore a flapping link, and toggle it `left` more times afterwards.
     Flap {
         link: Link,
         cut: bool,
         left: u64,
         every_us: u64,
     },
-    /// Pause a slow node for a moment, then `left` more times.
+    /// Pause a slow node for a moment, and repeat this `left` more times.
     Stutter {
         node: usize,
         left: u64,
         random: Random,
     },
-    /// Crash a node that has restarted, then `left` more times.
+    /// Crash a node that has restarted, and repeat this `left` more times.
     CrashAgain {
         node: usize,
         left: u64,

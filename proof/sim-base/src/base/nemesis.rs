@@ -19,7 +19,8 @@ use crate::faults::{Fault, FaultClass, with_fault_classes};
 use crate::story::event::TraceEvent;
 use crate::story::trace::record;
 
-/// Decides whether a triggered action happens, and returns its source of randomness if it does.
+/// Decides whether a triggered action happens, with a probability of `permille` / 1000. Returns the action's
+/// source of randomness if it does.
 fn trigger(env: &mut Env, permille: u64) -> Option<Random> {
     if permille == 0 {
         return None;
@@ -53,8 +54,8 @@ impl Env {
         self.may_crash_soon(self.swarm.faults.level(FaultClass::CrashAfterSync), 2_000, node, life);
     }
 
-    /// Reports one of the first requests for a read index in a node's incarnation. The answer may reach the
-    /// next incarnation.
+    /// Reports that a node has sent one of the first read index requests of its incarnation. If the node
+    /// crashes now, the reply may reach its next incarnation.
     pub fn early_read(&mut self, node: usize, life: u64) {
         let within_us = self.swarm.timing.network_us.1;
         let permille = 10 * self.swarm.faults.level(FaultClass::CrashAfterReadIndex);
@@ -106,7 +107,8 @@ macro_rules! inject {
 with_fault_classes!(inject);
 
 impl<N: SimNode> Base<N> {
-    /// Performs an action that is due. Actions that not every kind of node supports are returned.
+    /// Performs an action that is due, if it applies to any kind of node. Otherwise returns the action for
+    /// the world to perform.
     pub fn perform(&mut self, action: FaultAction) -> Option<FaultAction> {
         match action {
             FaultAction::RepairLinks { cuts } if cuts == self.env.network.cuts => {

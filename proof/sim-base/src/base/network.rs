@@ -1,9 +1,10 @@
 //! The links between nodes, which lose, delay, duplicate, corrupt and reorder packets.
 //!
-//! A packet holds the bytes of one send: the frame of a message, or a chunk of a snapshot and what follows
-//! it. Each direction of a link can be cut; this is checked when a packet is sent and when it arrives. If
-//! links keep their order, a packet is never overtaken by a later one on the same link, as with TCP. Chunks
-//! of a snapshot have a connection of their own, which always keeps the order and never duplicates.
+//! A packet holds the bytes of one send: the frame of a message, or a chunk of a snapshot (the last chunk is
+//! followed by the core's message). Each direction of a link can be cut; this is checked when a packet is
+//! sent and when it arrives. If links keep their order, a packet is never overtaken by a later one on the
+//! same link, as with TCP. Chunks of a snapshot have a connection of their own, which always keeps the order
+//! and never duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,8 @@ pub struct Network {
     messages: BTreeMap<Link, u64>,
     /// The time of the last arrival on each connection that carries snapshots.
     images: BTreeMap<Link, u64>,
-    /// Counts the cuts, so that a repair ends only the one it was scheduled for.
+    /// Changes whenever the set of cut links is replaced, so that a scheduled repair does not end a later
+    /// cut.
     pub cuts: u64,
 }
 
@@ -117,15 +119,15 @@ impl Env {
         true
     }
 
-    /// Breaks the connections to the previous incarnation of a restarted process. Some peers notice when they
-    /// use them.
+    /// Breaks the connections to the previous incarnation of a restarted process. Each peer is notified with
+    /// a probability of one half.
     pub fn reset_links(&mut self, of: usize) {
         for node in (0..self.node_count).filter(|&node| node != of) {
             self.may_notice_reset(node, of);
         }
     }
 
-    /// Repairs all cut links. Some connections over them have been lost meanwhile.
+    /// Repairs all cut links. About half of them report that their connection was lost during the cut.
     pub fn repair_links(&mut self) {
         for (node, peer) in self.network.repair() {
             self.may_notice_reset(node, peer);

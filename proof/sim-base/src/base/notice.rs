@@ -1,4 +1,5 @@
-//! What nodes and the nemesis tell the object store. Its tasks receive these within the same event.
+//! Notices from the nodes and the nemesis to the object store. Its tasks receive them before the next event
+//! is processed.
 
 use std::sync::Arc;
 
@@ -30,14 +31,15 @@ pub enum Notice {
         group: GroupId,
         is_leader: bool,
     },
-    /// The node is the first to apply a command of a bucket. `state` is the state after the command.
+    /// The node has applied a bucket's command that no other node has applied yet. `state` is the state after
+    /// the command.
     Committed {
         group: GroupId,
         proposal: Box<Proposal>,
         is_ok: bool,
         state: Box<MemoryStorage>,
     },
-    /// A command that this node has proposed has ended.
+    /// The outcome of a command that this node has proposed.
     Executed {
         request: u64,
         outcome: Result<Outcome, Error>,
@@ -46,7 +48,7 @@ pub enum Notice {
         request: u64,
         answer: Box<Result<Answer, Error>>,
     },
-    /// A call or a reply has arrived from the node at the place `from`.
+    /// A call or a reply has arrived from the node with the index `from`.
     Message {
         from: usize,
         body: Bytes,
@@ -59,7 +61,7 @@ pub enum Notice {
 }
 
 impl Env {
-    /// Queues a notice from the node at `place`, if the world has an object store.
+    /// Queues a notice from the node with the index `place`, if the world has an object store.
     pub fn notify(&mut self, place: usize, notice: impl FnOnce() -> Notice) {
         if self.swarm.has_files() {
             self.notices.push((place, notice()));

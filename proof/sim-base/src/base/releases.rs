@@ -48,8 +48,8 @@ impl Releases {
         self.levels.get(&place).map_or(NEW.max, |levels| levels.max)
     }
 
-    /// Returns the level to which a leader raises the cluster now, if any. A planted bug clears `is_asking`,
-    /// so that the nodes' levels are ignored.
+    /// Returns the level to which a leader should raise the cluster now, if any. If `is_asking` is false, the
+    /// levels that the nodes support are ignored; only a planted bug does that.
     pub fn raise(&mut self, level: u32, is_asking: bool) -> Option<u32> {
         let next = match is_asking {
             true => level::next(level, self.levels.values().copied().chain([NEW]).map(Some)),

@@ -42,7 +42,7 @@ impl Env {
         self.schedule(400, Event::Watcher(WatcherEvent::ConnectionLost { watcher, stream }));
     }
 
-    /// Clients and watchers notice that a node is down, or has no replica of their keyspace.
+    /// Fails the request or watch in `event`, because its node is down or has no replica of the keyspace.
     pub fn refuse_connection(&mut self, event: NodeEvent) {
         match event {
             NodeEvent::Request { client, number, .. } => self.refuse(Waiter { client, number }),

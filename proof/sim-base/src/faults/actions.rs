@@ -6,8 +6,8 @@
 //! # Invariant
 //!
 //! The time of a periodic action, and everything that an action chooses, comes from a source of randomness of
-//! its own, which depends only on the seed and on the number of the action. So leaving out an action changes
-//! no other, except through what the nodes do differently because of it.
+//! its own, which depends only on the seed and on the number of the action. So leaving out an action affects
+//! other actions only through the changed behaviour of the nodes.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -5,7 +5,8 @@ use quorate_protocol::Random;
 use super::{Chance, FaultClass, Group};
 use crate::draw::{intensity, one_of};
 
-/// Rates that are drawn in this order, some of them in their own way; see [`Faults::draw`].
+/// The rates that [`Faults::draw`] draws one by one, in this order, some with special rules. It draws all
+/// other rates after them.
 const DRAWN: [FaultClass; 11] = [
     FaultClass::Loss,
     FaultClass::Duplicates,
@@ -20,7 +21,7 @@ const DRAWN: [FaultClass; 11] = [
     FaultClass::Answers,
 ];
 
-/// The actions that half of the runs are limited to: elections and replication are most sensitive to them.
+/// Half of the runs have only these actions, to which elections and replication are most sensitive.
 const BASIC: [FaultClass; 9] = [
     FaultClass::Crash,
     FaultClass::Blackout,
@@ -33,7 +34,7 @@ const BASIC: [FaultClass; 9] = [
     FaultClass::Transfer,
 ];
 
-/// The actions that make clocks differ by more than any bound.
+/// The actions that can make clocks differ by more than the drift bound of lease reads.
 const UNBOUNDED_CLOCKS: [FaultClass; 3] = [FaultClass::Rate, FaultClass::Jump, FaultClass::Freeze];
 
 #[derive(Clone, Debug)]
@@ -66,7 +67,7 @@ impl Faults {
     ///
     /// `timeout_us` is the election timeout, `message_us` the maximum latency of a message.
     pub fn draw(random: &mut Random, timeout_us: u64, message_us: u64, leases: bool) -> Self {
-        // Leader after leader fails almost as soon as it is elected: logs diverge.
+        // In a storm, one leader after another fails soon after its election, so logs diverge.
         let storm = random.percent(35);
         // Voters crash as soon as they have voted, and restart while the election for the same term is still
         // going on.
@@ -130,7 +131,7 @@ impl Faults {
         self.levels[class as usize] = level;
     }
 
-    /// Returns true if clocks may differ by more than their rates.
+    /// Returns true if clocks can jump or freeze in this run.
     pub fn has_clock_jumps(&self) -> bool {
         self.level(FaultClass::Jump) + self.level(FaultClass::Freeze) > 0
     }

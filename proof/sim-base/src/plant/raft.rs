@@ -26,8 +26,9 @@ pub fn without_vote(found: Recovered) -> Recovered {
     Recovered { promised: Ballot { node: NodeId(0), ..found.promised }, ..found }
 }
 
-/// Returns the same heartbeat with the leader's commit index. Normally a leader sends no index above what the
-/// follower has matched, so the rule is enforced at both ends and must be broken at both.
+/// Returns a copy of a heartbeat that carries the leader's full commit index; `None` for other messages.
+/// Normally a leader sends no index above what the follower has matched. So both sides enforce the rule, and
+/// the planted bug must break it on both.
 pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {
@@ -37,7 +38,8 @@ pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> 
     convert(&message)
 }
 
-/// Returns the same forwarded proposals under an id that depends on when they are sent.
+/// Returns a copy of a message with forwarded proposals, under an id that depends on when it is sent, so that
+/// the leader cannot detect a repetition. Returns `None` for other messages.
 pub fn renamed_forward<M: Encode + Decode>(message: &M, now: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {

@@ -4,7 +4,8 @@ use quorate_kv::{MemoryStorage, Meta, Storage};
 
 use super::Plant;
 
-/// Makes a part of a checkpoint durable when the checkpoint begins.
+/// Under a bug that saves the applied index and the data separately, copies one of the two from `new` into
+/// the durable checkpoint `old` as soon as the checkpoint begins.
 pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &MemoryStorage) {
     let (before, after) = (old.meta(), new.meta());
     match plant {
@@ -17,7 +18,8 @@ pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &Mem
     }
 }
 
-/// Returns the older state that a snapshot contains instead of the current one, if any.
+/// Under `ImageOlderThanLabel`, returns the state of the last checkpoint `old`, labelled with the applied
+/// index of `now`. It is sent as the snapshot instead of the current state.
 pub fn outdated_image(
     plant: Option<Plant>,
     old: &MemoryStorage,
@@ -31,7 +33,7 @@ pub fn outdated_image(
     })
 }
 
-/// Replaces the applied index.
+/// Returns `meta` with the applied index and ballot of `other`.
 fn applied_at(meta: Meta, other: &Meta) -> Meta {
     Meta { applied_index: other.applied_index, applied_ballot: other.applied_ballot, ..meta }
 }

@@ -185,7 +185,7 @@ bugs! {
     LevelNotAsked: "level-not-asked", ANY,
         "docs/operate/upgrading.md: a command waits for its level",
         "a member cannot read a committed command";
-    /// A forwarded message gets another name when it is sent again.
+    /// Forwarded proposals get a new id when they are sent again.
     ForwardRenamed: "forward-renamed", RAFT,
         "docs/learn/raft.md: a forwarded message counts once",
         "a write is executed twice";
@@ -237,7 +237,7 @@ bugs! {
     RightUnchecked: "right-unchecked", ANY,
         "docs/etcd/reference.md: users and roles",
         "a user deletes keys of others";
-    /// The quota is not told that the store grows.
+    /// The quota check does not see that the store grows.
     QuotaOutdated: "quota-outdated", ANY,
         "docs/etcd/reference.md: maintenance",
         "a write beyond the quota";
@@ -245,7 +245,8 @@ bugs! {
     MoveSettledEarly: "move-settled-early", ANY,
         "docs/etcd/keyspaces.md: a replica leaves when the others are complete",
         "a voter removes its data";
-    /// A report that a move is complete names only the members, as below level 5.
+    /// A report that a move is complete names only the members and not the move's generation, as it does
+    /// below cluster level 5.
     MoveWithoutGeneration: "move-without-generation", ANY,
         "docs/etcd/keyspaces.md: a report settles one move",
         "a voter removes its data";
@@ -269,7 +270,7 @@ bugs! {
     YesForgotten: "yes-forgotten", ATOMIC,
         "Bernstein, Hadzilacos and Goodman 1987 §7.4, DT log rule 2",
         "a site commits, another has forgotten its Yes";
-    /// An inquiry about an unknown transaction is answered with Abort before the abort is durable.
+    /// An inquiry about an unknown transaction is answered with Abort before that abort is durable.
     EnquiryUnfenced: "enquiry-unfenced", TWO_PHASE,
         "Mohan, Lindsay and Obermarck 1986 §3.1, where a site has several replicas",
         "one site aborts, another commits";
@@ -293,7 +294,7 @@ bugs! {
     RangeUnlocked: "range-unlocked", ATOMIC,
         "Gray 1978 §5.7.2: phantoms",
         "write skew";
-    /// Locks are released with the Yes.
+    /// A participant releases its locks when it votes Yes.
     LocksReleasedEarly: "locks-released-early", ATOMIC,
         "BHG §7.1: strict two-phase locking",
         "two conflicting transactions commit";
@@ -390,8 +391,8 @@ bugs! {
 }
 
 impl Plant {
-    /// Returns true if the invariants of the core would find the bug at once. They are not checked then, so
-    /// that the other checks must find it.
+    /// Returns true if the core's own invariants would detect the bug at once. They are skipped for such a
+    /// bug, to show that the other checks find it too.
     pub fn violates_core_invariant(self) -> bool {
         matches!(
             self,

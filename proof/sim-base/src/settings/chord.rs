@@ -6,7 +6,8 @@ use super::swarm::{FASTEST_PERMILLE, Ring, Swarm, Timing};
 use crate::draw::one_of;
 use crate::faults::{FaultClass, Faults};
 
-/// Actions that violate the assumptions of the theorem: only rough runs have them.
+/// Fault classes that violate the assumptions of Zave's theorem. Only rough runs, which do not check her
+/// invariant, have them.
 const ROUGH: [FaultClass; 6] = [
     FaultClass::Partition,
     FaultClass::OneWay,
@@ -16,7 +17,7 @@ const ROUGH: [FaultClass; 6] = [
     FaultClass::Jump,
 ];
 
-/// Actions that all runs have.
+/// Fault classes that keep to the assumptions of Zave's theorem, and so may occur in every run.
 const GENTLE: [FaultClass; 8] = [
     FaultClass::Crash,
     FaultClass::Change,
@@ -32,7 +33,7 @@ const GENTLE: [FaultClass; 8] = [
 pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     let random = &mut random;
     let ring = Ring { successors: one_of(random, &[1, 1, 2, 3]), gentle: random.percent(70) };
-    // A ring of fewer than r + 2 nodes cannot lose a member.
+    // A ring of fewer than r + 2 nodes cannot lose a member, where r is the length of a successor list.
     let drawn = random.between(6, 13) as usize;
     swarm.nodes = nodes.unwrap_or(drawn).max(ring.successors + 2);
     // Chord has no elections, but the duration of faults, and so the request timeout, is derived from the
@@ -48,15 +49,15 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     faults.every_us = swarm.tick_us * random.between(8, 80);
     faults.down_us = swarm.tick_us * one_of(random, &[2, 20, 200]);
     GENTLE.into_iter().for_each(|class| copy(&mut faults, class));
-    // These runs are about members that fail and leave.
+    // Failing and leaving members are the point of these runs, so their weights are drawn anew.
     faults.set(FaultClass::Crash, random.between(2, 12));
     faults.set(FaultClass::Change, random.between(0, 8));
     if !ring.gentle {
         copy(&mut faults, FaultClass::Loss);
         copy(&mut faults, FaultClass::Corrupt);
         ROUGH.into_iter().for_each(|class| copy(&mut faults, class));
-        // Crash loops are rarely drawn, because a ring suffers most from a node that joins, becomes known and
-        // fails again.
+        // Only a quarter of the rough runs have crash loops. They are the hardest fault for a ring: a node
+        // joins, becomes known and fails again.
         let again = if random.percent(25) { random.between(1, 5) } else { 0 };
         faults.set(FaultClass::CrashLoop, again);
     }
@@ -67,8 +68,8 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
 
 /// Returns the timeout of a request in ticks, and how often the request is sent.
 ///
-/// In gentle runs the timeout is longer than both ends can pause and slow links can take, even on the fastest
-/// clock.
+/// In gentle runs a live node must never time out. So the timeout, even on the fastest clock, exceeds the
+/// longest pauses of both ends plus the delays of slow links.
 pub fn request_timeout(swarm: &Swarm) -> (u32, u32) {
     let election_us = swarm.election_us();
     let slowest_us = swarm.timing.network_us.1 + swarm.timing.tail_us + election_us + 1_000;

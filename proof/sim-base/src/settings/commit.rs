@@ -1,9 +1,9 @@
 //! The settings that only runs of atomic commit have.
 //!
-//! There are few groups, but few or many single processes. Where a site is one process, no other replica can
-//! replace it and its disk never loses what it has acknowledged: these runs show how the other sites fare
-//! while it is down. After a restart such a site needs up to an election timeout before it has a driver
-//! again, like any group.
+//! A run has a few sites that are groups, or up to fifty that are single processes. A single process has no
+//! other replica to take over, and its disk never loses what it has acknowledged: these runs show how the
+//! other sites fare while it is down. After a restart, such a site needs up to an election timeout, like any
+//! group, before it has a driver (a leader that runs the commit protocol) again.
 
 use quorate_protocol::Random;
 
@@ -35,7 +35,7 @@ impl Swarm {
             close_ticks: one_of(random, &[0, ticks, 4 * ticks]),
             max_proposed: one_of(random, if self.limits.are_tight() { &[1] } else { &[1, 4, 16, 64] }),
         };
-        // Each checkpoint contains the whole state of the site.
+        // Each checkpoint contains the whole state of the site, so limit how often one is taken.
         self.checkpoint_every = self.checkpoint_every.max(10);
         self.load.participants = random.between(2, self.groups.max(2) as u64 + 1) as usize;
         (self.load.watchers, self.load.compact, self.load.leases) = (0, false, false);
@@ -59,12 +59,9 @@ impl Swarm {
         Allowed::of(self).count() == 0
     }
 
-    /// Returns how long a site may be in doubt after the faults have ended: two election timeouts. In
-    /// three-phase commit a participant waits at least as long as the coordinator may take, and again for
-    /// each participant before it, before it starts the termination protocol; this time is added.
-    ///
-    /// Where a node accepts so few proposals at once that the records of a site crowd each other out, only
-    /// the bound of the whole recovery applies.
+    /// Returns how long a site may stay in doubt after the faults have ended: two election timeouts.
+    /// Three-phase commit adds the time until a participant starts the termination protocol: it waits as long
+    /// as the coordinator may take, and one retry interval for each participant before it.
     pub fn doubt_us(&self, three_phases: bool) -> u64 {
         let Commit { vote_ticks, retry_ticks, doubt_ticks, .. } = self.commit;
         let termination_ticks = vote_ticks + doubt_ticks + self.groups as u64 * retry_ticks;

@@ -1,12 +1,12 @@
-//! `--faults` under `--protocol files`, where the names of release 0.3 keep their meaning.
+//! `--faults` under `--protocol files`, where the fault names that release 0.3 accepted keep their meaning.
 
 use super::allowed::Allowed;
 use super::files::EXCLUDED;
 use super::plan::PlanError;
 use crate::faults::FaultClass;
 
-/// The words that have a meaning of their own in the world of files, with their classes. The last three name
-/// the classes whose usual names are taken.
+/// The words of `--faults` that have a special meaning in the world of files, with the classes that they
+/// select. The last three are aliases for the classes whose usual names this table redefines.
 pub const FILE_FAULTS: [(&str, &[FaultClass]); 9] = [
     ("late", &[FaultClass::Slow, FaultClass::Reorder]),
     ("crash", &[FaultClass::Crash, FaultClass::Power]),

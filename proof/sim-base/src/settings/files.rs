@@ -9,13 +9,13 @@ use super::swarm::{QueueLimits, Swarm, Timing};
 use crate::draw::one_of;
 use crate::faults::{FaultClass, Faults, Group};
 
-/// The longest delay of anything that is late.
+/// The longest delay of a slow message or disk operation.
 pub const LATE_MS: u64 = 4_000;
 
-/// The classes that the world of files cannot have. Damage to a log and changes of the membership could cost
-/// a member at a moment when its blocks cannot be spared, so the object store's own operator changes the
-/// members. Buckets need the newest level, which rules out older releases. Reads do not rely on leases
-/// here, so no leader needs to be deposed.
+/// The fault classes that the world of files cannot have. Damage to a log or a membership change could remove
+/// a member while its blocks are still needed, so only the object store's own operator changes the members.
+/// Buckets need the newest level, which rules out older releases. There are no lease reads here, so `depose`
+/// has nothing to attack.
 pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::LostWrite,
     FaultClass::Misdirected,
@@ -26,7 +26,7 @@ pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::Depose,
 ];
 
-/// The classes of other worlds that are as frequent as those of the group `files`.
+/// The general fault classes that are drawn as often as those of the group `files`.
 const COMMON: [FaultClass; 5] =
     [FaultClass::Crash, FaultClass::Blackout, FaultClass::Pause, FaultClass::Partition, FaultClass::Wipe];
 
@@ -39,9 +39,10 @@ pub struct Store {
     pub sweep_ms: u64,
     pub repair_ms: u64,
     pub expiry_ms: u64,
-    /// The longest usual duration of a sync of blocks.
+    /// The longest duration of a sync of blocks, unless a fault delays it.
     pub sync_ms: u64,
-    /// The longest usual time for which the object store does not see a directory that its node has applied.
+    /// The longest time by which a member's object store lags behind the directory that its node has applied,
+    /// unless a fault delays it.
     pub lag_ms: u64,
     /// The timeout of a call or a command.
     pub timeout_ms: u64,
@@ -86,7 +87,7 @@ impl Swarm {
         let is_restless = random.percent(30);
         let founders =
             one_of(random, if is_restless { &[4, 5, 6, 6] } else { &[1, 2, 3, 3, 3, 3, 4, 4, 5, 6] });
-        // The effect of one member's fault could not be isolated among other faults.
+        // In some runs faults hit a single member, so that no other faults hide their effect.
         let has_one_victim = !is_restless && founders == 3 && random.percent(25);
         let files = Store::draw(random, has_one_victim);
         let mut swarm = Swarm {

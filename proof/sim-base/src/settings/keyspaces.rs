@@ -1,7 +1,7 @@
 //! Runs with keyspaces: `--set keyspaces=3`.
 //!
-//! They have every fault of a run with one group. They are storms (short runs) of a few dozen election
-//! timeouts, on enough nodes for replicas to move.
+//! They can have every fault of a run with one group. They are short, a few dozen election timeouts, and have
+//! enough nodes for replicas to move.
 
 use quorate_protocol::Random;
 
@@ -39,7 +39,7 @@ impl Swarm {
         ] {
             swarm.faults.set(class, swarm.faults.level(class).div_ceil(keyspaces as u64 + 1));
         }
-        // Data may be destroyed only while nothing moves, so some runs have much damage and few moves.
+        // Disks are damaged only while no replica moves, so some runs have much damage and few moves.
         if random.percent(30) {
             DAMAGE.into_iter().for_each(|class| swarm.faults.set(class, random.below(16)));
             (swarm.faults.every_us, swarm.load.move_percent) = (swarm.election_us(), 20);

@@ -153,8 +153,8 @@ macro_rules! knobs {
 }
 with_fault_classes!(knobs);
 
-/// Names every field of the settings: a new field does not compile until it is named here, and needs a knob
-/// in the list above. `nodes` and `groups` are flags of their own.
+/// A compile-time reminder: a new field of the settings does not compile until it is named here. Then also
+/// add a knob for it to the list above. `nodes` and `groups` have flags of their own instead.
 #[rustfmt::skip]
 const fn name_all_fields(swarm: &Swarm) {
     let Swarm {

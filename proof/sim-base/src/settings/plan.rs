@@ -20,7 +20,7 @@ pub struct Plan {
     pub faults: Option<Allowed>,
     /// The numbers that `--set` overrides, by name.
     set: BTreeMap<&'static str, u64>,
-    /// Selects other random choices during the run, with the same settings.
+    /// Changes the random choices during the run, but not its settings.
     pub roll: u64,
     /// The actions of the nemesis that are enabled; by default all.
     pub actions: Option<BTreeSet<ActionId>>,
@@ -94,7 +94,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Refuses a setting that switches on a class that the world of files cannot have.
+    /// Returns an error if `--set` enables a fault class that the world of files cannot have.
     pub fn check_for_files(&self) -> Result<(), PlanError> {
         let excluded = self.set.iter().find(|(name, value)| is_excluded(name) && **value > 0);
         excluded.map_or(Ok(()), |(name, _)| Err(PlanError::NotInFiles(name)))
@@ -173,7 +173,7 @@ impl Plan {
     }
 }
 
-/// Returns true if a setting is that of a class that the world of files cannot have.
+/// Returns true if a `--set` name controls a fault class that the world of files cannot have.
 fn is_excluded(setting: &str) -> bool {
     EXCLUDED.iter().any(|class| class.name() == setting.trim_start_matches("faults."))
 }

@@ -92,8 +92,8 @@ pub struct Commit {
     pub max_proposed: usize,
 }
 
-/// How much a node queues before it refuses more, and for how long. In some runs so little that nodes are
-/// overloaded.
+/// How many requests a node queues before it refuses more, and how long they may wait. In some runs the
+/// limits are so low that nodes are overloaded.
 #[derive(Clone, Debug)]
 pub struct QueueLimits {
     /// See `quorate_protocol::Config`.
@@ -142,7 +142,7 @@ pub struct Load {
     pub leases: bool,
     /// The usual maximum of sites that take part in one transaction.
     pub participants: usize,
-    /// The percentage of opportunities to move a keyspace that its operator takes.
+    /// The percentage of opportunities at which the operator actually moves a keyspace.
     pub move_percent: u64,
 }
 
@@ -194,7 +194,7 @@ impl Swarm {
         let mut timing = Timing::draw(random, timeout_us);
         let mut load = Load::draw(random, timeout_us);
         if lease_drift.is_some() {
-            // A stale lease read is possible only for milliseconds, between two close elections.
+            // A lease read can be stale only for a few milliseconds around an election, so read very often.
             (load.think_us, load.read_percent) = (3_000, 85);
             if random.percent(75) {
                 timing = Timing { disk_us: (100, 1_000), apply_us: 200, ..timing };
@@ -248,7 +248,7 @@ impl Swarm {
         slowest * u64::from(self.election_ticks) * self.tick_us
     }
 
-    /// Returns how many times longer the ticks of this run are than those of a storm.
+    /// Returns the length of this run's ticks as a multiple of the normal tick of 10 ms.
     pub fn stretch(&self) -> u64 {
         self.tick_us / TICK_US
     }
@@ -259,8 +259,8 @@ impl Swarm {
         500_000 + 40 * self.nodes as u64 * (self.chaos_us / self.tick_us)
     }
 
-    /// Draws the rate of a clock: the length of its ticks in thousandths of an accurate tick. Where leases
-    /// rely on a bound, clocks are at one end of it.
+    /// Draws the rate of a clock: the length of its ticks in thousandths of an accurate tick. With lease
+    /// reads, every clock is either the fastest or the slowest that the drift bound allows.
     pub fn draw_rate(&self, random: &mut Random) -> u64 {
         let (low, high) = self.rates();
         match self.lease_drift {

@@ -26,7 +26,7 @@ pub fn is_milestone(entry: &TraceEntry) -> bool {
 /// The width of a node's column, in characters.
 const WIDTH: usize = 8;
 
-/// How important a line is.
+/// The importance of an event, which decides whether the diagram shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Weight {
     /// Never shown.
@@ -39,7 +39,7 @@ enum Weight {
 /// The figure that a line shows across the columns.
 enum Shape {
     Blank,
-    /// A node and a symbol.
+    /// A symbol in the column of a node.
     Mark(u64, char),
     /// An arrow: sender, receiver, and whether the message arrives.
     Arrow(u64, u64, bool),
@@ -162,7 +162,7 @@ impl Diagram {
         format!("{:11} {}\n", "", names)
     }
 
-    /// Updates the states of the nodes.
+    /// Applies an event to the nodes' states: down, up, leading or paused.
     fn update(&mut self, entry: &TraceEntry) {
         let (node, line) = match &entry.event {
             TraceEvent::Start { node, .. } => (*node, Line::Up),

@@ -138,7 +138,7 @@ pub enum TraceEvent {
     },
     /// The fault phase ends.
     FaultsEnd,
-    /// A remark.
+    /// A free-text note.
     Log {
         text: String,
     },

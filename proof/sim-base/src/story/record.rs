@@ -60,7 +60,7 @@ impl<W: Write> Recorder<W> {
         self.line(&line.end());
     }
 
-    /// Writes the end. Returns the first error of the whole file.
+    /// Writes the final line and flushes. Returns the first error that any write to the file has had.
     pub fn end(mut self, report: &Report) -> io::Result<()> {
         let mut end = Object::new();
         end.number("t", report.stats.virtual_us).text("kind", "end");
@@ -76,7 +76,7 @@ impl<W: Write> Recorder<W> {
         }
     }
 
-    /// Writes an object.
+    /// Writes one line of JSON, unless an earlier write has failed.
     pub fn line(&mut self, line: &str) {
         if self.failed.is_none() {
             self.failed = writeln!(self.out, "{line}").err();

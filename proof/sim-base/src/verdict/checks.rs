@@ -8,7 +8,7 @@
 //!
 //! | property | |
 //! |---|---|
-//! | TransferBeforeRemoval | a leader gives up its vote only after an attempt at a transfer, if a voter that stays is answering |
+//! | TransferBeforeRemoval | a leader tries a transfer before it removes itself, if a successor responds |
 //! | ReplicaKept | no node removes a replica that votes in its group |
 //!
 //! Where the ballot of an entry can be replaced in place (`Caps::sparse_log`), entries are compared without
@@ -97,7 +97,7 @@ impl Group {
     }
 }
 
-/// The properties of proposals that only dense logs have.
+/// The checkers of the properties that hold only for dense logs (Raft, Zab).
 #[derive(Default)]
 struct Orders {
     integrity: Integrity,
@@ -195,8 +195,8 @@ impl Checks {
         }
     }
 
-    /// Returns the ballot for which a leader is elected. Where a round has only one leader, the node does not
-    /// count.
+    /// Returns the ballot that identifies a leadership. In a dense log a round has only one leader, so the
+    /// ballot's node is set to 0.
     fn leader_ballot(&self, ballot: Ballot) -> LogBallot {
         LogBallot { round: ballot.round, node: if self.sparse { ballot.node.0 } else { 0 } }
     }
@@ -209,8 +209,8 @@ impl Checks {
         self.check(verdict);
     }
 
-    /// Records that a node that has promised `ballot` learns that an entry is committed; `membership` is the
-    /// one in force there.
+    /// Records that a node learns that `entry` is committed. `ballot` is the node's current promise, and
+    /// `membership` its current membership.
     pub fn committed(
         &mut self,
         ReplicaId { log, node }: ReplicaId,
@@ -306,8 +306,8 @@ impl Checks {
         true
     }
 
-    /// Checks TransferBeforeRemoval after a replica has taken a step towards its target. `before` is its
-    /// earlier status, `now` its new membership.
+    /// Checks TransferBeforeRemoval after a leader has taken a step towards the desired membership. `before`
+    /// is its status before that step, `now` its membership after it.
     pub fn reconciled(&mut self, before: &Status, now: &Membership, has_transferred: bool) {
         let votes = |node| [&before.membership, now].map(|membership| membership.voters().contains(node));
         let successor = before.peers.iter().find(|peer| peer.active && votes(peer.node) == [true, true]);

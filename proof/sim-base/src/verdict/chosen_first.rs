@@ -6,11 +6,11 @@
 //! §5.3: "a log entry is committed once … replicated on a majority"; the same is true for the histories of
 //! Zab. The leader need not be among these voters, since its own disk may be the slowest.
 //!
-//! The learner sees only the acceptances of the value that is committed. Another value may be on the disks of
-//! a quorum without having been chosen, because the quorum was another one then, or because an entry of a
-//! dense log (Raft, Zab) keeps its ballot when it is replicated under a later one (Raft, figure 8). For the
-//! same reason the entry of a dense log counts only with its own ballot. That a chosen value is never
-//! replaced is checked by ChosenStays.
+//! The learner is fed only the acceptances of the committed value. Another value may be on the disks of a
+//! quorum without having been chosen: the membership may have been different at that time, or an entry of a
+//! dense log (Raft, Zab) may have kept its ballot while it was replicated under a later one (Raft, figure 8).
+//! For the same reason, an entry of a dense log counts only with its own ballot. ChosenStays checks that a
+//! chosen value is never replaced.
 //!
 //! The quorum is that of the membership in force at the node that commits. A node whose disk fails later has
 //! accepted the value nevertheless, so acceptances are never taken back.
@@ -28,7 +28,7 @@ type Accepted = (u64, Ballot, u64);
 pub struct ChosenFirst {
     /// The writes of each node that may not be durable yet.
     under_way: BTreeMap<u64, VecDeque<(Seq, Vec<Accepted>)>>,
-    /// The acceptances in each slot that are durable but not committed yet.
+    /// For each slot that is not committed yet, the acceptances that are durable.
     slots: BTreeMap<u64, Vec<(NodeId, Proposal<u64>)>>,
     /// The last slot that has been committed and checked.
     committed: u64,
@@ -57,8 +57,8 @@ impl ChosenFirst {
         self.accept(node, accepted);
     }
 
-    /// Records that a node has restarted and recovered this state. Some of it may have become durable without
-    /// the node having been told.
+    /// Records that a node has restarted and recovered this state. It may contain writes that reached the
+    /// disk although their completion was never reported.
     pub fn restarted(&mut self, node: u64, found: &Recovered, digest: impl Fn(&Entry) -> u64) {
         self.under_way.remove(&node);
         self.accept(node, found.entries.iter().map(|entry| accepted_of(entry, &digest)).collect());
@@ -73,8 +73,8 @@ impl ChosenFirst {
         }
     }
 
-    /// Checks a value that a node commits, given by its digest; `ballot` is that of the entry in a dense log,
-    /// `membership` the one in force.
+    /// Checks that the value with this digest was chosen before a node commits it at `index`. `ballot` is the
+    /// entry's ballot in a dense log, and `None` in a sparse one. The quorum is taken from `membership`.
     pub fn committed(
         &mut self,
         index: u64,

@@ -4,9 +4,9 @@
 //! since then it is durable in the log of the site. Each replica reports it, and reports it again after a
 //! restart.
 //!
-//! For AC5 everything is repaired once the faults have ended and each site has a driver. How long a group
-//! takes to elect its leader is not a property of atomic commit; the bound of the whole recovery applies to
-//! it.
+//! For AC5 (termination), everything counts as repaired once the faults have ended and each site has a
+//! driver, which is its leader. The time that a group takes to elect a leader is not a property of atomic
+//! commit; only the deadline of the whole recovery limits it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,11 +47,11 @@ pub struct CommitChecks {
     /// The first decision about each transaction.
     decisions: BTreeMap<Txn, Decision>,
     faults_ended_at: Option<u64>,
-    /// For each site, the nodes that are its driver.
+    /// For each site, the nodes that currently act as its driver: they run the commit protocol for it.
     drivers: Vec<BTreeSet<usize>>,
     pub doubts: Doubts,
     pub history: Vec<Transaction>,
-    /// Reads of all accounts: the index in the history, and the balances.
+    /// The reads of all accounts, each with the reader's index in the history and the balances that it saw.
     pub balances: Vec<(u64, Vec<i64>)>,
 }
 
@@ -70,7 +70,7 @@ pub fn decision_of(decision: quorate_commit::Decision) -> Decision {
 
 impl CommitChecks {
     /// Creates the checks. After everything is repaired, no site may be in doubt for longer than `bound_us`.
-    /// AC4 holds only in `faultless` runs.
+    /// AC4 (no abort without a cause) is checked only in `faultless` runs.
     pub fn new(sites: usize, bound_us: u64, faultless: bool) -> Self {
         let mut checks = CommitChecks {
             agreement: Agreement::new(),
@@ -98,8 +98,8 @@ impl CommitChecks {
         checks
     }
 
-    /// Records that a visitor has caused a failure in a run that has no faults of its own. AC4 applies only
-    /// to runs without failures.
+    /// Records that a user of the lab has injected a fault into a run that had none. This turns off AC4 (no
+    /// abort without a cause), which holds only without failures.
     pub fn run_has_faults(&mut self) {
         self.faultless = false;
         self.non_triviality.failed();
@@ -122,8 +122,8 @@ impl CommitChecks {
         }
     }
 
-    /// Records that the process of a driver ends. This prolongs the doubt of its site and of those that it
-    /// coordinates.
+    /// Records that the process of a site's driver has ended. The crash is noted as the cause of the open
+    /// doubts at that site, and of those about the transactions that the site coordinates.
     pub fn driver_crashed(&mut self, site: usize, node: usize) {
         self.driver_stopped(site, node);
         for ((txn, at), in_doubt) in &mut self.in_doubt {
@@ -192,13 +192,13 @@ impl CommitChecks {
         self.durable.durable(txn, decision)
     }
 
-    /// Records that a site has executed a transaction, which became this revision.
+    /// Records that a site has executed a transaction at this revision.
     pub fn executed(&mut self, site: usize, txn: Txn, revision: u64) -> Result<(), Violation> {
         self.revisions.applied(site as u64, txn, revision)
     }
 
-    /// Records that a coordinator has aborted because votes were missing. AC4 does not cover transactions
-    /// that take too long, for example because of locks.
+    /// Records that a coordinator has aborted a transaction because votes did not arrive in time, for example
+    /// because of locks. This counts as a failure, so AC4 (no abort without a cause) excuses the abort.
     pub fn vote_timed_out(&mut self) {
         self.non_triviality.failed();
         if self.faultless {

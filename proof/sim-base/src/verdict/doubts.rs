@@ -6,7 +6,7 @@
 use std::fmt;
 use std::ops::AddAssign;
 
-/// The crash that prolonged a doubt. If there were several, the last in this order counts.
+/// The crash that kept a site in doubt. If there were several, the one that is declared last here counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DoubtCause {
     NoCrash,
@@ -36,7 +36,7 @@ impl DoubtCause {
     }
 }
 
-/// The number and the durations of doubts.
+/// The number of periods in doubt, and their total and longest duration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Doubt {
     pub count: u64,
@@ -70,7 +70,8 @@ impl fmt::Display for Doubt {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Doubts {
     by: [Doubt; DoubtCause::ALL.len()],
-    /// The longest doubt that began before the faults ended, counted from their end.
+    /// The longest time that a site stayed in doubt after the faults had ended, among the doubts that began
+    /// before.
     pub healed_us: u64,
     /// Sites still in doubt at the end.
     pub open: u64,

@@ -3,10 +3,10 @@
 //!
 //! * The promise is the durable one or a later one: the last write may have reached the disk before its
 //!   completion was reported. The same holds for what Zab calls currentEpoch.
-//! * A dense log ends at the last durable entry or after it, in the order of (round, index), or reports that
-//!   it once did.
+//! * A dense log ends at or after the last durable entry, in the order of (round, index), or it reports that
+//!   it has lost entries up to there.
 //! * A sparse log (Paxos) still has every durable slot, under the same ballot or a later one, unless the slot
-//!   was purged or the log reports that it once held as much.
+//!   was purged or is covered by the loss that the log reports.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -57,7 +57,7 @@ impl PendingWrites {
         self.changes.push_back((seq, change));
     }
 
-    /// Records the end of a dense log after the step that caused the last writes.
+    /// Records where a dense log ends after the step that made the latest writes.
     pub fn log_ends_at(&mut self, held: LogId) {
         let new = self.changes.iter_mut().rev().take_while(|(_, change)| change.held.is_none());
         new.for_each(|(_, change)| change.held = Some(held));
@@ -76,7 +76,8 @@ impl PendingWrites {
         }
     }
 
-    /// Records that the process ends. A pending write may or may not have replaced entries of a dense log.
+    /// Records that the process has ended. A pending write that replaces entries of a dense log may or may
+    /// not have reached the disk, so only the earliest of the possible ends is required.
     pub fn crashed(&self, durable: &mut DurableLog) {
         let pending = self.changes.iter().filter_map(|(_, change)| change.held);
         durable.held = pending.fold(durable.held, |a, b| if log_order(a) < log_order(b) { a } else { b });
@@ -98,11 +99,12 @@ impl DurableLog {
         self.held
     }
 
-    /// Describes what a node has not recovered, if anything.
+    /// Describes durable state that is missing from `found`, or returns `None` if nothing is.
     pub fn missing_from(&self, found: &Recovered, sparse: bool) -> Option<String> {
         let ends =
             if log_order(found.held) > log_order(last_entry(found)) { found.held } else { last_entry(found) };
-        // An entry or a state of a later round implies that the node has entered this round, without a vote.
+        // An entry or a state from a later round shows that the node has entered that round, so it counts as
+        // a promise of the round without a vote.
         let round = ends.ballot.round.max(found.applied.ballot.round);
         let promised = found.promised.max(Ballot { round, node: NodeId(0) });
         if promised < self.promised || found.joined < self.joined {
@@ -192,7 +194,7 @@ mod tests {
         let mut shorter = whole;
         shorter.entries.pop();
         assert!(durable.missing_from(&shorter, false).is_some_and(|error| error.contains("had entry 2:4@1")));
-        // The exception is a pending write that truncates the log.
+        // A shorter log is acceptable if a pending write truncated it.
         pending.written(Seq(2), &[WriteOp::Truncate(Index(1))]);
         pending.log_ends_at(id(1, 4));
         pending.crashed(&mut durable);

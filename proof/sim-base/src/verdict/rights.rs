@@ -27,7 +27,7 @@ struct Model {
 pub struct Rights {
     /// The permission models, by the log index from which each holds.
     models: BTreeMap<u64, Model>,
-    /// Origin and number of the guest's proposals.
+    /// The guest's proposals, each identified by its origin and its number.
     of_guest: BTreeSet<(u64, u64)>,
 }
 
@@ -61,8 +61,8 @@ impl Rights {
         self.check(user, index, &keys, applied.outcome.as_ref().err())
     }
 
-    /// Checks a read that a replica serves after applying the log up to `index`. The start of a range is
-    /// never a key that is granted.
+    /// Checks a read that a replica serves after applying the log up to `index`. Checking the first key of
+    /// `range` is enough: a read of several keys starts at a key that the guest is never granted.
     pub fn read(
         &self,
         user: &str,

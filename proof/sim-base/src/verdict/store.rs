@@ -1,13 +1,14 @@
-//! The observers of keyspaces: what clients saw is compared with the changes that the first replica to apply
-//! each entry made. StateHash and CommittedStable ensure that all others made the same.
+//! The observers of keyspaces. They compare what clients saw with the changes that each entry made at the
+//! first replica that applied it. StateHash and CommittedStable ensure that all other replicas made the same
+//! changes.
 //!
 //! These are checked besides the properties of `quorate-checker`:
 //!
 //! | property | |
 //! |---|---|
 //! | LeaseNotEarly | no lease is revoked before it expires on the fastest clock |
-//! | Quota | a replica proposes no put while its state has an alarm `NOSPACE`, or no room for it |
-//! | Atomicity | a transaction across keyspaces writes in all of them or in none; in all, if its client was told so |
+//! | Quota | a replica proposes no put that would exceed the quota, and none during a `NOSPACE` alarm |
+//! | Atomicity | a transaction writes in all its keyspaces or in none; in all if its client saw it succeed |
 //! | CommitVisible | a later request for one of the transaction's keys sees its effect |
 
 use std::collections::BTreeMap;
@@ -84,7 +85,7 @@ impl History {
     }
 
     fn check(&mut self) -> Result<(), Violation> {
-        // A read without a reply has no effect.
+        // A read without a reply has no effect and shows nothing, so drop it.
         self.operations.retain(|operation| {
             !matches!(operation.call, Call::Get { .. }) || operation.outcome != Completion::Ambiguous
         });
@@ -158,7 +159,7 @@ impl Checks {
         (first..operations.len()).collect()
     }
 
-    /// Checks the property Quota when a replica with this state and this quota proposes a client's command.
+    /// Checks the property Quota when a replica with this state and this quota admits a client's command.
     pub fn admitted(&mut self, state: &State<MemoryStorage>, quota: Option<u64>, command: &Command) {
         let Command::Put(put) = command else { return };
         let bytes = state.storage().size().in_use + (put.key.len() + put.value.len()) as u64;
@@ -191,8 +192,8 @@ impl Checks {
 
     /// Checks the histories at the end of a run.
     pub fn check_history(&mut self) {
-        // Check atomicity first: a missing part also spoils the history of its keyspace, which would hide the
-        // cause.
+        // Check atomicity first: a transaction that is missing from one keyspace also breaks that keyspace's
+        // history, and that violation would hide the cause.
         let verdict = (self.transactions.iter().try_for_each(|txn| txn.check_atomic(&self.stores)))
             .and_then(|()| self.stores.values_mut().try_for_each(History::check))
             .and_then(|()| self.transactions.iter().try_for_each(|txn| txn.check_visible(&self.stores)));

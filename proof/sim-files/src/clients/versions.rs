@@ -1,7 +1,8 @@
 //! Requests that change the inputs of lifecycle decisions: versioning, the rules, tags, and the ranks of
 //! versions.
 //!
-//! If such a request changes the current objects, the history takes that change from the bucket itself.
+//! If such a request changes which objects are current, that change is added to the history from the bucket's
+//! state, not by the client.
 
 use quorate_files::{Bucket, Command, Condition, Delete, Error, List, Rule, Summary, Versioning};
 use quorate_protocol::Random;

@@ -1,9 +1,9 @@
 //! The keys of a node and their transfer to other nodes.
 //!
 //! A node offers keys to another one and keeps them until they are acknowledged. It repeats an unacknowledged
-//! offer and abandons it after a while: the sweep of the node finds keys outside of its range and offers them
-//! to the node that is responsible by then. A key that comes back while it is offered is removed from the
-//! offer, otherwise a late acknowledgement would lose it.
+//! offer a few times and then abandons it. The node's periodic sweep later finds those keys outside its range
+//! and offers them to the node that is responsible by then. A key that comes back while it is offered is
+//! removed from the offer, otherwise a late acknowledgement would lose it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use quorate_protocol::NodeId;
 
 use super::message::HostMessage;
 
-/// Ticks between two attempts.
+/// Ticks between two attempts to send an offer.
 const RETRY_TICKS: u64 = 12;
 const MAX_ATTEMPTS: u32 = 5;
 
@@ -59,7 +59,8 @@ impl Keys {
         self.offers.values().any(|offer| offer.to == to && offer.keys.contains(&key))
     }
 
-    /// Returns the messages that are due.
+    /// Returns the messages of the offers that are due to be sent or repeated, and abandons offers that have
+    /// used all their attempts.
     pub fn due(&mut self, now: u64) -> Vec<(NodeId, HostMessage)> {
         let mut due = Vec::new();
         for (number, offer) in self.offers.iter_mut().filter(|(_, offer)| offer.next_attempt <= now) {

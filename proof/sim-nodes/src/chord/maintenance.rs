@@ -13,7 +13,8 @@ use crate::story::trace::log;
 const SWEEP_TICKS: u64 = 15;
 /// In rough runs, ticks between two checks whether the node can be found.
 const FIND_TICKS: u64 = 60;
-/// A node joins again after this many checks in a row that found another node.
+/// A node leaves and joins again after this many consecutive lookups of its own identifier have returned
+/// another node.
 const MAX_NOT_FOUND: u32 = 3;
 /// The well-known node tries to join this many times before it starts a ring of its own.
 const MAX_JOINS: u32 = 40;
@@ -78,7 +79,7 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// Handles the well-known node's answer about the owner of an identifier.
+    /// Handles the well-known node's reply to a lookup of this node's own identifier.
     pub(super) fn found(&mut self, id: Id, owner: Peer, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         if id != process.view.own.id || process.view.phase != Phase::Member {
@@ -116,7 +117,7 @@ impl<R: Rules + Clone> Member<R> {
             process.keys.held.iter().copied().filter(|key| !process.keys.is_offered(*key)).collect();
         let successors = process.successors_at_leave.clone().unwrap_or_default();
         let ticks = process.ticks;
-        // One of the successors, or any node.
+        // Rotate through the former successors, and then try a random node.
         let to = match successors.get(ticks as usize % (successors.len() + 1)) {
             Some(successor) => successor.node,
             None => node_id(env.random.host.below(env.node_count as u64) as usize),

@@ -25,11 +25,11 @@ use crate::story::trace::{log, record};
 
 /// The group number in the frames.
 const GROUP: u32 = 0;
-/// The first id of lookups that sweep the keys.
+/// The first id of the lookups by which a node finds the owners of its misplaced keys.
 pub(super) const SWEEPS: u64 = 1 << 32;
-/// The first id of lookups for other nodes.
+/// The first id of the lookups that a node performs on behalf of other nodes.
 const FINDS: u64 = 2 << 32;
-/// The number of replies of a node that are remembered.
+/// The number of its own most recent replies that a node remembers, for the invariant check.
 const MAX_REPLIES: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,7 @@ pub struct Process<R: Rules> {
     pub chord: Chord<R>,
     pub view: View,
     pub keys: Keys,
-    /// Pending lookups of the load and of sweeps.
+    /// The pending lookups, both those of the simulated load and those for misplaced keys, each with its key.
     pub lookups: BTreeMap<LookupId, Id>,
     pub results: Vec<LookupResult>,
     /// Pending lookups for other nodes: the node that asked, and the identifier.
@@ -54,7 +54,7 @@ pub struct Process<R: Rules> {
     pub(super) join_at: u64,
     pub(super) joins: u32,
     pub(super) lookup_at: u64,
-    /// How many checks in a row did not find the node.
+    /// How many consecutive lookups of the node's own identifier have returned another node.
     pub(super) not_found: u32,
     pub(super) successors_at_leave: Option<Vec<Peer>>,
 }
@@ -68,7 +68,7 @@ pub struct Member<R: Rules> {
     pub(super) up: Option<Box<Process<R>>>,
     /// The most recent replies, each with its receiver and the token of its request.
     replies: Vec<(NodeId, Token, Message)>,
-    /// The messages with which the node left the ring.
+    /// The `Leaving` messages that the node sent when it left the ring, each with its receiver.
     pub(super) farewells: Vec<(NodeId, Message)>,
     changed: bool,
 }
@@ -205,7 +205,7 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// Starts a lookup of the load.
+    /// Starts a lookup as a part of the simulated load.
     pub fn look_up(&mut self, key: Id, manner: Manner, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         let lookup = process.next_lookup(0);
@@ -277,7 +277,8 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// Handles a finished lookup: one of the load, of a sweep, or for another node.
+    /// Handles a finished lookup, which was made for the simulated load, for a misplaced key, or on behalf of
+    /// another node.
     fn lookup_done(&mut self, lookup: LookupId, owner: Option<Peer>, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         if let Some((asker, id)) = process.finds.remove(&lookup) {
@@ -313,7 +314,7 @@ impl<R: Rules + Clone> Member<R> {
 
     fn tick(&mut self, env: &mut Env) {
         if self.stall.frozen_until > env.now {
-            // The clock may resume earlier, when the faults end.
+            // Check again within a tick: the clock resumes before `frozen_until` if the faults end first.
             let wait = (self.stall.frozen_until - env.now).min(self.tick_us);
             return env.schedule_node(wait, self.place, self.life, NodeEvent::Tick);
         }

@@ -47,9 +47,9 @@ impl<R: Rules + Clone> ChordWorld<R> {
         env.repair_links();
         env.network.stabilize();
         nodes.iter_mut().for_each(|node| node.end_faults(env));
-        // Each node may be new, one after the other. Every new node causes wrong predecessors and a wrong
-        // list of successors, each of which is corrected in a round of stabilization or within the timeout
-        // for dead nodes.
+        // In the worst case all nodes join one after the other. Every new node causes wrong predecessors and
+        // a wrong successor list, and each of these is corrected by a round of stabilization or by the
+        // timeout for dead nodes.
         let rounds = 60 * env.swarm.nodes as u64;
         let bound_ticks = 4_000 + rounds * 8 + 20 * u64::from(timeout_ticks * attempts);
         let deadline = env.now + bound_ticks * env.swarm.tick_us;

@@ -1,10 +1,10 @@
 //! The nodes as Zave's invariant sees them.
 //!
-//! A node changes its pointers when it receives a reply, and no other node sees them before. So the change
-//! counts from the moment at which the reply was sent: while a reply or the farewell message of a leaving
-//! node is in flight, the receiver is checked in the state that it will have afterwards. A request that was
-//! duplicated has two replies, and it is not known yet which of them arrives first. The invariant must hold
-//! for one of them, and a node may only fail or leave if this is safe for all of them.
+//! A node changes its pointers when it receives a reply, and reveals them to no other node while it waits. So
+//! the change can be counted from the moment at which the reply was sent: while a reply or the farewell
+//! (`Leaving`) message of a leaving node is in flight, the receiver is checked in the state that it will have
+//! afterwards. A duplicated request has two replies, and either may arrive first. The invariant must hold for
+//! one of the cases, and a node may only fail or leave if this is safe in all of them.
 
 use quorate_checker::Violation;
 use quorate_checker::chord_ring::{self, Node};
@@ -43,8 +43,8 @@ const CASES: [(InFlight, bool); 6] = [
     (InFlight::None, false),
 ];
 
-/// Returns the states of all running nodes in one case, assuming that the `additional` farewells are sent
-/// too.
+/// Returns the states that all running nodes will have in one of the `CASES`, assuming that the
+/// `additional` farewell messages arrive too.
 fn views<R: Rules + Clone>(
     nodes: &[Member<R>],
     (reply, farewells): (InFlight, bool),
@@ -82,7 +82,7 @@ fn views<R: Rules + Clone>(
     .collect()
 }
 
-/// Checks the invariant.
+/// Checks Zave's invariant. It must hold in at least one of the `CASES`.
 pub fn check<R: Rules + Clone>(nodes: &[Member<R>], principals: usize) -> Result<(), Violation> {
     let check = |case| chord_ring::check(&views(nodes, case, &[]), principals);
     check(CASES[0]).or_else(|violation| {
@@ -90,8 +90,8 @@ pub fn check<R: Rules + Clone>(nodes: &[Member<R>], principals: usize) -> Result
     })
 }
 
-/// Returns true if the assumptions of the theorem allow a node to fail; or, with `leaves`, to leave, whether
-/// its farewells arrive or not.
+/// Returns true if the node `gone` may fail without violating the assumptions of Zave's theorem. With
+/// `leaves`, checks instead that it may leave, whether or not its farewell messages arrive.
 pub fn may_go<R: Rules + Clone>(nodes: &[Member<R>], gone: usize, leaves: bool, principals: usize) -> bool {
     let Some(process) = nodes[gone].process() else { return false };
     let mut effects = Vec::new();

@@ -17,7 +17,8 @@ use crate::base::event::{Reply, Request};
 use crate::draw::one_of;
 use crate::verdict::store::Transaction;
 
-/// The positions of a transaction in the histories.
+/// The positions of a transaction in the list of transactions, and of its operations in the histories of
+/// their keyspaces.
 #[derive(Clone, Debug)]
 pub struct Across {
     transaction: usize,
@@ -25,8 +26,8 @@ pub struct Across {
 }
 
 impl Across {
-    /// Extends a compare-and-swap, which has this position in the history of a keyspace, to one or two other
-    /// keyspaces.
+    /// Extends a compare-and-swap in the keyspace `own` to a transaction with puts in up to two other
+    /// keyspaces. `operation` is the position of the compare-and-swap in the history of `own`.
     pub fn draw(
         own: GroupId,
         operation: usize,

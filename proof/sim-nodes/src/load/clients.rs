@@ -26,7 +26,7 @@ use crate::story::trace::record;
 struct Pending {
     number: u64,
     kind: Kind,
-    /// The operations in the history.
+    /// The positions of the request's operations in the history.
     operations: Vec<usize>,
 }
 
@@ -38,7 +38,8 @@ enum Kind {
     Delete,
     Cas,
     Across(Across),
-    /// A request about a lease. A put of a leased key has a position in a separate history.
+    /// A request that involves a lease. For a put of a leased key, this holds its position in the separate
+    /// history of such keys.
     Leased(Option<usize>),
     Other,
 }
@@ -47,7 +48,7 @@ enum Kind {
 struct Client {
     node: usize,
     group: GroupId,
-    /// True for a probe, which stays with its node and puts until it has been served once.
+    /// True for a probe: a client of the recovery phase that sends puts to one node until one is answered.
     probe: bool,
     served: bool,
     number: u64,
@@ -115,7 +116,8 @@ impl Clients {
         client.number += 1;
         client.may_change_keyspace(env);
         let (request, kind, operations) = client.draw(at, env);
-        // Every third client is the guest, for the requests that the permission model covers.
+        // Every third client acts as the restricted user `guest`, but only in requests that the permission
+        // model covers.
         let is_guest =
             at % 3 == 2 && !client.probe && matches!(kind, Kind::Puts | Kind::Get | Kind::Delete | Kind::Cas);
         let request = if is_guest && client.group != FIRST_GROUP {
@@ -157,7 +159,8 @@ impl Clients {
                 let nodes = env.serving(client.group);
                 client.node = one_of(&mut env.random.clients, &nodes);
             }
-            // In a long run clients think for longer than the recovery may take, but a probe retries soon.
+            // In a long run the clients' think time exceeds the deadline of the recovery, so a probe retries
+            // sooner.
             let think_us = env.swarm.load.think_us;
             let think_us = if client.probe { think_us.min(env.swarm.tick_us) } else { think_us };
             let delay = 1_000 + env.random.clients.below(think_us + 1);
@@ -387,8 +390,8 @@ mod tests {
     use crate::story::trace::Trace;
     use quorate_protocol::{Caps, Random};
 
-    /// Clients think for minutes in a run that lasts a day. A probe whose request is lost must retry sooner,
-    /// or the recovery times out.
+    /// In a run that lasts a day, clients wait for minutes between requests. A probe whose request is lost
+    /// must retry sooner, or the recovery times out.
     #[test]
     fn a_probe_retries_soon() {
         let options = Options::default();

@@ -1,9 +1,9 @@
 //! Clients that run transactions over several sites, one at a time each, and record their history.
 //!
 //! A client draws a transaction ([`super::workload`]) and sends it to a node of the coordinating site.
-//! Without a reply it retries under the same name, there or at another node, until it knows the outcome or
-//! the name has expired. An aborted transaction is tried again under a new name with the same age and new
-//! values: every value is written once, so a read identifies the write it saw.
+//! Without a reply it retries under the same transaction id, there or at another node, until it knows the
+//! outcome or the id has expired. An aborted transaction is tried again under a new id with the same age and
+//! new values: every value is written once, so a read identifies the write it saw.
 
 use std::collections::BTreeMap;
 
@@ -47,14 +47,14 @@ enum Task {
 
 #[derive(Debug)]
 struct Pending {
-    /// The last request; replies to earlier ones are ignored. 0 if no request is in flight.
+    /// The number of the latest request; replies to earlier ones are ignored. 0 if no request is in flight.
     number: u64,
     task: Task,
 }
 
 #[derive(Debug, Default)]
 struct Client {
-    /// For a probe, the site at which one transaction must succeed.
+    /// For a probe (a client of the recovery phase), the site at which it must commit one transaction.
     probe: Option<usize>,
     served: bool,
     number: u64,
@@ -189,7 +189,8 @@ impl TransactionClients {
         let retry_us = env.random.clients.between(500, 2 * env.swarm.tick_us);
         let delay = match progress {
             Progress::Retry => {
-                // Other sites may refuse the same request, which causes only one retry.
+                // Other sites may refuse the same request. Resetting the number ignores their replies, so
+                // that the request is retried only once.
                 client.pending = Some(Pending { number: 0, ..pending });
                 retry_us
             }
@@ -231,7 +232,8 @@ fn receive_balance(at: Timestamp, found: &mut BTreeMap<usize, i64>, reply: Reply
 }
 
 impl Client {
-    /// Adds a transaction under a new name to the history.
+    /// Gives `work` a new transaction id and new values, adds it to the history, and returns the task that
+    /// runs it.
     fn new_transaction(&mut self, at: usize, age: Age, retries: u64, mut work: Work, env: &mut Env) -> Task {
         self.generator.assign_values(&mut work);
         let coordinator = SiteId(self.generator.coordinator(self.probe, &work, env) as u64);

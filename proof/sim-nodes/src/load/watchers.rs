@@ -134,8 +134,8 @@ impl Watchers {
         }
     }
 
-    /// Lets all watchers that have not received everything request a progress notification, and returns their
-    /// number.
+    /// Makes every watcher that has not received the whole history request a progress notification. Returns
+    /// the number of these watchers.
     pub fn request_progress(&self, env: &mut Env) -> usize {
         let (mut lagging, groups) = (0, env.keyspaces());
         for watcher in self.watchers.iter().filter(|watcher| groups.contains(&watcher.group)) {
@@ -149,8 +149,8 @@ impl Watchers {
         lagging
     }
 
-    /// Adds what the watchers have received to the histories. That must be everything, unless the keyspace
-    /// was deleted.
+    /// Adds the watchers' streams to the histories. Each stream is required to be complete, unless its
+    /// keyspace was deleted.
     pub fn finish(self, env: &mut Env) {
         for Watcher { group, record, .. } in self.watchers {
             let (exists, history) = (env.keyspaces().contains(&group), env.checks.store(group));
@@ -206,7 +206,7 @@ impl Watcher {
     fn record(&mut self, message: WatchMessage) {
         let revision = message.revision as u64;
         let received = if message.canceled {
-            // The next watch begins at the first revision that is left.
+            // The next watch begins at the oldest revision that is not compacted.
             self.next = Some(message.compact_revision as u64);
             Received::Compacted { compact_revision: message.compact_revision as u64 }
         } else if message.created {

@@ -32,7 +32,7 @@ impl Generator {
         Generator { client, transactions: 0, values: 0 }
     }
 
-    /// Returns the number of the next transaction, which is a part of its name.
+    /// Returns the number of the next transaction, which is a part of its id.
     pub fn next_number(&mut self) -> u64 {
         self.transactions += 1;
         self.transactions

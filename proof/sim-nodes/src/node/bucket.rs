@@ -19,7 +19,7 @@ pub struct BucketService {
     running: Running<Kind>,
     /// The requests whose commands this replica has proposed and not applied.
     proposed: BTreeSet<u64>,
-    /// The queries that wait to be confirmed, by request.
+    /// The queries that wait for their linearizable read to be confirmed, by request number.
     queries: BTreeMap<u64, Query>,
 }
 

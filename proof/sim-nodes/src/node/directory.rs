@@ -21,13 +21,15 @@ use crate::base::notice::Notice;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// An idle group may keep this many of the newest segments.
+/// The number of newest log segments that an idle group may keep from being recycled. If it pins older ones,
+/// its entries are written again.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
 /// The maximum number of copies of move-completion reports that a node holds back and proposes late.
 const MAX_LATE_REPORTS: usize = 8;
 
-/// Groups that need a target, each with the index that it had applied when it began to wait.
+/// Groups that need to be told their target (desired) membership, each with the index that it had applied
+/// when it began to wait.
 type Waiting = BTreeMap<GroupId, Index>;
 
 pub struct Follower {
@@ -76,8 +78,8 @@ impl Follower {
     }
 }
 
-/// Returns true once moves have generations. Until then, `docs/operate/upgrading.md` asks operators not to
-/// move replicas back and forth.
+/// Returns true once directory entries have generations, which tell one move from another. Until then,
+/// `docs/operate/upgrading.md` asks operators not to move replicas back and forth.
 pub fn may_move_freely(directory: &Directory, env: &Env) -> bool {
     directory.iter().all(|(_, listed)| listed.generation > 0)
         || env.plant == Some(Plant::MoveWithoutGeneration)
@@ -248,9 +250,9 @@ impl<C: Consensus> Host<C> {
         act(&cluster, &mut self.directory.balancer)
     }
 
-    /// Proposes some reports of completed moves late. A node repeats a report until the directory has it, and
-    /// any of the copies can be delayed. The network rarely delays one for two more moves, so some are held
-    /// back here.
+    /// Holds back copies of the reports that a move is complete, and proposes them during a later move. A
+    /// real node repeats a report until the directory has it, and any copy can be delayed. The simulated
+    /// network alone would rarely delay one until two more moves have happened.
     fn report_late(&mut self, report: Option<&DirectoryChange>, directory: &Directory, env: &mut Env) {
         let late = &mut self.directory.late_reports;
         if let Some(report) = report {

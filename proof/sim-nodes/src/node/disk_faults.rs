@@ -1,17 +1,17 @@
 //! Faults of the disk that holds a log: those that are armed, and those that have happened.
 //!
-//! Every operation of a node's log asks its [`DiskFaults`] for a verdict. One fault at a time can be armed:
-//! the n-th operation of a kind fails, or is acknowledged without having been made as asked. In addition a
-//! disk can be full for a while.
+//! Every disk operation of a node's log asks its [`DiskFaults`] whether to fail. One fault at a time can be
+//! armed: the n-th operation of a kind fails, or it is acknowledged although the write was lost or
+//! misdirected (a *silent* fault). In addition a disk can be full for a while.
 //!
 //! Faults are limited by what a log can detect. A lost or misdirected write and a flipped bit are detected
 //! with the help of a later frame. So after a silent fault the node does not crash, and its disk has no other
-//! fault, before the next frame is durable (see `unconfirmed_frames` in [`Host`](super::host::Host)), and
-//! bits are flipped only before the last frame. Damage to the very last frame, followed by a power failure,
-//! cannot be distinguished from a torn write by any log. Only a minority of the voters is damaged at a time;
-//! with flexible quorums, only so many that the others can still elect a leader, accept its proposals, and
-//! still hold every accepted value. A node is repaired once it has restarted and has all entries that it is
-//! known to have held, or has been replaced.
+//! fault, before the next frame is durable (see `unconfirmed_frames` in
+//! [`Process`](super::process::Process)), and bits are flipped only before the last frame. Damage to the very
+//! last frame, followed by a power failure, cannot be distinguished from a torn write by any log. Only a
+//! minority of the voters is damaged at a time; with flexible quorums, only so many that the others can still
+//! elect a leader, accept its proposals, and still hold every accepted value. A node is repaired once it has
+//! restarted and has all entries that it is known to have held, or has been replaced.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -56,9 +56,9 @@ struct State {
     happened: Vec<Fault>,
     failed: bool,
     halted: bool,
-    /// An operation that was acknowledged without having been made as asked.
+    /// The silent fault that has happened: a write was acknowledged, but lost or misdirected.
     silent: Option<Injection>,
-    /// True while no later frame that would detect the silent fault is durable.
+    /// True from a silent fault until a later frame, by which the log can detect it, is durable.
     unconfirmed: bool,
 }
 
@@ -144,7 +144,7 @@ impl DiskFaults {
         self.lock().halted
     }
 
-    /// Returns the silent fault that has happened since the last call, if any.
+    /// Returns the silent fault (a lost or misdirected write) that has happened since the last call, if any.
     pub fn take_silent(&self) -> Option<Injection> {
         self.lock().silent.take()
     }

@@ -13,7 +13,7 @@ use crate::base::env::Env;
 use crate::draw::one_of;
 use crate::verdict::log_recovery::{DurableLog, last_entry, log_order};
 
-/// The probability per start that a copy of the log is damaged first.
+/// The probability that a start first fuzzes a copy of the node's log.
 const FUZZ_PERCENT: u64 = 50;
 
 #[derive(Debug, Default)]
@@ -52,7 +52,8 @@ impl Durable {
     ) -> Result<Opened, WalError> {
         let identity = Identity { cluster: 1, node: place as u64 + 1, protocol: protocol.into() };
         let options = Options { segment_bytes: env.swarm.segment_bytes, spares: 1 };
-        // Fuzzed copies get groups of their own, so worlds with a directory are skipped.
+        // The fuzzer writes groups of its own to the copy, so it is skipped in worlds whose logs already have
+        // several groups.
         if !env.swarm.has_directory() && env.random.host.percent(FUZZ_PERCENT) {
             self.fuzz_copy(place, &identity, options, sparse, env);
         }
@@ -65,7 +66,8 @@ impl Durable {
             let mut found =
                 Recovered { applied: self.applied(group), ..logs.remove(&group).unwrap_or_default() };
             let stored = Stored::of(&found, applied.contains_key(&group));
-            // A sparse log only reports what it has lost to damage.
+            // In a dense log, `held` is at least the last entry. In a sparse log it only describes what was
+            // lost to damage, so it stays as it is.
             if !sparse && log_order(last_entry(&found)) >= log_order(found.held) {
                 found.held = last_entry(&found);
             }

@@ -78,7 +78,8 @@ impl<C: Consensus> Host<C> {
         &self.replicas[&FIRST_GROUP]
     }
 
-    /// Returns true if the log holds all entries that it is known to have held.
+    /// Returns true if every replica on this node is running, and none is still recovering entries that it
+    /// has lost to damage.
     pub fn has_all_entries(&self) -> bool {
         !self.directory.has_stopped_replicas()
             && self.replicas.values().all(|replica| !replica.status().repairing)
@@ -122,7 +123,7 @@ impl<C: Consensus> Host<C> {
                 self.follow_directory(env);
                 self.process.write(env);
             }
-            // Nothing depends on the connections between sites.
+            // Only atomic commit uses the connections between sites, and it does not react to their loss.
             NodeEvent::LinkReset { peer } if env.group_of(peer) != env.group_of(self.process.place) => {}
             NodeEvent::LinkReset { peer } => {
                 self.each(env, |replica, cx| replica.handle(NodeEvent::LinkReset { peer }, cx))
@@ -193,7 +194,7 @@ impl<C: Consensus> Host<C> {
 
 /// Packets from other nodes.
 impl<C: Consensus> Host<C> {
-    /// Returns false for nodes that were removed, once no group here has them as a member.
+    /// Returns false if `from` was removed from the cluster and belongs to no group on this node any more.
     fn accepts_from(&self, from: NodeId) -> bool {
         let is_member = |replica: &Replica<C>| {
             replica.status().membership.contains(from) || membership(replica.meta()).contains(from)
@@ -269,7 +270,8 @@ impl<C: Consensus> Host<C> {
         Ok(())
     }
 
-    /// Handles a message. A message whose snapshot is incomplete is dropped.
+    /// Passes a consensus message to the replica of `group`. If the message announces a snapshot of which a
+    /// chunk is missing, it is dropped.
     fn receive(
         &mut self,
         group: GroupId,

@@ -115,7 +115,8 @@ impl Incoming {
     }
 }
 
-/// Decodes a snapshot whose message names this entry.
+/// Decodes a received snapshot. Reports a violation and returns `None` if it is malformed or does not end at
+/// `id`, the entry that its message names.
 pub fn decode(chunks: &[Bytes], id: LogId, env: &mut Env) -> Option<MemoryStorage> {
     let mut storage = MemoryStorage::new();
     match image::decode(chunks, &mut storage).map(|_| applied_id(&storage.meta())) {

@@ -11,7 +11,7 @@ pub struct Journal {
     pub appended: Seq,
     /// The last write that contains a promise, until it is durable.
     pub promise: Option<Seq>,
-    /// The last write in a frame.
+    /// The last write that is part of a frame on the disk, synced or not.
     pub written: Seq,
     pub synced: Seq,
     pub pending: PendingWrites,

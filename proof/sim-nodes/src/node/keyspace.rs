@@ -49,7 +49,7 @@ struct Read {
 struct Write {
     waiter: Waiter,
     proposal: Bytes,
-    /// The bytes of the quota that this write occupies until its client gives up.
+    /// The bytes that this write reserves in the quota until its client times out at `until_us`.
     bytes: u64,
     until_us: u64,
 }
@@ -238,8 +238,8 @@ impl KeyspaceService {
         }
     }
 
-    /// Takes the client that waits for a proposal. The origin matters, because a proposal of another node may
-    /// have the same number.
+    /// Removes and returns the client that waits for a proposal. The origin must be this node, because a
+    /// proposal of another node may have the same number.
     fn take_writer(&mut self, origin: u64, number: u64, cx: &Cx<'_>) -> Option<Waiter> {
         Some((origin == cx.process.id().0).then(|| self.writes.remove(&number))??.waiter)
     }

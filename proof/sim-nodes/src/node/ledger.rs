@@ -1,6 +1,7 @@
 //! A site in the worlds of atomic commit, with its clients and its observers.
 //!
-//! A message to another site goes to all its replicas, and all but its driver ignore it.
+//! A message to another site goes to all its replicas. Only the site's driver, which is its leader, acts on
+//! it.
 
 pub mod data;
 pub mod kind;
@@ -171,7 +172,8 @@ impl LedgerService {
         }
     }
 
-    /// Proposes a command under [`Plant::YesForgotten`]: a Yes takes effect without having been in the log.
+    /// Implements [`Plant::YesForgotten`]: applies a prepare record (the vote Yes) at once, without writing
+    /// it to the log. Any other command is proposed as usual.
     fn propose_unless_yes(&mut self, round: u64, command: Bytes, cx: &mut Cx<'_>) {
         let Some(Ok(record @ Record::Prepare { .. })) = decode_record(&command) else {
             return pass_on::<Effect>(Output::LeaderCommands { round, commands: vec![command] }, cx);
@@ -254,7 +256,8 @@ impl LedgerService {
         }
     }
 
-    /// Tells the checks what a record has changed.
+    /// Reports the vote and the decisions that an applied record has produced to the checks. `was_known` is
+    /// true if the site had voted on or decided the transaction before.
     fn check_record(&self, record: &Record, was_known: bool, env: &mut Env) {
         let Some(txn) = record.txn() else { return };
         let (site, group, name) = (&self.running.state.site, self.site, txn_of(txn));
@@ -264,7 +267,7 @@ impl LedgerService {
                 let verdict = env.commit_checks.voted(env.now, group, name, Vote::Yes);
                 env.checks.check(verdict);
             }
-            // After a vote or a decision, a refusal is not a vote.
+            // A refusal counts as a No only if the site had neither voted nor decided before.
             Record::Refuse { .. } if !was_known && site.fate(txn) == Some(Decision::Abort) => {
                 let verdict = env.commit_checks.voted(env.now, group, name, Vote::No);
                 env.checks.check(verdict);

@@ -1,4 +1,4 @@
-//! Damage to copies of a log, far beyond what a run could tolerate.
+//! Fuzzing of the log's recovery: damages copies of a log far beyond what a run could tolerate.
 //!
 //! In a run a disk may only be damaged as far as the cluster can compensate, so most of the code for recovery
 //! would hardly ever be executed. But the log of a node that is about to start is realistic, with torn ends,
@@ -34,7 +34,7 @@ use writes::{commit, meta};
 
 const SECTOR: u64 = 512;
 
-/// The first of the groups that exist only in copies.
+/// The first id of the groups that the fuzzer adds to a copy.
 const EXTRA_GROUPS: GroupId = 100;
 
 pub struct LogCopy<'a> {
@@ -47,9 +47,10 @@ pub struct LogCopy<'a> {
     /// The segment and offset of the last frame that was synced.
     pub last_frame: (u64, u64),
     pub sparse: bool,
-    /// Whether the log may be damaged already, so that more damage may be too much.
+    /// Whether the original log may be damaged already. More damage may then make it unrecoverable, so a
+    /// refusal to open it is not a violation.
     pub damaged: bool,
-    /// The damage that a start finds; set by [`Self::fuzz`].
+    /// The damage that the log reports when an unchanged copy is opened; set by [`Self::fuzz`].
     pub known: Vec<Damage>,
 }
 
@@ -81,7 +82,8 @@ impl<'a> LogCopy<'a> {
         if self.last_frame.0 == 0 {
             return Ok("nothing");
         }
-        // A node counts as repaired once it has recovered its entries, but the damage stays in its log.
+        // A node counts as repaired once it has recovered its entries, but the damage stays in its log. So
+        // open an unchanged copy to find that damage.
         match self.open(&copy.duplicate()) {
             Ok((wal, _)) => self.known = wal.damage().to_vec(),
             Err(_) => self.damaged = true,
@@ -191,7 +193,8 @@ impl<'a> LogCopy<'a> {
             true => segment(newest),
             false => sizes[random.below(sizes.len() as u64) as usize].0.clone(),
         };
-        // Only the newer superblock may know of the newest segment. No log can notice that it has lost both.
+        // If a superblock is damaged, it may have been the only one that names the newest segment. No log can
+        // notice that it has lost both, so skip this case.
         if file == segment(newest) && self.known.iter().any(|damage| damage.file.contains("superblock")) {
             return Ok("nothing");
         }
@@ -203,8 +206,9 @@ impl<'a> LogCopy<'a> {
 
     fn truncate_file(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
-        // The log knows that its newest segment is incomplete even if only the start frame is damaged, but
-        // not if the file ends behind another lost frame.
+        // If only the start frame of the newest segment is damaged, the log still notices a truncation. If
+        // another frame of that segment is lost too, the log cannot notice that the file ends after it, so
+        // skip this case.
         let is_start_frame = |damage: &Damage| damage.offset == 0 && damage.frames == 1;
         if self.known.iter().any(|damage| damage.file.ends_with(&segment(newest)) && !is_start_frame(damage))
         {
@@ -214,7 +218,7 @@ impl<'a> LogCopy<'a> {
             if random.percent(50) { Some((segment(newest), bytes)) } else { self.draw_offset(copy, random) };
         let Some((file, size)) = place else { return Ok("nothing") };
         let Some(mut content) = copy.content(&file) else { return Ok("nothing") };
-        // Truncate the file to nothing, or after the last frame.
+        // Truncate the file to nothing, or up to three sectors after the chosen offset.
         content.truncate(if random.percent(20) { 0 } else { (size + random.below(4) * SECTOR) as usize });
         copy.create(&file).expect("a copy has no disk faults");
         overwrite(copy, &file, content, 0);
@@ -238,14 +242,15 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// Damages a frame, and everything but the header of the last frame, which describes the damaged one.
+    /// Damages the frame before the last one, and also the last frame's summary, which describes the damaged
+    /// frame. The last frame's header stays intact.
     fn damage_summary(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
         if bytes >= 2 * SECTOR {
             copy.flip(&segment(newest), bytes - SECTOR + random.below(40), 2);
             copy.flip(&segment(newest), bytes + 40 + random.below(100), 2);
             if random.percent(30) {
-                // Also damage the start frame of the newest segment.
+                // Also damage all earlier frames of the newest segment, including its start frame.
                 (0..bytes / SECTOR).for_each(|sector| {
                     copy.flip(&segment(newest), sector * SECTOR + 3, 2);
                 });
@@ -308,7 +313,7 @@ impl<'a> LogCopy<'a> {
         let sector = content[offset as usize..(offset + SECTOR) as usize].to_vec();
         overwrite(copy, &segment(number), sector, offset);
         if !skew && random.percent(50) {
-            // Also damage the frame before it, except for its header.
+            // Also damage the first new frame, but not its header.
             copy.flip(&segment(number), first_frame + 60, 1);
         }
         match self.check(copy)? {

@@ -28,7 +28,7 @@ use crate::story::trace::log;
 /// The probability per tick that a part of the log is scrubbed.
 const SCRUB_PERCENT: u64 = 2;
 
-/// The node's own linearizable read of the first group.
+/// The id of the linearizable read by which a node confirms that its copy of the directory is current.
 pub const DIRECTORY_READ: ReadId = ReadId(u64::MAX);
 
 /// A message about a group, from one part of a process to another. It is delivered before the next event.
@@ -70,7 +70,8 @@ pub struct Process {
     in_flight: Option<(u64, u64)>,
     disk_faults: DiskFaults,
     pub failed: bool,
-    /// After a silent disk fault, the frames that must become durable before the process may crash.
+    /// After a lost or misdirected write, the number of frames that must still become durable before the
+    /// process may crash. Without them the log could not detect the fault.
     pub unconfirmed_frames: u8,
 }
 
@@ -137,7 +138,8 @@ impl Process {
         self.numbers
     }
 
-    /// Schedules an event for the present replica of a group.
+    /// Schedules an event for the current replica of a group. It is dropped if that replica has ended by
+    /// then.
     pub fn schedule(&self, delay_us: u64, group: GroupId, event: NodeEvent, env: &mut Env) {
         let event = match group {
             FIRST_GROUP => event,
@@ -160,8 +162,8 @@ impl Process {
         self.connections.contains_key(&place_of(peer))
     }
 
-    /// Updates the connections, standing in for pings. Returns the peers whose connections have begun or
-    /// ended.
+    /// Updates the set of connected peers, as the server's pings would. Returns the peers whose connections
+    /// have begun or ended.
     pub fn update_connections(&mut self, env: &Env) -> Vec<usize> {
         let own = self.place;
         let has_changed = |&peer: &usize| {
@@ -212,8 +214,8 @@ impl Process {
         } else {
             Ok(())
         };
-        // Nothing depends on a seal that was lost. But a misdirected seal may have overwritten the last
-        // frame.
+        // Losing a seal is harmless. But a misdirected seal may have overwritten the last frame, which only a
+        // later frame reveals, so the process must not crash before that one is durable.
         if let Some(Injection::Misdirect(_)) = self.disk_faults.take_silent() {
             self.unconfirmed_frames = self.unconfirmed_frames.max(1);
         }
@@ -223,8 +225,8 @@ impl Process {
         }
     }
 
-    /// Scrubs a part of the log. All damage that it finds must be known. The operator may restart the node
-    /// because of it.
+    /// Scrubs a part of the log. Finding damage on a node that the nemesis has not damaged is a violation.
+    /// After a finding the process may be restarted, as an operator would do.
     fn scrub(&mut self, env: &mut Env) {
         let bytes = env.random.host.between(1, env.swarm.segment_bytes);
         let found = match self.wal.scrub(bytes) {
@@ -248,7 +250,8 @@ impl Process {
         }
     }
 
-    /// Ends the process on an error of the log, and checks that a disk fault has caused the error.
+    /// Marks the process as failed if the log has returned an error. An error without an injected disk fault
+    /// violates LogWorks.
     fn check_log(&mut self, result: Result<(), WalError>, env: &mut Env) {
         if let Err(error) = result {
             self.failed = true;
@@ -276,8 +279,8 @@ impl Process {
         self.end_frame(env);
     }
 
-    /// Lets the log write and sync at once, with everything that has been appended. Must be called between
-    /// two frames.
+    /// Calls `commit`, which writes and syncs everything appended so far, and completes that frame without
+    /// any delay. Returns `None` if the log fails. Must not be called while a frame is being synced.
     pub fn commit<T>(
         &mut self,
         commit: impl FnOnce(&mut Wal<MemoryDisk>) -> Result<T, WalError>,
@@ -288,7 +291,8 @@ impl Process {
         result
     }
 
-    /// Writes the entries of an idle group again, so that it keeps no old segments.
+    /// Writes the entries of an idle group again, so that it no longer keeps old segments from being
+    /// recycled.
     pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>, env: &mut Env) {
         let before = self.wal.position();
         let rewrite = |wal: &mut Wal<MemoryDisk>| match wal.rewrite(group, entries) {

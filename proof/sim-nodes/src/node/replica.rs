@@ -39,7 +39,7 @@ pub struct Replica<C: Consensus> {
     /// True once the replica has begun a transfer of its current leadership.
     has_transferred: bool,
     outbox: Outbox<C::Message>,
-    /// Committed entries that are not applied yet, and the changes of role behind them.
+    /// Committed entries that are not applied yet, and the role changes that came after them, in order.
     backlog: VecDeque<Work>,
     is_apply_scheduled: bool,
     since_checkpoint: u64,
@@ -271,7 +271,7 @@ impl<C: Consensus> Replica<C> {
     fn checkpointed(&mut self, storage: MemoryStorage, cx: &mut Cx<'_>) {
         self.is_checkpointing = false;
         let index = storage.meta().applied_index;
-        // A snapshot that was installed meanwhile is newer.
+        // Discard the checkpoint if a newer snapshot was installed while it was being written.
         if index >= cx.checkpoint().meta().applied_index {
             *cx.checkpoint() = storage;
             self.step(Event::Compact(Index(index)).into(), cx);

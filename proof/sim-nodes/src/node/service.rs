@@ -69,7 +69,8 @@ pub enum Work {
 pub trait Service: Any {
     fn store(&self) -> &State<MemoryStorage>;
 
-    /// Returns the store, with everything that a checkpoint must have.
+    /// Writes the kind's in-memory state into the store, and returns the store, ready for a checkpoint or a
+    /// snapshot.
     fn saved(&mut self) -> &State<MemoryStorage>;
 
     /// Returns true if a transaction is unfinished.

@@ -1,4 +1,4 @@
-//! The connections of a replica's watchers, around the product's hub.
+//! The connections of a replica's watchers, served by the product's watch hub.
 
 use std::collections::BTreeMap;
 

@@ -24,12 +24,13 @@ pub struct Cluster<C: Consensus> {
     /// The operator of each group.
     pub operators: Vec<Operator>,
     pub recovery: Recovery,
-    /// The index of the first group at which the operator has last read the directory.
+    /// The applied index of the first group at which the operator last read the directory.
     pub directory_index: u64,
 }
 
-/// Returns how many voters may be damaged at a time after some `removals`: the others must be able to elect a
-/// leader and to accept its proposals, and for every accepted value at least one of them must still hold it.
+/// Returns how many voters may be damaged at a time, assuming that `removals` voters are removed first. The
+/// undamaged voters must be able to elect a leader and to accept its proposals, and for every accepted value
+/// at least one of them must still hold it.
 pub fn max_damaged(membership: &Membership, removals: usize) -> usize {
     let voters = membership.voters().nodes().len().saturating_sub(removals);
     let accept = match membership.write_quorum() as usize {
@@ -130,7 +131,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some((class, node, mut random)) = self.base.choose_fault()
             && !self.base.inject(class, node, &mut random)
         {
-            // Only the object store knows whether the blocks on a disk can be spared.
+            // Leave a wipe to the object store, if there is one: only it knows whether the blocks on that
+            // disk can be lost safely.
             match class.group() == Group::Files
                 || class == FaultClass::Wipe && self.base.env.swarm.has_files()
             {
@@ -172,7 +174,7 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Completes the statistics that the checks have counted.
+    /// Copies the counts that the checks have kept into the run's statistics.
     pub fn complete_stats(&mut self) {
         let Env { checks, stats, commit_checks, .. } = &mut self.base.env;
         (stats.elections, stats.committed) = checks.counts();

@@ -63,7 +63,7 @@ impl<C: Consensus> Cluster<C> {
         self.silent_fault(node, random, Injection::Misdirect(elsewhere), Fault::Misdirected);
     }
 
-    /// Lets the disk acknowledge a write that it has not made as asked.
+    /// Makes the disk acknowledge one of its next writes although that write is lost or misdirected.
     fn silent_fault(&mut self, node: usize, random: &mut Random, verdict: Injection, fault: Fault) {
         if self.may_damage(node) && self.base.nodes[node].host().is_some() {
             self.arm(node, random.below(4), Operations::Writes, verdict, fault);
@@ -106,8 +106,8 @@ impl<C: Consensus> Cluster<C> {
 
 /// Damage to what a disk holds.
 impl<C: Consensus> Cluster<C> {
-    /// Returns true if the disk of this node may be damaged now: never more voters are damaged at a time than
-    /// the others can compensate for. Where majorities decide this is a minority.
+    /// Returns true if the disk of this node may be damaged now. No more voters may be damaged at a time than
+    /// the others can compensate for; with majority quorums, that is a minority.
     fn may_damage(&self, node: usize) -> bool {
         let group = self.base.env.group_of(node);
         // While the membership is about to change, the remaining voters are not known yet.
@@ -127,7 +127,7 @@ impl<C: Consensus> Cluster<C> {
         self.base.env.damaged.insert(node, self.base.nodes[node].life);
     }
 
-    /// Finds damaged nodes that have restarted since and have recovered all entries.
+    /// Clears the damage mark of nodes that have restarted since their damage and have recovered all entries.
     pub(super) fn note_repaired(&mut self) {
         let is_repaired = |node: &usize, life: &u64| {
             let node = &self.base.nodes[*node];
@@ -165,8 +165,9 @@ impl<C: Consensus> Cluster<C> {
         flipped
     }
 
-    /// Sets up the worst case for damage: a bare majority commits entries that the other nodes miss. Then one
-    /// of the majority loses these entries and is left with the nodes that never had them.
+    /// Sets up the worst case for damage: a partition lets a bare majority commit entries that the other
+    /// nodes miss. In a second step `victim`, which belongs to that majority, loses these entries and can
+    /// reach only the nodes that never had them.
     fn prepare_damage(&mut self, victim: usize, random: &mut Random) {
         let group = self.base.env.group_of(victim);
         let leader = self.any_leader_of(group, random).filter(|leader| *leader != victim);

@@ -14,7 +14,8 @@ use crate::base::env::Env;
 use crate::node::Node;
 
 impl<C: Consensus> Cluster<C> {
-    /// Creates a cluster at the newest level. The nodes before the places of the `founders` never start.
+    /// Creates a cluster at the newest level, whose first members are the nodes with the indexes in
+    /// `founders`. Nodes with lower indexes never start.
     pub fn for_files(mut env: Env, founders: Range<usize>) -> Self {
         let operator = Operator::new(founders.clone());
         let mut state = operator.initial_state(0, true);

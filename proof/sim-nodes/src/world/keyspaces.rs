@@ -2,8 +2,8 @@
 //! permissions of users.
 //!
 //! It does so at any moment, also in the middle of a move. But it preserves redundancy, as the manual asks:
-//! while a disk is damaged or the cluster is below level 5 it moves nothing, and a member is removed only if
-//! its keyspaces can do without it.
+//! it moves nothing while a disk is damaged or the cluster is below level 5, and it removes a member only if
+//! the member's keyspaces keep their quorums.
 
 use std::sync::Arc;
 
@@ -27,7 +27,8 @@ impl<C: Consensus> Cluster<C> {
     pub(super) fn operate_keyspaces(&mut self) {
         let Some(meta) = self.most_advanced(0).map(|host| host.first().meta().clone()) else { return };
         let env = &mut self.base.env;
-        // Nodes that have restarted may all be behind.
+        // After restarts, even the most advanced node may be behind the directory that the operator has read
+        // already.
         if meta.applied_index < self.directory_index {
             return;
         }
@@ -50,8 +51,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Returns the commands that give the cluster its keyspaces and, after the faults, those that lift all
-    /// quotas.
+    /// Returns the commands that are still needed to publish all members and create all keyspaces and, once
+    /// the faults have ended, to reset the keyspaces' settings, which lifts their quotas.
     pub(super) fn missing(&self, members: &Members, write_quorum: u32) -> Vec<Command> {
         let (directory, settings) = (&self.base.env.directory, GroupSettings::default());
         let publish = |member| {
@@ -138,8 +139,8 @@ impl<C: Consensus> Cluster<C> {
         changes.into_iter().for_each(|change| self.propose(0, group, &Command::Auth(Box::new(change))));
     }
 
-    /// Returns true if every keyspace has complete replicas where they ought to be, a leader that they know,
-    /// and no other replica.
+    /// Returns true if every keyspace has replicas on exactly the members that the directory names, none of
+    /// them is repairing its log, all follow the same leader, and no further move is planned.
     pub(super) fn are_keyspaces_settled(&self) -> bool {
         let (env, members) = (&self.base.env, self.members_table(0));
         let is_complete = |listed: &DirectoryEntry| {
@@ -170,7 +171,7 @@ impl<C: Consensus> Cluster<C> {
                 && placement::plan(&members, &env.directory, GroupKind::Keyspace, |_| false).is_empty()
     }
 
-    /// Returns true if every keyspace can do without one more member.
+    /// Returns true if every keyspace can tolerate the loss of one more member.
     pub(super) fn have_keyspaces_redundancy(&self) -> bool {
         let env = &self.base.env;
         let has_spare = |group| {
@@ -182,7 +183,7 @@ impl<C: Consensus> Cluster<C> {
                 && self.are_keyspaces_settled()
     }
 
-    /// Returns true if a member can be removed now. Otherwise drains the member.
+    /// Returns true if a member can be removed now. Otherwise proposes to drain it, and returns false.
     pub(super) fn prepare_removal(&mut self, member: u64, members: &Members) -> bool {
         let directory = Arc::clone(&self.base.env.directory);
         let is_empty = directory.iter().all(|(_, listed)| !listed.is_held_by(member));
@@ -193,7 +194,8 @@ impl<C: Consensus> Cluster<C> {
         {
             return true;
         }
-        // The others must be able to take its replicas.
+        // Drain only the members that are to be removed, and undrain all others so that they can take the
+        // replicas.
         for member in members.voters() {
             let settings =
                 NodeSettings { is_drained: self.is_to_be_removed(member), ..NodeSettings::default() };

@@ -35,7 +35,7 @@ const CAUGHT_UP: u64 = 20;
 
 #[derive(Debug, Default)]
 pub struct Operator {
-    /// The places of the first members.
+    /// The node indexes of the founding members.
     founders: Range<usize>,
     /// Lost nodes and the nodes that replace them.
     replacements: BTreeMap<NodeId, NodeId>,
@@ -48,7 +48,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// Creates the operator of a group whose first members are at these places.
+    /// Creates the operator of a group whose founding members are the nodes with these indexes.
     pub fn new(founders: Range<usize>) -> Self {
         Operator { founders, ..Operator::default() }
     }
@@ -101,7 +101,7 @@ impl<C: Consensus> Cluster<C> {
             .map_or_else(Members::default, |host| Members::clone(&host.first().meta().members))
     }
 
-    /// Returns the places of the members.
+    /// Returns the node indexes of the members.
     pub(super) fn members(&self, group: usize) -> Vec<usize> {
         self.members_table(group).iter().map(|member| place_of(NodeId(member.id))).collect()
     }
@@ -171,8 +171,8 @@ impl<C: Consensus> Cluster<C> {
                 self.propose(group, FIRST_GROUP, &Command::Member(change));
             }
         }
-        // If a node accepts one proposal at a time, only the first has a chance, and it may have to wait for
-        // another one.
+        // Rotate the changes. If a node accepts one proposal at a time, only the first change gets through,
+        // and that change may depend on one further down the list.
         let count = self.operators[group].wanted.len();
         self.operators[group].wanted.rotate_left(count.min(1));
         self.update_endpoints(group, &members);
@@ -231,8 +231,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Exchanges voters once all new nodes have caught up. At that moment the nodes that know the new
-    /// membership may be separated from those that do not.
+    /// Replaces the old voters by the new nodes once all of these have caught up. It may then schedule a
+    /// partition that separates the nodes that know the new membership from those that do not.
     fn complete_exchange(&mut self, group: usize, members: &Members) {
         let Some((new, old)) = &self.operators[group].exchange else { return };
         let ready = |id: &NodeId| members.get(id.0).is_some() && self.applied_index(*id) > 0;
@@ -258,7 +258,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Tells clients the members. A lost node counts as damaged until the node that replaces it is a voter.
+    /// Updates the nodes that clients connect to. Also clears the damage mark of each lost node whose
+    /// replacement has become a voter.
     fn update_endpoints(&mut self, group: usize, members: &Members) {
         let endpoints = members.iter().map(|member| place_of(NodeId(member.id)));
         let endpoints: Vec<usize> = endpoints.filter(|at| *at < self.base.nodes.len()).collect();
@@ -360,8 +361,9 @@ impl<C: Consensus> Cluster<C> {
         self.base.nodes[leader]
             .operate(&mut self.base.env, |host, env| host.step(FIRST_GROUP, transfer, env));
         match random.below(4) {
-            // The old leader does not learn the result. If the others are a majority without it, another node
-            // stays on its side and asks it for read indexes.
+            // Cut the old leader off, except that its messages still reach its successor, so it never learns
+            // that the transfer has succeeded. If the others are a majority without it, one more node stays
+            // on its side and asks it for read indexes.
             0 | 1 => {
                 let companion = place_of(NodeId(voters[random.below(voters.len() as u64) as usize]));
                 let target = place_of(to);

@@ -6,8 +6,8 @@
 //! members; watchers that have received everything; no leases. A protocol that is safe because it never does
 //! anything fails here.
 //!
-//! Keyspaces must reach the same, with their replicas where they ought to be. Then they must become
-//! quiescent, and replace a leader that dies even though there are no requests.
+//! Keyspaces must reach the same goals, with their replicas where the directory places them. Then they must
+//! become quiescent, and replace a leader that dies even though there are no requests.
 
 use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_protocol::{Consensus, NodeId, Role};
@@ -33,7 +33,8 @@ enum Stage {
     Leader,
     /// The membership that the operator wants, with every lost member replaced.
     Membership,
-    /// The same state on all members, without new requests that would replicate older entries.
+    /// The same state on all members, reached without new requests, which would help to replicate older
+    /// entries.
     Quiescence,
     /// A successful request through every member.
     Service,
@@ -80,8 +81,8 @@ impl<C: Consensus> Cluster<C> {
             *node.stall() = Stall::default();
             node.disk_faults.end();
             node.start_now(env);
-            // The bound of the whole recovery leaves time for a slow write, the one of atomic commit does
-            // not.
+            // An fsync that began on a slow disk would still finish late. The deadline of the whole recovery
+            // allows for that, but the bound on doubts in atomic commit does not.
             if env.swarm.is_atomic() {
                 node.hasten_fsync(env);
             }
@@ -94,8 +95,8 @@ impl<C: Consensus> Cluster<C> {
         load.stop();
         env.commit_checks.faults_ended(env.now);
         let leases_us = if env.swarm.load.leases { 8_000_000 } else { 0 };
-        // Replacing a node takes a snapshot, two changes of the membership and the time of the operator. So
-        // does a move.
+        // Replacing a node takes a snapshot, two membership changes and the operator's reaction time. So does
+        // moving a keyspace's replica.
         let bound_us =
             3_000_000 + (30 + 10 * env.swarm.keyspaces as u64) * env.swarm.election_us() + leases_us;
         self.recovery = Recovery { has_begun: true, deadline: env.now + bound_us, ..Recovery::default() };
@@ -105,14 +106,14 @@ impl<C: Consensus> Cluster<C> {
     pub(super) fn check_recovery(&mut self, load: &mut dyn Load) {
         let stage = self.recovery.stage;
         self.base.env.trace.event(51, self.base.env.now, stage as u64, 0);
-        // Many logs take long to compare.
+        // With keyspaces there are many logs, so compare them only in the convergence stage.
         if self.base.env.swarm.keyspaces == 0 || stage == Stage::Convergence {
             self.compare_logs();
         }
         let verdict = self.base.env.commit_checks.check_termination(self.base.env.now);
         self.base.env.checks.check(verdict);
-        // A removed node can still lead a keyspace, whose move the operator waits for. Real members refuse
-        // its connections.
+        // A removed node can still lead a keyspace and so block the move that the operator waits for. Real
+        // members would refuse its connections; here it is stopped instead.
         if stage == Stage::Membership
             && self.base.env.swarm.keyspaces > 0
             && self.settled_membership(0).is_some()
@@ -161,7 +162,7 @@ impl<C: Consensus> Cluster<C> {
         (0..self.operators.len()).all(|group| holds(self, group))
     }
 
-    /// Returns true if all members of a group are up and follow the same leader.
+    /// Returns true if all members of a group, except lost ones, are up and follow the same leader.
     fn has_leader(&self, group: usize) -> bool {
         let members = self.members(group);
         let mut usable = members.iter().map(|at| &self.base.nodes[*at]).filter(|node| !node.is_lost());
@@ -207,8 +208,8 @@ impl<C: Consensus> Cluster<C> {
         let applied = |at: &usize| {
             let replica = self.base.nodes[*at].host()?.replicas.get(&group)?;
             let (status, index) = (replica.status(), replica.meta().applied_index);
-            // After the last chosen slot an acceptor may keep a value forever that no other acceptor has
-            // accepted.
+            // In a sparse log, a replica need not have applied its last entry: after the last chosen slot, an
+            // acceptor may forever keep a value that no other acceptor has accepted.
             let is_done = index == status.commit.0 && (index == status.last.index.0 || C::CAPS.sparse_log);
             (is_done && !replica.service.is_active()).then_some(index)
         };
@@ -227,7 +228,7 @@ impl<C: Consensus> Cluster<C> {
         self.base.env.directory.iter().flat_map(|(_, listed)| self.replicas(0, listed.id))
     }
 
-    /// Stops the leader of a keyspace permanently, if all keyspaces can do without that node.
+    /// Permanently stops the node that leads a keyspace, if every keyspace can tolerate the loss of a node.
     fn stop_a_leader(&mut self) {
         let can_spare =
             self.keyspace_replicas().all(|(_, replica)| max_damaged(&replica.status().membership, 0) > 0);
@@ -235,7 +236,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some(leader) = leader.filter(|_| can_spare) {
             self.base.nodes[place_of(leader)].retire(&mut self.base.env);
         }
-        // The deadline is before the balancer would notice and wake the keyspaces for a move.
+        // The replicas must wake by themselves, so the deadline lies before the balancer would notice the
+        // dead node and wake them for a move.
         self.recovery.wake_by = self.base.env.now + self.base.env.swarm.election_us();
     }
 
@@ -247,8 +249,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
             self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
         }
-        // Under Multi-Paxos, the new leader can complete a deletion that only it had accepted, however long
-        // ago.
+        // A keyspace that was deleted meanwhile needs no leader. Under Multi-Paxos, the first group's new
+        // leader can commit a deletion that only it had accepted, however long ago.
         let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
         let is_deleted = |group| {
             present

@@ -84,7 +84,7 @@ impl Act {
         })
     }
 
-    /// Returns the nodes or sites that the act names.
+    /// Returns the numbers of the nodes or sites that the act refers to.
     pub(super) fn places(&self) -> Vec<usize> {
         match self {
             Act::Crash { node, .. }

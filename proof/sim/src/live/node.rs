@@ -38,8 +38,8 @@ pub trait Shown: SimNode {
     /// Returns the ticks until the node campaigns, if it is waiting for a leader.
     fn ticks_left(&self) -> Option<u64>;
 
-    /// Writes the node's state. Log entries that are in `shown` are left out, and `shown` is then updated to
-    /// the current entries.
+    /// Writes the node's state to `line`. Log entries that are in `shown` were sent before and are left out;
+    /// `shown` is then updated to the current entries.
     fn describe(&self, shown: &mut Vec<LogId>, line: &mut Object);
 
     /// Starts the node, if it is down.

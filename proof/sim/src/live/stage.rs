@@ -61,8 +61,8 @@ impl<W: Visitable> Stage<W> {
         self.report(node, out);
     }
 
-    /// Writes the new events, and the states of the nodes that have changed. If `only` is given, no other
-    /// node can have changed.
+    /// Writes the new events, and the states of the nodes that have changed. With `only`, just that node is
+    /// examined for changes.
     fn report(&mut self, only: Option<usize>, out: &mut Recorder<Vec<u8>>) {
         let Base { env, nodes } = self.world.base();
         env.trace.flush(&mut Some(&mut |entry| out.write(entry)));

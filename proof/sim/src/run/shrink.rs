@@ -1,10 +1,10 @@
 //! Shrinking: from a failed run to a smaller one that fails in the same way.
 //!
 //! A run has no list of inputs from which parts could be removed: everything is drawn as the run goes on, and
-//! one client fewer makes it another run. So delta debugging (Zeller and Hildebrandt, IEEE TSE 2002) is not
-//! enough. Instead simpler settings are tried with the same and with other random choices, and kept if one of
-//! these runs violates the same property. Of several such runs the one with the fewest events is kept. The
-//! steps are:
+//! removing one client changes the whole run. So delta debugging (Zeller and Hildebrandt, IEEE TSE 2002) is
+//! not enough. Instead simpler settings are tried with the same and with other random choices, and kept if
+//! one of these runs violates the same property. Of several such runs the one with the fewest events is kept.
+//! The steps are:
 //!
 //! 1. a shorter fault phase, if the property is violated after it;
 //! 2. other random choices, for a shorter run;
@@ -84,7 +84,8 @@ pub struct Shrunk {
     pub runs: u64,
 }
 
-/// Every simplification is tried with at least this many random choices.
+/// Every simplification is tried with at least this many rolls: runs with the same settings and other random
+/// choices.
 const MIN_ROLLS: u64 = 12;
 
 /// One simplification may spend the total effort divided by this number, or [`MIN_ROLLS`] runs if they cost
@@ -162,8 +163,8 @@ impl Search<'_> {
         self.spent >= self.effort.events || self.until.is_some_and(|until| Instant::now() >= until)
     }
 
-    /// Keeps the candidate that violates the same property with the fewest events, if there is one with at
-    /// most `max` events.
+    /// Runs the candidates, each for at most `max` events. Of those that violate the same property, keeps the
+    /// one with the fewest events as the best run. Returns false if there is none.
     fn try_all(&mut self, mut candidates: Vec<Options>, max: u64) -> bool {
         if self.is_exhausted() {
             return false;
@@ -187,8 +188,8 @@ impl Search<'_> {
         is_found
     }
 
-    /// Tries simpler settings with the same and with other random choices. The run may become somewhat
-    /// longer.
+    /// Tries simpler settings with the same and with other random choices, and returns true if one of these
+    /// runs fails. That run may be up to half longer than the best one so far.
     fn try_settings(&mut self, options: Options) -> bool {
         let max = self.original_events.min(self.size.events * 3 / 2);
         let last = self.spent + self.effort.events / SHARES;
@@ -268,7 +269,8 @@ impl Search<'_> {
         }
     }
 
-    /// Keeps the first of these values with which the run still fails.
+    /// Sets the knob `name` to the first of these values that is below the current one and with which the run
+    /// still fails.
     fn lower(&mut self, name: &'static str, values: &[u64]) {
         let Some(knob) = knobs::named(name) else { return };
         let present = (knob.get)(&self.best.options.swarm());
@@ -295,7 +297,7 @@ impl Search<'_> {
         while self.spent < last && !self.is_exhausted() {
             let rolls = next..next + BATCH;
             let candidates = rolls.map(|roll| self.changed(|options| options.plan.roll = roll)).collect();
-            // The run must become considerably shorter.
+            // Accept only a run that is at least 10 % shorter.
             self.try_all(candidates, self.size.events * 9 / 10);
             next += BATCH;
         }
@@ -307,7 +309,8 @@ impl Search<'_> {
         if actions.is_empty() {
             return;
         }
-        // The same run, without the actions after the violation.
+        // First list the actions explicitly. This gives the same run, without the actions after the
+        // violation.
         let same = self.with_actions(&actions);
         self.try_all(vec![same], self.size.events);
         let mut part = actions.len();

@@ -42,7 +42,7 @@ fn the_same_seed_is_the_same_run() {
         let (mut events, mut unreadable) = (0, 0);
         let mut sink = |entry: &TraceEntry| {
             events += 1;
-            // Some messages are corrupted.
+            // Corrupted messages cannot be decoded, so a few unreadable events are expected.
             unreadable += u32::from(entry.to_string().contains("unreadable"));
         };
         assert_eq!(first, run(&options, Some(&mut sink)));

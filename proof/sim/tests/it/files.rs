@@ -104,8 +104,9 @@ fn planted(seed: u64, plant: Plant) -> Options {
         Plant::RankNotChecked => {
             options.nodes = Some(3);
             options.plan.allow("none").expect("a list of faults");
-            // Under this load a short log would make followers get images. A replica never learns the outcome
-            // of a command that an image covers, and Available does not excuse that.
+            // Under this load a short log would make followers install snapshots. A replica never learns the
+            // outcome of a command that a snapshot covers, which would violate Available, so many entries are
+            // retained.
             "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,\
              load.clients=10,chaos_us=2000000,timing.network_max_us=15000,retain_entries=1000"
         }
@@ -137,7 +138,7 @@ fn every_planted_bug_is_found() {
     assert!(missed.is_empty(), "not found within {SEEDS} seeds: {missed:?}");
 }
 
-/// Otherwise these settings, and not the bugs, could be what violates the properties.
+/// Without this test, the special settings instead of the planted bugs could be what violates the properties.
 #[test]
 fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
     for (plant, _, seed) in PLANTED.iter().filter(|(plant, ..)| planted(0, *plant).plan != Plan::default()) {
@@ -150,8 +151,8 @@ fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
     }
 }
 
-/// Volumes leave and return, and move twice during one upload. A member once reported a volume as complete
-/// because of the time before it had left, and a block was once sent only twice.
+/// Volumes leave members and return, and move twice during one upload. A member must not report a volume as
+/// complete based on what it held before it left, and a block must be sent again after each move.
 #[test]
 fn overlapping_moves_lose_no_block_and_fail_no_upload() {
     let mut options = Options { nodes: Some(6), ..options(0) };

@@ -29,8 +29,8 @@ fn the_same_seed_is_the_same_run() {
     assert_eq!(run(&options, None), run(&options, None));
 }
 
-/// Each of these runs has failed once, because of a bug that is fixed. Any change to the simulator changes
-/// the run that a seed produces, so tests without seeds guard the fixes, too.
+/// Each of these runs once failed because of a bug that is now fixed. Any change to the simulator changes the
+/// run that a seed produces, so the fixes also have tests that do not depend on seeds.
 #[test]
 fn seeds_that_found_bugs_pass() {
     let found = [
@@ -50,7 +50,7 @@ fn seeds_that_found_bugs_pass() {
         // NEWLEADER was not repeated while proposals were acknowledged:
         // `protocols/zab/tests/scripts/lost_ack_leader.txt`.
         (Protocol::Zab, 4984),
-        // The world waited for a leader of a keyspace that was deleted during the last failover.
+        // The recovery check waited for a leader of a keyspace that was deleted during the last failover.
         (Protocol::Paxos, 9456),
         // The operator let a removed node keep running.
         (Protocol::Paxos, 262),

@@ -33,8 +33,8 @@ const LOGS: &[&str] = &[
     "Acknowledged",
 ];
 
-/// The properties violated by a leader without committed entries. Followers that know them to be committed
-/// refuse such a leader for ever.
+/// The properties violated by a leader that lacks committed entries. Liveness is among them because followers
+/// that know these entries to be committed reject such a leader for ever.
 const HISTORIES: &[&str] =
     &["LeaderCompleteness", "CoreInvariant", "CommittedStable", "ChosenStays", "Acknowledged", "Liveness"];
 

@@ -51,7 +51,7 @@ fn the_number_of_nodes_can_be_given() {
     }
 }
 
-/// Each of these runs has failed once, because of a bug that is fixed.
+/// Each of these runs once failed because of a bug that is now fixed.
 #[test]
 fn seeds_that_found_bugs_pass() {
     let found = [
@@ -71,8 +71,8 @@ fn seeds_that_found_bugs_pass() {
         (Protocol::Paxos, 601_814),
         // A log that was recovering lost entries was truncated, and then no longer reported the loss.
         (Protocol::Zab, 612_639),
-        // The operator always proposed first the change that had to wait for another one, where nodes accept
-        // one proposal at a time.
+        // Nodes accepted one proposal at a time, and the operator always began with a change that depended on
+        // another one, so neither was made.
         (Protocol::Raft, 710_817),
         // Chunks of two snapshots were combined, because the first snapshots of two incarnations of a node
         // had the same number.

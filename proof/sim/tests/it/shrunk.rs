@@ -8,7 +8,7 @@ use quorate_sim::{
 fn failed(plant: Plant, property: &str) -> Failure {
     let mut failures: Vec<Failure> = Vec::new();
     explore(0..1_000, 2, Options { plant: Some(plant), ..Options::default() }, |report| {
-        // Shrinking a long run takes too long.
+        // Skip long runs, which take too long to shrink.
         let same = |failure: &Failure| failure.property == property && report.stats.events < 40_000;
         failures.extend(report.failure.clone().filter(same));
         failures.is_empty()

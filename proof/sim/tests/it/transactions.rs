@@ -62,7 +62,8 @@ fn a_run_repeats() {
     }
 }
 
-/// Without faults most transactions commit: only conflicts abort them. AC4 is checked only in such runs.
+/// Without faults most transactions commit: only conflicts abort them. AC4 (no abort without a cause) is
+/// checked only in such runs.
 #[test]
 fn without_faults_doubts_are_short() {
     let mut plan = Plan::default();

@@ -35,7 +35,7 @@ pub enum Op {
     Scan(Bytes),
     /// Overwrites a register or appends to a list: both add a version.
     Put(Bytes, i64),
-    /// Adds to the last version. If the sum is below zero, the whole transaction is aborted.
+    /// Adds to the last version. If the sum would be below zero, the whole transaction writes nothing.
     Add(Bytes, i64),
 }
 
@@ -67,7 +67,8 @@ fn prefix_range(prefix: &Bytes) -> (Bytes, Option<Bytes>) {
     (prefix.clone(), Some(end.into()))
 }
 
-/// Describes these operations to a site.
+/// Returns the work that a site does for these operations: the spans that they read and write, and the
+/// encoded operations.
 pub fn work(ops: &[Op]) -> Work {
     let mut work = Work::default();
     for op in ops {

@@ -132,7 +132,7 @@ impl LogCopy<'_> {
             let ready = if random.percent(20) { wal.prepare_next() } else { Ok(()) };
             failed = failed.or(done.err());
             if let Some(error) = &failed {
-                // The error is final.
+                // After a failed commit, every further commit must fail with the same error.
                 let again = wal.commit().err().map(|error| error.to_string());
                 if again != Some(error.to_string()) || !matches!(error, WalError::NoSpace { .. }) {
                     return Err(format!("a full disk: {error}, then {again:?}"));
