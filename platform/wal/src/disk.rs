@@ -16,7 +16,7 @@ use std::ops::Range;
 pub trait Disk: Clone + Send + Sync + 'static {
     type File: DiskFile;
 
-    /// Returns the name of `file` in messages (a path, on a real disk).
+    /// Returns the name to use for `file` in messages (a path, on a real disk).
     fn path(&self, file: &str) -> String;
 
     /// Returns the names of all files, in ascending order.

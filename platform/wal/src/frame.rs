@@ -1,4 +1,4 @@
-//! The 40-byte header of a frame, valid in one place only.
+//! The 40-byte header of a frame. Its checksum covers the frame's address, so it is valid only there.
 //!
 //! The layout is in the crate's documentation. This module does no input or output and cannot panic on any
 //! input.
@@ -25,7 +25,7 @@ pub struct FrameAddress {
     pub offset: u64,
 }
 
-/// The position and the chain values of the next frame.
+/// The end of the log: where the next frame goes, and the values that link it to the last frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
     pub segment: u64,

@@ -9,11 +9,11 @@
 //! index; 3. `held` is not before any of them, and decreases only by [`WriteOp::Truncate`] of a log that ends
 //! with it; 4. `held_before_damage` never decreases. [`GroupLog::check`] enforces them.
 //!
-//! Every frame carries a summary of these states. It does not tell what became of the entries from before a
-//! gap, some of which a lost frame may have replaced. For an appended log, `last_truncation` and
-//! `lowest_truncated` answer that; see [`GroupLog::surviving_before`]. In a put log nothing is dropped, since
-//! an older acceptance is still true, but `held_before_damage` records that there may have been a newer one;
-//! see [`GroupLog::possible_loss`].
+//! Every frame carries a summary of these states. After a *gap* (lost frames), recovery must know which
+//! earlier entries a lost frame may have replaced. For an appended log, `last_truncation` and
+//! `lowest_truncated` tell that; see [`GroupLog::surviving_before`]. A put log drops nothing, since an older
+//! acceptance did happen, but `held_before_damage` records that there may have been a newer one; see
+//! [`GroupLog::possible_loss`].
 
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Ballot, Entry, Index, LogId, WriteOp};
@@ -49,11 +49,11 @@ pub struct GroupLog {
     pub form: Form,
     /// Put: `held` when damage was last found or the log was reset to an earlier index; zero before that.
     pub held_before_damage: LogId,
-    /// The sequence number of the last frame that replaced or removed entries. For entries removed by a
-    /// recovery: of the frame after it. In a put log, every frame that put entries counts.
+    /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
+    /// is the first frame after the recovery. In a put log, every frame that put entries counts.
     pub last_truncation: u64,
     /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
-    /// summary: in the segment before.
+    /// summary, it refers to the previous segment.
     pub lowest_truncated: Index,
     /// If a recovery made the last truncation: the first frame since which the kept entries are unchanged.
     pub unchanged_since: u64,
@@ -129,7 +129,7 @@ impl Change {
         })
     }
 
-    /// Adds the ballots that a truncation needs, for a log that ends at `end`.
+    /// Fills in the `ballots` of a truncation of a log that ends at `end`. Other changes are returned as is.
     pub fn with(mut self, end: Index, ballot_at: impl Fn(Index) -> Option<Ballot>) -> Change {
         if let Change::Truncate { last, ballots } = &mut self {
             *ballots = ballot_at(*last).zip(ballot_at(end));
@@ -265,15 +265,15 @@ impl GroupLog {
         }
     }
 
-    /// Records that the entries after `last`, up to `end`, are removed: no peer relies on them. Entries that
-    /// the disk had lost before still count as held.
+    /// Lowers `held` to `last` when the entries after it, up to `end`, are truncated: no peer relies on them.
+    /// If `held` is beyond `end`, the disk has lost entries, and `held` stays, since those still count.
     fn record_truncation(&mut self, last: LogId, end: LogId) {
         if rank(end) >= rank(self.held) {
             self.held = last;
         }
     }
 
-    /// Records a reset. A log reset to begin before its end has held more than it will contain.
+    /// Records a reset to `id`. If `id` is before the log's end, remembers how far the log had reached.
     fn record_reset(&mut self, id: LogId) {
         if id.index >= self.last {
             return;
@@ -303,16 +303,16 @@ impl GroupLog {
         self.lowest_truncated = NO_TRUNCATION;
     }
 
-    /// Records that a recovery kept only the entries up to `last`. The last gap it found began with frame
-    /// `gap`; the next frame will be `sequence`.
+    /// Records that a recovery kept only the entries up to `last`. The last run of lost frames began with
+    /// frame `gap`; the next frame will be `sequence`.
     pub fn record_recovery(&mut self, last: Index, gap: u64, sequence: u64) {
         self.truncate(last.next(), sequence);
         self.unchanged_since = gap;
     }
 
-    /// Returns the index below which an appended log's entries from before a gap are unchanged. The state was
-    /// read from frame `sequence`, and the gap begins with frame `gap`. `covered` means that the gap lies in
-    /// the segment that `lowest_truncated` describes.
+    /// Returns the index below which an appended log's entries are unaffected by a gap (lost frames) that
+    /// begins with frame `gap`. `self` is from the summary of frame `sequence`, after the gap. `covered`
+    /// means that the gap lies in the segment that `lowest_truncated` describes.
     pub fn surviving_before(&self, gap: u64, covered: bool, sequence: u64) -> Index {
         if self.last_truncation < gap {
             return NO_TRUNCATION;
@@ -355,8 +355,8 @@ impl GroupLog {
             + has(self.last_reset > 0, 8)
     }
 
-    /// Returns true if this state can follow `read`. They differ only after a recovery, which may keep fewer
-    /// entries. `held_is_uncertain` means a truncation in `read` could not be followed.
+    /// Returns true if this state, from a summary, agrees with `read`, the replay of the frames before it. A
+    /// recovery may have kept fewer entries. `held_is_uncertain` means that `read.held` may be too great.
     pub fn may_follow(&self, read: &GroupLog, held_is_uncertain: bool) -> bool {
         let fewer = self.last <= read.last || self.last == self.base.index;
         let held = match self.form {

@@ -23,7 +23,8 @@ const SUMMARY_GROUPS: usize = 64;
 /// The state of the groups before a frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// The summary covers every group that any frame from this one on has changed; 0 for all groups.
+    /// A sequence number: the summary covers every group changed by that frame or a later one. 0 means that
+    /// it covers all groups.
     pub since: u64,
     pub logs: GroupLogs,
 }
@@ -33,8 +34,8 @@ impl Summary {
         Summary { since: 0, logs: logs.clone() }
     }
 
-    /// Returns a summary that covers all groups if they are few; otherwise those that the last frame changed,
-    /// with that frame's number.
+    /// Returns a summary of all groups if they are few, and otherwise of only the groups that the last frame
+    /// changed. `recent` is that frame's number and its groups, if known.
     pub fn brief(logs: &GroupLogs, recent: Option<&(u64, BTreeSet<GroupId>)>) -> Self {
         match recent {
             Some((since, groups)) if logs.len() > SUMMARY_GROUPS => {

@@ -25,8 +25,8 @@
 //! # A frame
 //!
 //! Frames begin at sector boundaries (512 bytes) and are padded with zeros to the next one: no write ever
-//! touches a sector that holds an acknowledged frame (but see below on the last one, at recovery). All
-//! integers are little-endian, checksums are CRC-32C.
+//! touches a sector that holds an acknowledged frame (except that recovery writes the last frame again; see
+//! "Torn or damaged"). All integers are little-endian, checksums are CRC-32C.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -51,11 +51,11 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 4 | its number |
+//! | 4 | the group's number |
 //! | 1 | the form of its log, in the low two bits: 0 never written, 1 appended, 2 put; 4, 8, 16: which of the last three fields follow |
 //! | 16 | promised [`Ballot`](quorate_protocol::Ballot) |
 //! | 24 | base [`LogId`](quorate_protocol::LogId): the entry before its first |
-//! | 8 | its greatest index |
+//! | 8 | the greatest index of its entries |
 //! | 24 | the greatest entry it ever held: appended, by (round, index), except truncated ones; put, the greatest ballot and, independently, the greatest index |
 //! | 8, 8, 8 | replaced entries: the last frame that replaced (or put) any, the lowest index in this segment, and the first frame since which a recovery left the rest unchanged |
 //! | 16 | joined ballot, unless it is zero |
@@ -63,8 +63,9 @@
 //! | 8 | the last frame that reset it, if any did |
 //!
 //! The summary of a start frame covers all groups: promises and bases in earlier segments are not needed
-//! after it. So does every other summary while there are no more than 64 groups. With more groups, a summary
-//! covers those that the previous frame changed, as its sequence number says.
+//! after it. Every other summary covers all groups too, as long as there are no more than 64. With more
+//! groups, a summary covers only those that the previous frame changed, and begins with that frame's sequence
+//! number instead of 0.
 //!
 //! # Several groups
 //!
@@ -72,7 +73,7 @@
 //! one idle group with a few entries in an old segment would keep everything that the others have written
 //! since. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the
 //! current segment. Promises and bases are repeated by every start frame and pin nothing. If the summary of a
-//! start frame is damaged, the segment before it stays as long as this one.
+//! start frame is damaged, the previous segment is kept as long as the damaged one.
 //!
 //! # Torn or damaged
 //!
@@ -105,9 +106,9 @@
 //! - *A crash between the creation of a segment and its start frame* leaves an unused segment; it is removed
 //!   at open.
 //! - *A segment is missing, or its start frame.* The superblock contains the number of the newest segment in
-//!   use, written after its start frame and before its first operations: up to there something had been
-//!   durable. Segments are removed from the oldest on, one at a time, with the directory synced in between,
-//!   and only when their entries are purged.
+//!   use, written after its start frame and before its first operations. So recovery knows that the log
+//!   reaches at least to that segment. Segments are removed from the oldest on, one at a time, with the
+//!   directory synced in between, and only when their entries are purged.
 //! - *A write that the disk acknowledged and lost.* The old bytes fail the checksum or are zeros; the next
 //!   frame proves that there was one.
 //!
@@ -125,10 +126,10 @@
 //! the frames that touch it.
 //!
 //! A replica that appends ([`WriteOp::Append`]) always gets a *prefix* of the log it had. Entries from before
-//! the gap are kept as far as no lost frame can have replaced them, according to the summary. It may err on
-//! the low side; then entries are fetched although they were there. Entries from after the gap are useless
-//! without those before, unless the caller of [`Wal::open_at`] has a state machine that is past the gap; then
-//! the log begins after that position.
+//! the gap are kept as far as no lost frame can have replaced them, according to the summary. This estimate
+//! is conservative, so the replica may fetch entries that were in fact intact. Entries from after the gap are
+//! useless without the entries before them, unless the caller of [`Wal::open_at`] has a state machine that is
+//! past the gap; then the log begins after that position.
 //!
 //! Nothing is repaired in place: the damage stays, and every later start reads around it again, until its
 //! segment is purged. But the result of a recovery is recorded, in the seal it writes at the end and in the
@@ -140,9 +141,9 @@
 //! durable after the last readable summary:
 //!
 //! - there is a valid header, but its summary is damaged too;
-//! - the superblock refers to a segment of which nothing can be read, or the newest segment is shorter than
-//!   it was, according to its start frame or, if that is lost as well, because there is no space for the next
-//!   seal;
+//! - the superblock refers to a segment of which nothing can be read, or the newest segment's file is
+//!   cut short: it is shorter than its start frame says or, if that frame is lost as well, too short
+//!   for the next seal;
 //! - the device cannot read the place where the log seems to end, and there is no seal.
 //!
 //! A single damaged place (a bit, a sector, a frame) causes none of these except the last: a sector that can
@@ -154,8 +155,8 @@
 //!
 //! A replica that writes its entries slot by slot ([`WriteOp::Put`], Paxos) has other needs. Nothing is
 //! truncated: each slot contains what an acceptor has accepted there, and holes are normal. An entry that was
-//! read is a true answer even if a later one of the same slot is lost; it may only be outdated. So after
-//! damage all readable entries are returned, and [`Recovered::held`], which is zero otherwise, is the
+//! read was really accepted, even if a later entry of the same slot is lost; at worst it is outdated. So
+//! after damage all readable entries are returned, and [`Recovered::held`], which is zero otherwise, is the
 //! greatest ballot and the greatest index that lost frames can have put, independently of each other. Beyond
 //! that index and that ballot, the entries read are complete. Until every slot up to that index is chosen, or
 //! accepted again at that ballot or a later one, the replica must promise nothing. Promise, joined ballot and
@@ -168,11 +169,12 @@
 //! values). A lost frame that cannot have put anything in a group does not affect that group, nor do purged
 //! entries.
 //!
-//! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped where a lost frame may have put
-//! others: another value may have been chosen there, and a replica does not compare applied entries again.
+//! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped where a lost frame may have
+//! overwritten their slots: another value may have been chosen there, and a replica never compares applied
+//! entries with the chosen values again.
 //!
-//! A segment is reused when every entry put in it is purged, whether a newer one of the same slot exists or
-//! not; a segment with a lost frame, when everything is purged that the frame can have put.
+//! A segment is reused once every entry put in it is purged, even entries whose slot has been put again
+//! since. A segment with a lost frame is reused once every slot that the frame can have put is purged.
 //!
 //! A log that contains entries of one form refuses the other's operations, since a mixture could not be read
 //! back. Both forms have the same frames, checksums and recovery, so one crate serves them. Appending every

@@ -59,8 +59,8 @@ pub enum Injection {
     /// The operation succeeds.
     #[default]
     Pass,
-    /// The operation fails with an input/output error and has no effect (but see the crate's model of a
-    /// failed sync).
+    /// The operation fails with an input/output error and has no effect (for a failed sync, see
+    /// [`MemoryDisk::crash`]: its sectors may be lost even after a later sync).
     IoError,
     /// The operation fails because the disk is full.
     NoSpace,
@@ -101,13 +101,14 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Calls the hook. `Ok` is an injection that the operation itself must implement.
+    /// Asks the hook for the outcome of an operation. Returns `Err` if it fails outright, or else the
+    /// injection, which the caller must carry out.
     pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Injection> {
         if self.halted {
             return Err(io::Error::other("the power is off"));
         }
         match operation {
-            // An open is checked according to its mode.
+            // Allowed on a read-only disk. `Disk::open` checks for itself that the disk is writable.
             Operation::List | Operation::Open | Operation::Read => {}
             Operation::Sync if self.is_read_only => return Ok(Injection::IoError),
             _ => self.require_writable()?,
@@ -285,7 +286,7 @@ impl MemoryDisk {
     }
 
     /// Makes every sector that `offsets` touch unreadable (EIO) until it is written again. Returns false if
-    /// there is none.
+    /// the file does not exist or has no bytes in that range.
     pub fn spoil(&self, file: &str, offsets: Range<u64>) -> bool {
         let mut state = self.lock();
         let Ok(id) = state.find(file) else { return false };
@@ -329,8 +330,8 @@ impl MemoryDisk {
     }
 }
 
-/// Makes one creation, renaming or removal durable, as far as it still applies without those that were
-/// undone.
+/// Applies one creation, renaming or removal to the durable `names`. The crash may have undone earlier ones,
+/// so a name is removed only if it still refers to the same inode.
 fn enact(names: &mut BTreeMap<String, u64>, naming: Naming) {
     match naming {
         Naming::Link(name, inode) => {

@@ -129,7 +129,8 @@ impl Inode {
         }
     }
 
-    /// Decides the content of each sector: `pick(n)` is below `n`, 0 for the oldest content.
+    /// Simulates a power failure: `pick(n)` chooses which of its `n` possible contents each unsynced sector
+    /// keeps, where 0 is the oldest.
     pub(crate) fn crash(&mut self, pick: &mut dyn FnMut(u64) -> u64) {
         for (number, durable) in std::mem::take(&mut self.dropped) {
             if pick(2) == 0 {

@@ -2,12 +2,12 @@
 //!
 //! Creating a segment takes a fraction of a second, and a commit must not wait for it. So the host lets a
 //! background thread call [`Preparer::prepare_next`] after each change of segment. If it does not, or not in
-//! time, the commit that needs the segment creates it (but removes nothing: without calls, old files are only
-//! reused). Segments whose entries have all been purged are retired: they stay in place, oldest first, until
-//! the next segment is needed, since a renamed file needs no zero-filling. No more than
-//! [`Options::spares`](crate::Options) are kept. Since they are removed from the oldest on, with the
-//! directory synced after each step, a crash at any point leaves a log without gaps. Nothing else makes a
-//! segment unwanted: no error does, and no damage.
+//! time, the commit that needs the segment creates it (but leaves surplus segments in place: only
+//! `prepare_next` enforces the number of spares). Segments whose entries have all been purged are retired:
+//! they stay in place, oldest first, until the next segment is needed, since a renamed file needs no
+//! zero-filling. No more than [`Options::spares`](crate::Options) are kept. Since they are removed from the
+//! oldest on, with the directory synced after each step, a crash at any point leaves a log without gaps. Only
+//! purging retires a segment; errors and damage never do.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -208,8 +208,8 @@ impl<D: Disk> Preparer<D> {
         self.half_done(disk.sync_dir().map_err(|error| WalError::sync(disk.path(""), error)))
     }
 
-    /// Records the outcome of finishing a rename or removal. Any error, even a full disk, is final: the files
-    /// then differ from this state.
+    /// Records a failure of the steps that follow a rename or removal, such as the directory sync. Any error,
+    /// even a full disk, is final, because the files have changed and `State` has not.
     fn half_done<T>(&self, outcome: Result<T, WalError>) -> Result<T, WalError> {
         if let Err(error) = &outcome {
             self.state().failed = Some(error.clone());

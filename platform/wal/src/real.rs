@@ -1,8 +1,8 @@
 //! The disk on a real file system.
 //!
 //! Opening a [`RealDisk`] takes an exclusive `flock` on the directory itself, so there is no lock file that
-//! could be left behind: the kernel releases it when the process ends in whatever way. It also keeps two
-//! members of one process apart.
+//! could be left behind: the kernel releases it when the process ends in whatever way. The lock also excludes
+//! a second member in the same process.
 //!
 //! Extending a file allocates its blocks and then writes zeros over them. Allocation alone would leave
 //! "unwritten" extents, whose conversion is metadata that each fdatasync would have to journal. The zeros are

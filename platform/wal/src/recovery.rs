@@ -39,8 +39,8 @@ pub struct RecoveredLog<D: Disk> {
 }
 
 impl<D: Disk> RecoveredLog<D> {
-    /// Fails if entries are missing and the device has failed to read a frame: the error may be transient,
-    /// and a seal would be final.
+    /// Fails if entries are missing and the device has failed to read a frame. The read error may be
+    /// transient, but the seal that recovery writes next would record the loss permanently.
     pub fn refuse_read_errors(&self) -> Result<(), WalError> {
         match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)) {
             Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {
@@ -98,7 +98,7 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
     let mut summary = Summary::all(&found.logs);
     let size = found.segments.back().map_or(0, |segment| segment.size);
     if found.tip.offset + span(summary.to_bytes().len() as u64) > size {
-        // The space kept for a seal is for a brief summary. This one covers no group.
+        // The space reserved for a seal fits only a brief summary, so write one that covers no group.
         summary = Summary { since: found.tip.sequence, logs: GroupLogs::new() };
     }
     write(&seal(salt, found.tip, &summary), found.tip.offset)?;

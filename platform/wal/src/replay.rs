@@ -1,4 +1,4 @@
-//! Rebuilds a group's log from its frames, with gaps.
+//! Rebuilds a group's log from its frames, some of which may be lost.
 //!
 //! Entries are ordered by index and may have gaps: where a frame was lost, and where old segments are gone
 //! because a later purge makes their entries unnecessary. Gaps are accepted while reading and judged by
@@ -24,8 +24,8 @@ pub struct Missing {
     /// The last entry the log had. Entries that could be read between `first` and `last` are unusable without
     /// the others, and are fetched as well.
     pub last: Index,
-    /// The log is written slot by slot, and it is unknown which of these slots had entries that cannot be
-    /// read. Entries that were read are kept, and may be older than the lost ones.
+    /// True for a log written slot by slot: it is unknown which slots from `first` to `last` had entries that
+    /// cannot be read. Entries that were read are kept, and may be older than the lost ones.
     pub stale: bool,
 }
 
@@ -85,7 +85,8 @@ pub struct Replay {
     possible_loss: PossibleLoss,
     /// The part of `possible_loss` that no later summary has recorded.
     new: PossibleLoss,
-    /// A truncation removed entries without a known predecessor, so that `log.held` may be too great.
+    /// A truncation could not lower `log.held`, because the ballots of the entries involved were not read. So
+    /// `log.held` may be too great.
     held_is_uncertain: bool,
 }
 
@@ -122,8 +123,8 @@ impl Replay {
         (self.possible_loss, self.new) = Default::default();
     }
 
-    /// Continues from the next frame's summary. Returns false if it contradicts what was read: without a gap,
-    /// only an earlier recovery can have made the log shorter.
+    /// Adopts `told`, the group's state in the next frame's summary. Returns false if it contradicts what was
+    /// read: without a gap, only an earlier recovery can have made the log shorter.
     pub fn apply_summary(&mut self, told: GroupLog, gap: Option<Gap>) -> bool {
         match gap {
             None if !told.may_follow(&self.log, self.held_is_uncertain) => return false,
@@ -140,7 +141,8 @@ impl Replay {
         true
     }
 
-    /// Drops the entries that a gap may have removed, and records which ones it may have replaced.
+    /// Accounts for the lost frames of `gap`. An appended log drops the entries that they may have replaced;
+    /// a put log records the slots that they may have overwritten.
     fn cross_gap(&mut self, told: &GroupLog, gap: Gap) {
         if told.last_reset >= gap.from {
             self.entries.clear();
@@ -242,8 +244,8 @@ impl Replay {
 
     /// Finishes a put log: keeps all entries, and records the possible loss.
     fn finish_put(&mut self, group: GroupId, applied: LogId, sequence: u64) -> Option<Missing> {
-        // A replica does not compare applied entries with the chosen ones again. So entries that may be
-        // outdated are dropped up to there: the state machine has them.
+        // A replica does not compare applied entries with the chosen ones again. So entries up to `applied`,
+        // which may be outdated, are dropped: the state machine no longer needs them.
         if self.last_possible_loss() > self.log.base.index && applied.index > self.log.base.index {
             self.apply(WriteOp::Purge { id: applied }, sequence);
         }
@@ -255,7 +257,8 @@ impl Replay {
         Some(Missing { group, first: first.max(base.next()), last: held.index, stale: true })
     }
 
-    /// Returns true if everything missing is at or before `applied`, and the log agrees with it.
+    /// Returns true if all missing entries are at or before `applied`, and the entry at that index, if it was
+    /// read, has the same id.
     fn covers(&self, applied: LogId) -> bool {
         let last = self.log.last.0;
         let backwards = self.entries.keys().rev().zip(0..);

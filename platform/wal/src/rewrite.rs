@@ -1,5 +1,5 @@
-//! Operations on a group's whole log: emptying it ([`Wal::start_over`]), and writing it again further on
-//! ([`Wal::rewrite`]).
+//! Operations on a group's whole log: emptying it ([`Wal::start_over`]), and writing it again at the end of
+//! the WAL ([`Wal::rewrite`]).
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,8 @@ impl<D: Disk> Wal<D> {
     ///
     /// After [`WalError::Refused`] the log is unchanged.
     pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), WalError> {
-        // If a truncation were in the same frame, recovery would need the older segments to follow it.
+        // Keep buffered truncations out of the rewrite's frame: to replay one, recovery needs the entries of
+        // the older segments, which the rewrite frees.
         self.commit()?;
         let (Some(log), Some(ballots)) = (self.pending.get(&group), self.ballots.get(&group)) else {
             return Ok(());

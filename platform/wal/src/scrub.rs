@@ -2,8 +2,8 @@
 //!
 //! [`Wal::scrub`] checks the durable frames in turn, a few per call. It checks what recovery would check:
 //! that each frame follows the previous one in place and number, and its checksums. It changes nothing; the
-//! next start repairs the damage, see the crate's documentation. Data in the page cache is not read from the
-//! disk, so this is useful for old segments.
+//! next start repairs the damage, see the crate's documentation. Reads are served from the page cache where
+//! possible, so a scrub mainly tests the disk under old segments.
 
 use crate::damage::Damage;
 use crate::disk::Disk;
@@ -20,7 +20,7 @@ pub struct Cursor {
     offset: u64,
     /// The expected frame number; 0 if unknown.
     sequence: u64,
-    /// Where the search for that frame began, if it was not there.
+    /// The segment and offset at which the expected frame should have been, if it was not found there.
     gap: Option<(u64, u64)>,
 }
 
@@ -116,7 +116,7 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Records damage, unless it is known already.
+    /// Records `damage` and returns it, or returns `None` if it is known already.
     fn remember(&mut self, damage: Damage) -> Option<Damage> {
         let is_known = |known: &Damage| {
             let frames = known.sequence..known.sequence + known.frames;

@@ -32,8 +32,8 @@ pub struct Segment {
     pub number: u64,
     /// The segment's length in bytes.
     pub size: u64,
-    /// The summary of its start frame cannot be read: without the segment before it, later frames may be
-    /// lost.
+    /// The summary of its start frame cannot be read, so the previous segment must be kept: recovery needs it
+    /// to know the state of the groups at this segment's beginning.
     pub needs_previous: bool,
     /// The highest index that the segment contains for each group, including entries that were replaced
     /// later.
@@ -58,7 +58,7 @@ impl Segment {
         *highest = (*highest).max(index.0);
     }
 
-    /// Records, in all `segments`, a change that was written to the last of them.
+    /// Updates which `segments` a group needs, after `change` was written to the last of them.
     pub fn record_change<'a>(
         segments: impl DoubleEndedIterator<Item = &'a mut Segment>,
         group: GroupId,
@@ -91,8 +91,8 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// Returns the segment at which reading begins. If all others are purged, it may be one that only the
-    /// lost copy of the superblock referred to.
+    /// Returns the segment at which reading begins. If a superblock copy is lost and all older segments are
+    /// purged, it may be `newest + 1`, which only the lost copy referred to.
     pub fn oldest<D: Disk>(&self, disk: &D) -> Result<u64, WalError> {
         let newest = self.newest.saturating_add(u64::from(self.doubtful));
         let oldest = self.numbers.first().copied().filter(|oldest| *oldest <= newest);
@@ -122,8 +122,9 @@ impl Extent {
 
 /// Reads a segment sequentially in large pieces.
 ///
-/// Sectors that the device cannot read are returned as zeros, so that their frames fail their checksums like
-/// other damaged ones. They are remembered, since they must not pass for the end of the log.
+/// Sectors that the device cannot read are returned as zeros, so that their frames fail their
+/// checksums like other damaged ones. Their offsets are recorded, so that these zeros are not
+/// mistaken for the end of the log.
 pub struct Window<F> {
     file: F,
     path: String,
@@ -180,7 +181,7 @@ impl<F: DiskFile> Window<F> {
         Ok(self.bytes.get(from..from + len as usize))
     }
 
-    /// Reads the window again, sector by sector.
+    /// Reads the window again after a read error, sector by sector, to find the unreadable sectors.
     fn by_sectors(&mut self) -> Result<(), WalError> {
         let mut at = 0;
         while at < self.bytes.len() {

@@ -113,7 +113,7 @@ impl<D: Disk> Wal<D> {
         Ok(Superblock::load(disk)?.map(|superblock| superblock.identity().clone()))
     }
 
-    /// Like [`open_at`](Self::open_at), without any known state machine.
+    /// Like [`open_at`](Self::open_at), but assumes that no group has applied any entry.
     pub fn open(
         disk: D,
         options: Options,
@@ -139,8 +139,8 @@ impl<D: Disk> Wal<D> {
         Self::open_copy(disk, options, identity, applied, false)
     }
 
-    /// Like [`open_at`](Self::open_at), but with `is_only_copy` it refuses the log if the device fails to
-    /// read entries that are needed.
+    /// Like [`open_at`](Self::open_at). If `is_only_copy` (no other member has the entries), it fails with
+    /// [`WalError::Unreadable`] rather than give up entries that the device cannot read.
     pub fn open_copy(
         disk: D,
         options: Options,
@@ -191,8 +191,8 @@ impl<D: Disk> Wal<D> {
         if fresh {
             wal.start_segment()?;
         }
-        // In an existing log, the newer superblock copy may have been in the page cache only. In a new log,
-        // the older copy still says that the log is being created.
+        // Save the superblock in either case. In an existing log, the newer copy may be in the page cache
+        // only. In a new log, the older copy still says that the log is being created.
         wal.superblock.save(wal.tip.segment)?;
         wal.retire();
         Ok((wal, found.recovered))
@@ -413,8 +413,8 @@ impl<D: Disk> Wal<D> {
         offset + bytes + span(self.summary_bytes()) <= size
     }
 
-    /// Writes a frame at the tip. Returns the tip for when it is durable. A start frame is written together
-    /// with a seal.
+    /// Writes a frame at the end of the log (the tip), without a sync. Returns the new tip, which applies
+    /// once the frame is durable. A start frame is written together with a seal.
     fn write_at_tip(&mut self, kind: Kind, payload: Vec<Bytes>) -> Result<Tip, WalError> {
         let Tip { segment, offset, sequence, .. } = self.tip;
         // A segment must be readable without those before it, so its first summary covers all groups.

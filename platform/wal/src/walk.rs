@@ -1,6 +1,7 @@
 //! Follows the frames from the oldest segment to the end of the log, around damaged ones.
 //!
-//! 1. [`Walk::read_next`] reads the frame at the tip and applies its summary and its operations.
+//! 1. [`Walk::read_next`] reads the frame at the *tip*, the position reached so far, and applies its summary
+//!    and its operations.
 //! 2. If that fails, [`Walk::resume`] looks for the place where the log continues: the next start frame, or
 //!    the first readable summary of a later frame. The latter means that frames are lost, since each frame is
 //!    written only after the previous one was durable; the summary makes up for them.
@@ -25,7 +26,7 @@ use crate::groups::{Summary, decode_operations};
 use crate::replay::{Gap, Replay};
 use crate::segment::{Extent, Segment, WINDOW_BYTES, Window, file_name};
 
-/// A header at its place, with the parts of the frame that match their checksums.
+/// A frame with a valid header. Its summary and payload are `None` unless they match their checksums.
 pub struct FrameParts {
     pub header: Header,
     pub sum: u32,
@@ -67,7 +68,7 @@ pub struct Walk<'a, D: Disk> {
     window: Window<D::File>,
     /// There is a seal at the tip.
     sealed: bool,
-    /// The gap before the next summary.
+    /// The lost frames before the tip, until the next summary has been applied.
     gap: Option<Gap>,
     /// The first frame of the last gap.
     lost: Option<u64>,
@@ -114,7 +115,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         }
     }
 
-    /// Returns the first frame of the last gap; without one, the next frame.
+    /// Returns the sequence number of the first frame of the last gap, or of the next frame if none is lost.
     pub fn last_gap(&self) -> u64 {
         self.lost.unwrap_or(self.tip.sequence)
     }
@@ -140,11 +141,12 @@ impl<'a, D: Disk> Walk<'a, D> {
             (self.tip.sequence, self.tip.previous) = (header.sequence, header.previous);
         }
         self.check_header(&header)?;
-        // A seal says nothing about the frame that was to replace it, nor where that ends.
+        // A frame may have been written over this seal and lost. The seal tells neither that frame's length
+        // nor its checksum, so `next` is unknown.
         let next = Some((self.tip.offset + header.span(), seen.sum)).filter(|_| header.kind != Kind::Seal);
         match seen.summary {
             Some(summary) => self.apply_summary(summary)?,
-            // Without a gap, the summary has nothing new.
+            // No frame before this one is lost, so replay does not need the damaged summary.
             None if self.gap.is_none() && header.kind != Kind::Seal && seen.payload.is_some() => {
                 self.add_damage(
                     "the summary does not match its checksum; the rest of the frame does".into(),
@@ -291,7 +293,8 @@ impl<'a, D: Disk> Walk<'a, D> {
                 self.enter_segment(window, passed, tip);
                 return Ok(true);
             }
-            // A file has its full length before it gets its name.
+            // A segment is allocated in full before it gets its name, so a short file is damage, not
+            // the result of a crash.
             if begun && (window.size() < whole || window.is_unreadable(0, u64::MAX)) {
                 unreadable_segment = Some(number);
             }
@@ -303,8 +306,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         }
     }
 
-    /// Skips the lost frames between the tip and `to`, including the start frames of `starts` (segment,
-    /// whether the device could not read it). Returns the position of the later frame.
+    /// Records the frames between the tip and `to` as lost, and returns the position of `to`. `starts` lists
+    /// the segments on the way that lack a valid start frame, each with whether a read error is the cause.
     fn skip_lost(
         &mut self,
         lost: Unreadable,
@@ -357,7 +360,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         self.last = tip.offset;
     }
 
-    /// Checks the end when nothing after the tip can be read. Fails if anything there had been durable.
+    /// Checks that the tip, after which nothing can be read, is the true end of the log. Fails if there is
+    /// evidence that later frames had been durable.
     fn check_end(&self, lost: Unreadable, witness: Option<Witness>) -> Result<(), WalError> {
         let Tip { segment, offset, sequence, .. } = self.tip;
         let newest = self.extent.newest;
@@ -376,8 +380,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         if let Some(short) = &self.short {
             return Err(self.refuse(short.why.clone()));
         }
-        // The segment's start frame may be lost. But there is always space for one more seal, and no frame
-        // extends beyond the file.
+        // The start frame, which has the file's proper length, may be lost. A file that was cut short still
+        // shows: there is always space for one more seal, and no frame extends beyond the file.
         let (size, needed) = (self.window.size(), lost.next.map_or(offset + SECTOR, |(next, _)| next));
         if size < needed {
             return Err(self.refuse(format!("the file has {size} bytes and should have {needed} at least")));
@@ -444,7 +448,7 @@ struct Search {
     sequence: u64,
     /// The summary must cover everything changed since this frame.
     since: u64,
-    /// The first frame found whose summary is unreadable or does not cover that.
+    /// The first later frame found whose summary is unreadable or misses changes since frame `since`.
     witness: Option<Witness>,
 }
 

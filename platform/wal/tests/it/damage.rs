@@ -8,7 +8,8 @@ use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal
 fn a_flipped_bit_neither_yields_wrong_data_nor_stops_the_log() {
     for sealed in [true, false] {
         let (noticed, torn) = flip_every_byte(long_log(), sealed);
-        // All significant bytes of frames; the last frame has about 500.
+        // Flips are noticed in all bytes that frames use. Only those in the last frame, about 500, may
+        // pass for a torn write.
         assert!(noticed > 5000 && torn < 600, "{noticed} {torn}");
     }
 }
@@ -32,8 +33,8 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
                 Completeness::Less => less += 1,
             }
         }
-        // If the last one is lost too, nothing shows its content, nor, within the newest segment, that it
-        // existed.
+        // If the last frame is lost too, no summary remains, so the log is refused. But if all lost frames
+        // follow the newest segment's start frame, nothing proves that they existed, and the log opens.
         let copy = disk.duplicate();
         frames[from..].iter().for_each(|(file, offset)| assert!(copy.flip(file, offset + 16, 1)));
         match open(&copy) {
@@ -185,7 +186,7 @@ fn a_frame_that_follows_another_one_is_refused() {
     let (_, offset, sequence, why) = refused(&disk);
     assert_eq!((offset, sequence), (4 * 512, 5));
     assert!(why.contains("follows another frame"), "{why}");
-    // The same if the frame before is damaged, as long as its header is readable.
+    // The log is also refused if frame 4 is damaged, as long as its header is readable.
     assert!(mixed.flip(file, 3 * 512 + 200, 0));
     let (_, offset, sequence, why) = refused(&mixed);
     assert_eq!((offset, sequence), (3 * 512, 4));
@@ -194,7 +195,8 @@ fn a_frame_that_follows_another_one_is_refused() {
 
 #[test]
 fn a_damaged_seal_does_not_affect_the_next_frame() {
-    // The seal at the end of a segment has the number of the next one's start frame, and stays where it is.
+    // The seal at the end of a segment has the same sequence number as the next segment's start frame, and
+    // is never overwritten.
     let (disk, mut models) = small_log(3, true);
     let mut model = models.pop().unwrap();
     let (mut wal, _) = open(&disk).unwrap();
@@ -204,7 +206,7 @@ fn a_damaged_seal_does_not_affect_the_next_frame() {
     assert_eq!(wal.position().segment, 2);
     drop(wal);
     for byte in [9, 60] {
-        // The seal's header or its summary; then the start frame.
+        // Damage the seal's header or its summary, and then also the next start frame.
         let copy = disk.duplicate();
         assert!(copy.flip(FIRST, 4 * 512 + byte, 0));
         assert_eq!(around(&copy, &model), (String::new(), Completeness::Whole), "that alone is not damage");
@@ -329,13 +331,14 @@ fn with_many_groups_one_lost_frame_is_covered_and_two_only_by_a_start_frame() {
     let newest = wal.position().segment;
     drop(wal);
     assert!(newest > 3, "{newest}");
-    // Steps near the end, in the newest segment, and in the middle of the one before it.
+    // Damage the frames of steps near the end of the newest segment, and in the middle of the previous one.
     let before = offsets.iter().position(|(segment, _)| *segment == newest - 1).unwrap();
     for (first, count, told) in
         [(107, 1, true), (106, 2, false), (before + 3, 1, true), (before + 3, 2, true)]
     {
         let copy = disk.duplicate();
-        // Where a segment begins, the frame before it was asked for at the end of another.
+        // `offsets` has the log's end before each commit. That is where the frame went, unless the commit
+        // began a new segment.
         for (segment, offset) in &offsets[first..first + count] {
             assert!(copy.flip(&format!("wal-{segment:016x}.log"), offset + 16, 2), "{offsets:?}");
         }

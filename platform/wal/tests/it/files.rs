@@ -203,7 +203,8 @@ fn another_releases_log_is_refused() {
     assert!(matches!(error, WalError::Level { found: 2, known: 6, .. }), "{error}");
 }
 
-/// Both copies matter: an earlier release looks at each, and the newer one is the log's.
+/// Both superblock copies matter: an earlier release checks the level of each, and the newer copy
+/// gives the log's level.
 #[test]
 fn a_log_keeps_its_level() {
     let (disk, _) = small_log(1, true);

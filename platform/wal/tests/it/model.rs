@@ -187,8 +187,8 @@ impl World {
     }
 }
 
-/// Returns the model with `held` cleared where it is not beyond the base. `held` counts only beyond the base:
-/// without the entries that a truncation has removed, it may be too great.
+/// Returns the model with `held` cleared where it is not beyond the base. There it does not matter, and it
+/// may be too great: recovery cannot lower it for a truncation whose entries it can no longer read.
 fn known(model: &Model) -> Model {
     let mut known = model.clone();
     for state in known.values_mut() {
@@ -199,7 +199,8 @@ fn known(model: &Model) -> Model {
     known
 }
 
-/// The log was truncated and reset to index 0 in one frame, and its earlier entries were in another segment.
+/// Regression: a log was truncated and reset to index 0 in one frame, and its earlier entries were
+/// in another segment.
 #[test]
 fn a_base_covers_what_was_held() {
     let mut world = World::new(10_476_321_710_341_310_262);
@@ -270,7 +271,7 @@ fn tear(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, frame: &WriteOp, kept: u64)
 
 #[test]
 fn a_frame_torn_in_any_way_is_dropped_whole() {
-    // Six sectors, of which each is lost or kept: all 64 ways, and only one of them is the frame.
+    // Six sectors, of which each is lost or kept: all 64 ways, and only one of them leaves a complete frame.
     let frame = append(1, 4..=4, 2700);
     for kept in 0..64u64 {
         let (disk, models) = small_log(3, true);
@@ -286,8 +287,8 @@ fn a_frame_torn_in_any_way_is_dropped_whole() {
 
 #[test]
 fn two_torn_frames_do_not_make_a_whole_one() {
-    // The same large tail twice: the beginning of the first attempt reached the disk, and the end of the
-    // second.
+    // The same large frame is written twice, and torn both times: the first sector of the first attempt
+    // reaches the disk, and the other sectors of the second.
     let frame = append(1, 4..=4, 2700);
     let (disk, models) = small_log(3, true);
     for kept in [0b000001u64, 0b111110] {

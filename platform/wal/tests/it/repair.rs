@@ -2,9 +2,10 @@
 //! crashes, purges, resets and replaced entries in between.
 //!
 //! [`World::mine`] models the replica's log: until it has fetched the lost entries, that is a prefix. At
-//! every start, promise and last entry held must be exact, and the entries a prefix of the replica's, all of
-//! them where nothing was damaged. A log of slots must have only entries that were there once, and `held`
-//! must cover those that are not up to date; it increases only by damage, or later because of it.
+//! every start, promise and last entry held must be exact, and the entries a prefix of the replica's, all
+//! of them where nothing was damaged. A log of slots must have only entries that were really put, and
+//! `held` must cover the slots that are lost or outdated. `held` increases only as a result of damage, at
+//! once or at a later start.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -130,8 +131,8 @@ impl World {
 
     fn rewrite(&mut self) {
         let group = GROUPS[self.choices.below(GROUPS.len() as u64) as usize];
-        // A slot's newer entry that cannot be read now would reappear once this frame is damaged and the
-        // other one readable again.
+        // Skip logs of slots while there is damage: a slot's newer entry that is unreadable now would
+        // reappear if the rewritten frame were damaged and the entry's own frame became readable again.
         if is_put(group) && !self.scars.is_empty() {
             return;
         }
@@ -170,7 +171,7 @@ impl World {
         let places = 1 + self.choices.below(2);
         for nth in 0..places {
             let (file, size) = &sizes[self.choices.below(sizes.len() as u64) as usize];
-            // The first may be anywhere.
+            // Only the first damaged place may lie in the last frame or its seal.
             let size = if nth > 0 && *file == newest { end.offset - 512 } else { *size };
             let place = self.choices.below(size);
             match self.choices.below(4) {
@@ -302,9 +303,9 @@ impl World {
     }
 }
 
-/// Returns true if `held` is as expected. Without new damage, `held` stays, unless a log of slots has lost
-/// entries before. Then a segment that is retired later may have had such entries too, as far as the next one
-/// tells: `held` grows to cover them.
+/// Returns true if `held` is as expected. Without new damage it is unchanged, except in a log of slots that
+/// has lost entries before. Once an older segment of such a log is retired, recovery cannot rule out that it
+/// had lost entries too, so `held` may grow.
 fn same_held(seen: &Recovered, had: &Recovered) -> bool {
     let (now, before) = (seen.held, had.held);
     let grew = now.ballot >= before.ballot && now.index >= before.index;
@@ -336,7 +337,8 @@ proptest! {
     }
 }
 
-/// Regression: damage that an older segment compensated for lost entries once that segment was retired.
+/// Regression: recovery could read around some damage only with the help of an older segment, and lost
+/// entries once that segment was retired.
 #[test]
 fn a_segment_stays_while_the_next_one_cannot_be_read_without_it() {
     let mut world = World::new(9_374_038_932_031_079_266);

@@ -106,8 +106,8 @@ fn held_covers_lost_puts_permanently() {
         "of entries 1 to 9 of group 1000 some cannot be read, or only as they were before, and must come from its peers"
     );
     drop(wal);
-    // Every later start returns the same value, also after the entries were fetched, with greater entries,
-    // over segments.
+    // Every later start returns the same `held`, even after the lost entries were fetched and greater ones
+    // were put, over several segments.
     let (mut wal, found) = open(&disk).unwrap();
     assert_eq!((&found[&PUT], wal.missing()), (&state, &[][..]));
     for round in 6..40 {
@@ -177,7 +177,7 @@ fn a_segment_of_slots_is_reused_once_all_are_purged() {
         commit_both(&mut wal, &mut model, PUT, &[put(1, [slot], 300), purge(1, slot - 1)]);
     }
     assert!(wal.segment_count() > 5, "slot 90 is in the first: {}", wal.segment_count());
-    // Also after it was put again, in another frame.
+    // The first segment stays even after slot 90 is put again in a later frame.
     commit_both(&mut wal, &mut model, PUT, &[put(2, [90], 20)]);
     assert!(wal.segment_count() > 5);
     drop(wal);
@@ -198,7 +198,8 @@ fn possibly_outdated_applied_entries_are_dropped() {
         assert_eq!(names(&open().1[&PUT]).len(), 6, "without damage nothing is dropped");
         assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
         let (wal, found) = open();
-        // Another value than slot 2's may have been chosen; a replica past that position must not use it.
+        // Slot 2's readable value may not be the chosen one, so a replica that has applied that
+        // slot must not get it.
         let left: Vec<_> =
             [(1, 1), (1, 2), (1, 3), (3, 4), (3, 7)].into_iter().filter(|name| name.1 > applied).collect();
         assert_eq!((names(&found[&PUT]), found[&PUT].base.index.0), (left, applied), "{applied}");
@@ -278,7 +279,7 @@ fn a_long_log_is_recovered_quickly() {
     assert!(began.elapsed().as_secs() < 20, "{:?}", began.elapsed());
 }
 
-/// The expected result for a log of slots and an appended one: empty, except for `held`.
+/// After `start_over`, both a log of slots and an appended log are empty, but still report `held`.
 #[test]
 fn a_log_that_starts_over_accepts_any_entry_and_reports_held() {
     let dense = || vec![append(3, 1..=9, 20), joins(4, 2), purge(3, 6)];

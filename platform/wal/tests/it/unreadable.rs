@@ -84,7 +84,7 @@ fn a_transient_error_is_no_damage() {
 #[test]
 fn entries_in_the_state_machine_are_not_missing() {
     let (disk, model) = log(true);
-    // Entries 4 to 6 are in the frames at 2048 and after of the first segment, and the first of the second.
+    // Damage the frame of entry 4, at offset 2048 of the first segment.
     assert!(disk.flip(FIRST, 2048 + 200, 0));
     let held = model[&1].held;
     for applied in 0..=16u64 {

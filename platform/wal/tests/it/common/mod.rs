@@ -135,7 +135,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
     match op {
         _ if is_put(group) => {}
         WriteOp::Append(entries) => entries.iter().for_each(|entry| hold(entry.id)),
-        // A log that is reset to begin before its end has held its base.
+        // After a reset to before the log's end, the old base still counts as held.
         WriteOp::Reset { id } if id.index < end => {
             hold(base);
             if held_some {
@@ -165,7 +165,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
         WriteOp::Truncate(index) => {
             let (all, end) = (state.entries.len(), state.entries.last().map_or(state.base, |entry| entry.id));
             state.entries.retain(|entry| entry.id.index <= *index);
-            // Entries already lost are unaffected.
+            // If the disk has lost entries, they still count as held, so a truncation does not lower `held`.
             let lacks = rank(end) < rank(state.held);
             if state.entries.len() < all && !lacks {
                 state.held = state.entries.last().map_or(state.base, |entry| entry.id);
@@ -196,7 +196,8 @@ pub fn brief(model: &Model) -> String {
     model.iter().map(group).collect()
 }
 
-/// Random choices. They are remainders, unlike [`Random::below`]: the seeds of past bugs depend on that.
+/// Random choices, computed as `random % n`, unlike [`Random::below`]. The seeds of the regression tests
+/// reproduce their bugs only with this method.
 pub struct Choices(pub Random);
 
 impl Choices {
@@ -248,8 +249,8 @@ pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) ->
     outcome
 }
 
-/// Checks a log of slots: every recovered entry was there once, and `held` covers those that are not up to
-/// date.
+/// Checks a log of slots: every recovered entry was really put, and `held` covers the slots that
+/// are lost or outdated.
 pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Completeness {
     let slot =
         |state: &Recovered, index: Index| state.entries.iter().find(|entry| entry.id.index == index).cloned();
