@@ -27,7 +27,7 @@ use crate::tally::{Kind, Tally};
 pub struct Checkpoint {
     pub(crate) db: Arc<Db>,
     pub(crate) layer: Arc<Layer>,
-    /// The tally of the file before this checkpoint.
+    /// The counts and checksum sum of the file's content before this checkpoint.
     pub(crate) tally: Tally,
 }
 
@@ -65,8 +65,9 @@ impl Checkpoint {
         self.db.portion.adapt(self.layer.bytes);
         let mut txn = self.db.engine.begin_write()?;
         txn.set_durability(if durable { Durability::Immediate } else { Durability::None })?;
-        // One more fsync, so that the engine never mistakes a damaged commit for one interrupted by a crash
-        // and returns to the previous one: the log may no longer have the entries in between.
+        // Two-phase commit costs one more fsync. Without it, redb could mistake a damaged commit for one
+        // interrupted by a crash and roll back to the previous one, although the log may no longer have the
+        // entries in between.
         txn.set_two_phase_commit(durable);
         let mut tally = self.tally;
         self.write_records(&txn, &mut tally)?;
@@ -78,7 +79,8 @@ impl Checkpoint {
 
     fn write_records(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
         let mut table = txn.open_table(database::RECORDS)?;
-        // Records of a discarded load may have been replaced by others of the same revision.
+        // First delete the removed records, and any that a new record replaces. That happens when a bulk load
+        // was discarded and its revisions are used again.
         let last = table.last()?.map(|(key, _)| layout::revision(key.value()));
         let is_stale = |(revision, record): &(&Revision, &Option<Record>)| {
             record.is_none() || last.is_some_and(|last| **revision <= last)

@@ -1,4 +1,4 @@
-//! The engine's file: tables, schema, and read handles.
+//! The redb file: tables, schema, and read handles. A *sealed* value is prefixed with a checksum.
 //!
 //! | table | key → value |
 //! |---|---|
@@ -11,7 +11,8 @@
 //! its page checksums when a file is opened, not when a page is read, so everything stored has a checksum of
 //! its own, and the tally shows whether anything is missing. The engine is designed not to panic on a damaged
 //! file, and has not been seen to. Opening is guarded nevertheless, so that a panic there is reported as
-//! damage and does not end the process: a panic hook that would end it asks [`is_panic_expected`] first.
+//! damage and does not end the process: a panic hook that would end the process must call
+//! [`is_panic_expected`] first.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -45,8 +46,8 @@ const TALLY: u128 = 3;
 pub struct Options {
     /// The cache for pages of the file in bytes, both read and not yet written.
     pub cache_bytes: usize,
-    /// Verify everything at opening: the checksums of all pages and records, and that none is missing. The
-    /// file is read twice more; damage is then an error at opening and not later.
+    /// Verify everything at opening: the checksums of all pages and records, and that none is missing. This
+    /// costs two more passes over the file, but reports damage at opening instead of at a later read.
     pub verify: bool,
     /// Called when a record that must exist cannot be read. The state machine cannot continue, so this must
     /// end the process (a test may panic).
@@ -250,7 +251,7 @@ pub(crate) struct Reading {
     pub(crate) records: ReadOnlyTable<u128, &'static [u8]>,
     pub(crate) leases: ReadOnlyTable<LeaseId, &'static [u8]>,
     pub(crate) meta: Meta,
-    /// The expected content.
+    /// The counts and checksum sum that the records and leases must add up to.
     pub(crate) tally: Tally,
     /// The file's length at that commit.
     pub(crate) total: u64,
@@ -298,7 +299,7 @@ impl Reading {
         Ok(all)
     }
 
-    /// Reads and verifies everything.
+    /// Reads all records and leases, verifies their checksums, and checks that none is missing.
     pub(crate) fn verify(&self, path: &Path) -> Result<(), StorageError> {
         let failed = |error: redb::StorageError| StorageError::engine("read", path, error);
         let mut found = Tally::default();

@@ -15,9 +15,9 @@
 //!
 //! A damaged directory is [set aside](set_aside) as a whole, and a new one is created.
 //!
-//! A generation is deleted only after the current one has been opened and checked, and a directory that was
-//! set aside only after a newer one is durable in its place. An I/O error never counts as a missing or
-//! damaged file. All files are private.
+//! A generation is deleted only after the current one has been opened and checked. A directory that was set
+//! aside is deleted only after a newer one has been set aside durably. An I/O error never counts as a missing
+//! or damaged file. Only the owner can read the files.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::StorageError;
 
-/// The pointer file's name.
+/// The name of the pointer file, which names the current generation.
 const CURRENT: &str = "CURRENT";
 const STAGING: &str = "staging";
 const COMPLETE: &str = "redb";
@@ -178,7 +178,7 @@ pub fn move_aside(dir: &Path, what: &str) -> Result<Option<PathBuf>, StorageErro
     Ok(rename(dir, what)?.map(|(place, _)| place))
 }
 
-/// Directories with their numbers.
+/// Directories that were moved aside, each with the `n` of its name.
 type Numbered = Vec<(u64, PathBuf)>;
 
 /// Moves a directory aside. Returns its new path and the directories moved before, or `None` if there was no

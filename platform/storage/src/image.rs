@@ -110,7 +110,7 @@ impl Encoder {
         !self.payload.is_empty() && self.payload.len() + more > BLOCK_BYTES
     }
 
-    /// Adds a record. Returns the previous block if that is full.
+    /// Adds a record. If it does not fit into the current block, returns that block and starts a new one.
     pub(crate) fn record(&mut self, revision: Revision, body: &[u8]) -> Option<Bytes> {
         let full = self.is_full(20 + body.len()).then(|| self.block(RECORDS));
         self.payload.extend_from_slice(&revision.main.to_le_bytes());
@@ -244,7 +244,7 @@ impl Decoder {
         }
     }
 
-    /// Checks that the end block was the last.
+    /// Checks that the end block has arrived, and that no bytes follow it.
     pub(crate) fn finish(&self) -> Result<(), ImageError> {
         match self.ended && self.buffer.is_empty() {
             true => Ok(()),

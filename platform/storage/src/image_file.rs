@@ -33,7 +33,8 @@ pub struct ImageReader {
     reading: database::Reading,
     encoder: Encoder,
     stage: Stage,
-    /// The content read so far.
+    /// The tally of what has been read so far. It is compared with the stored tally before
+    /// the end block is sent.
     seen: Tally,
 }
 
@@ -45,7 +46,7 @@ impl ImageReader {
         Ok(ImageReader { db, meta, reading, encoder, stage: Stage::Begin, seen })
     }
 
-    /// Returns the image's metadata, including the index of its log entry.
+    /// Returns the image's metadata, including its applied index.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
@@ -113,7 +114,7 @@ fn next_records(
     for item in range {
         let (key, value) = item.map_err(|error| db.failed("read", error))?;
         let revision = layout::revision(key.value());
-        // A damaged record must not spread.
+        // Verify the checksum, so that a damaged record is never sent to another member.
         let body = layout::unseal(key.value(), value.value());
         let body = body.map_err(|_| StorageError::record(&db.path, revision))?;
         let bytes = layout::RECORD_OVERHEAD + body.len() as u64;
@@ -157,8 +158,8 @@ pub struct ImageWriter {
 }
 
 impl ImageWriter {
-    /// Starts a generation beside the current one. Others may be under construction, but only one may be
-    /// started at a time.
+    /// Starts a generation beside the current one. Several writers may exist at once, but calls of this
+    /// function must not overlap, since each picks the next free generation number.
     ///
     /// # Errors
     /// The file cannot be created.

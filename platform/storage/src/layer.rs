@@ -11,7 +11,7 @@ use crate::layout;
 pub(crate) struct Layer {
     /// Records added (`Some`) and removed (`None`).
     pub(crate) records: BTreeMap<Revision, Option<Record>>,
-    /// Leases added (`Some`) and removed (`None`), with their seconds.
+    /// Leases added (`Some`) and removed (`None`), with their granted TTL in seconds.
     pub(crate) leases: BTreeMap<LeaseId, Option<i64>>,
     /// The metadata as of the checkpoint; set when the layer is frozen.
     pub(crate) meta: Meta,

@@ -118,7 +118,7 @@ pub(crate) fn seal_of(value: &[u8]) -> u32 {
     value.first_chunk::<4>().map_or(0, |crc| u32::from_le_bytes(*crc))
 }
 
-/// Returns the key that a lease's checksum covers.
+/// Returns a lease's id as the 128-bit key that its checksum covers.
 pub(crate) fn lease_key(id: LeaseId) -> u128 {
     u128::from(id as u64)
 }
@@ -331,7 +331,7 @@ mod tests {
         (!all.is_empty()).then_some(all)
     }
 
-    /// Releases without alarms wrote this layout, and can read it.
+    /// Without the maintenance part, the layout is that of releases that had no alarms, so they can read it.
     #[test]
     fn metadata_without_maintenance_keeps_its_layout() {
         let meta = Meta { applied_index: 7, ..Meta::default() };
@@ -362,7 +362,8 @@ mod tests {
         let meta = Meta { directory: Some(Arc::new(directory)), transactions, ..Meta::default() };
         let data = encode_meta(&meta);
         assert_eq!(decode_meta(data.clone()), Ok(meta));
-        // The last part is a tag, a length and a letter.
+        // A prefix is valid only if it ends between two parts. The last part has 6 bytes: a
+        // tag, a length and "t".
         let whole = [encode_meta(&Meta::default()).len(), data.len() - 6];
         for len in (0..data.len()).filter(|len| !whole.contains(len)) {
             assert!(decode_meta(data.slice(..len)).is_err(), "{len} bytes");

@@ -16,22 +16,25 @@
 //! read), writes them in one atomic transaction without the state machine's lock, and then replaces them by a
 //! new read handle. Reads never start a transaction and never wait for a commit.
 //!
-//! The directory has one [generation](generation): `state-<n>.redb`, named in `CURRENT`. An [`ImageWriter`]
-//! builds a snapshot from another member as the next generation, which then becomes the current one.
+//! The state is in one file, the current [generation](generation): `state-<n>.redb`, named in
+//! `CURRENT`. An [`ImageWriter`] builds a snapshot from another member as the next generation, which
+//! then becomes the current one.
 //!
 //! Invariants:
 //! 1. A reopened store has exactly the state as of one `begin_checkpoint`: records, leases and
 //!    [`Meta`](quorate_kv::Meta) together.
 //! 2. It is at least as new as the last checkpoint committed with `durable`.
 //! 3. Every record and lease on disk has a checksum over its key and its content; one that does not match is
-//!    never returned. The metadata has a tally of all of them, so an open, and an image, detect missing ones.
+//!    never returned. The metadata has a *tally* (counts, and a sum over all checksums), so missing records
+//!    and leases are detected when the store is opened or an image is read from it.
 //! 4. Only the current generation's file remains after an open.
 //!
 //! Damage is reported when a store is opened ([`StorageError::is_damage`]); the store can then be [set
 //! aside](set_aside) and its state fetched from another member. The host must also compare the applied index
 //! of an opened store with the beginning of its log, and treat it as damaged if entries between the two are
 //! missing. This is the last defence against a file that was replaced by an older copy of itself, or whose
-//! one unprotected bit (which of two commits counts) was flipped after a crash.
+//! only bit without a checksum was flipped after a crash: the bit in redb's header that selects the current
+//! one of its last two commits.
 #![forbid(unsafe_code)]
 
 mod checkpoint;

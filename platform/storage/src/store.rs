@@ -41,7 +41,8 @@ impl View {
         &self.reading.meta
     }
 
-    /// Returns all records in ascending order, except those of an unfinished load.
+    /// Returns all records in ascending order, except those beyond the state's revision, which belong to an
+    /// unfinished bulk load.
     ///
     /// # Errors
     /// The file cannot be read, or a record is damaged.
@@ -100,7 +101,8 @@ impl Store {
         database::guarded(&path, || Store::over(Db::open(&path, options)?, options))
     }
 
-    /// Returns the generation to use if there is no pointer file: a new one, or the only existing one.
+    /// Activates and returns the generation to use if the `CURRENT` file is missing: a new one, or
+    /// the only existing one.
     fn without_current(dir: &Path, options: &Options) -> Result<u64, StorageError> {
         let generation = match generation::complete(dir)?[..] {
             [] => {
@@ -122,7 +124,7 @@ impl Store {
     }
 
     /// Opens a store on any kind of disk, such as a simulated one, or creates an empty store if the disk is
-    /// empty. Errors call the disk `name`.
+    /// empty. Error messages refer to the disk as `name`.
     ///
     /// # Errors
     /// As [`Store::open`].

@@ -2,11 +2,11 @@
 //!
 //! A checksum verifies an existing record, but cannot show that one is missing. So the metadata of a
 //! checkpoint has a [`Tally`], updated with every change: the number of records and leases, and an
-//! order-independent sum over all their checksums. A reader of the whole content compares it: a store at
-//! opening, and an image before it is complete.
+//! order-independent sum over all their checksums. Code that reads the whole content recomputes the tally and
+//! compares it: when a store is opened, and before the end of an image is sent.
 //!
-//! The sum is over mixed 64-bit numbers, one for each stored value, so values can be removed from it again.
-//! It detects accidents, not an adversary, who could construct a matching one.
+//! The sum is a wrapping sum of one 64-bit hash per stored value, so a value can be subtracted again. It
+//! detects accidents only: an adversary could construct content with the same sum.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Malformed, Reader, Writer};
@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Lease,
 }
 
-/// Mixes a checksum so that any two differ in about half of their bits (the finaliser of SplitMix64).
+/// Hashes a value's kind, key and checksum (`seal`) to 64 bits, with the finaliser of SplitMix64.
 fn mixed(kind: Kind, key: u128, seal: u32) -> u64 {
     let place = (key as u64).rotate_left(32) ^ (key >> 64) as u64;
     let mut word = place ^ u64::from(seal) ^ ((kind as u64 + 1) << 62);
@@ -69,7 +69,8 @@ impl Tally {
         Reader::whole(body).map_err(|_| Malformed("tally: wrong length"))
     }
 
-    /// Compares this tally of the content found with the expected one. The error describes the difference.
+    /// Checks that `self`, the tally of the content that was read, equals `expected`. The error
+    /// describes the difference.
     pub(crate) fn compare(&self, expected: &Tally) -> Result<(), String> {
         if self == expected {
             return Ok(());

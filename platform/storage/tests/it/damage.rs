@@ -165,8 +165,8 @@ fn damage_of_real_files_is_detected() {
     assert!(Store::open(&dir, &options()).err().is_some_and(|error| error.is_damage()), "missing");
 }
 
-/// A crash between naming a new generation and deleting the old one leaves both. No flipped bit of the
-/// pointer brings the old one back.
+/// A crash between naming a new generation and deleting the old one leaves both. No flipped bit in `CURRENT`
+/// selects the old one.
 #[test]
 fn a_flipped_bit_does_not_select_another_generation() {
     let home = tempfile::tempdir().unwrap();

@@ -31,7 +31,7 @@ fn sealed(key: u128, body: &[u8]) -> Vec<u8> {
     [&crc.to_le_bytes(), body].concat()
 }
 
-/// Opens a store after this change of its file.
+/// Fills a store, applies `change` directly to its redb file, and opens it again.
 fn open_changed(change: impl FnOnce(&WriteTransaction), options: &Options) -> Result<Store, StorageError> {
     let disk = filled();
     let engine = redb::Builder::new().create_with_backend(disk.clone()).unwrap();

@@ -50,9 +50,9 @@ fn a_state_is_locked() {
     assert!(error.to_string().contains("state-1.redb"), "{error}");
 }
 
-/// A flipped bit after a crash (`tests/it/damage.rs` has those after a stop), where the engine must tell a
-/// commit that was cut short from one that was damaged: returning to the previous checkpoint would lose
-/// entries that the log has already purged.
+/// Flips bits after a crash (`tests/it/damage.rs` does so after a graceful stop). The engine must then tell
+/// an interrupted commit from a damaged one: rolling back to the previous checkpoint would lose entries that
+/// the log has already purged.
 #[test]
 fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
     let disk = Disk::default();
@@ -73,9 +73,9 @@ fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
         let mut bytes = good.clone();
         bytes[at] ^= 1 << bit;
         match Store::with_backend("disk", Disk::with_bytes(bytes), &options()) {
-            // The one bit that says which of the two commits counts has no checksum of its own. Flipping it
-            // does restore the whole previous checkpoint. If the log has purged the entries after that
-            // checkpoint, the host finds that the log begins later than the state.
+            // The header bit that selects the current one of redb's last two commits has no checksum.
+            // Flipping it does restore the whole previous checkpoint. If the log has purged the entries after
+            // that checkpoint, the host finds that the log begins later than the state.
             Ok(store) if (at, bit) == (9, 0) => assert!(past.contains(&contents(&store))),
             Ok(store) => assert_eq!(contents(&store), expected, "byte {at}, bit {bit}"),
             Err(_) => noticed += 1,
@@ -198,7 +198,7 @@ fn a_file_shrinks_unless_it_is_read() {
     assert_eq!(contents(&restarted), expected);
 }
 
-/// The disk breaks at every possible write, and keeps all, none or every other of those that were not synced.
+/// The disk fails at each write in turn, and then keeps all, none or every second one of the unsynced writes.
 #[test]
 fn a_file_that_fails_to_shrink_loses_nothing() {
     for after in 0.. {
@@ -229,7 +229,8 @@ fn an_interrupted_snapshot_is_deleted() {
     let mut model = Model::default();
     fill(&mut model, 2, 5000);
     let blocks = image::encode(&model);
-    // Dropped, killed while building, killed before it became current.
+    // Three unfinished generations: the writer is dropped, the process is killed while it builds one, and it
+    // is killed before a complete one becomes current.
     let mut writer = ImageWriter::create(dir.path(), &options()).unwrap();
     writer.write(&blocks[0]).unwrap();
     assert_eq!(writer.meta(), Some(&model.meta));

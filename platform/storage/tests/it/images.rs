@@ -67,7 +67,7 @@ proptest! {
             writer.write(piece).unwrap();
         }
         prop_assert_eq!(writer.finish().unwrap().meta, model.meta.clone());
-        // The only generation there is.
+        // Without a `CURRENT` file, `open` uses the only generation in the directory.
         prop_assert_eq!(contents(&Store::open(dir.path(), &options()).unwrap()), model);
     }
 

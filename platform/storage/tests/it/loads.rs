@@ -23,7 +23,7 @@ fn discarded_records_are_replaced_in_one_checkpoint() {
     let before = contents(&store);
     assert_eq!(before.records.len(), 250);
     drop(store);
-    // Opening verifies the sum over everything.
+    // Opening verifies the stored tally against all records.
     let store =
         Store::open(directory.path(), &quorate_storage::Options { verify: true, ..options() }).unwrap();
     assert_eq!(contents(&store), before);

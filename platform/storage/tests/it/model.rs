@@ -11,7 +11,7 @@ use quorate_storage::{Checkpoint, Committed, Store};
 enum Step {
     /// A transaction: records with these values; `None` is a tombstone.
     Apply(Vec<Option<Vec<u8>>>),
-    /// Compaction removes those records whose place, counted by this number, is not a multiple of it.
+    /// A compaction that keeps every n-th record and removes the others.
     Remove(usize),
     PutLease(i64, i64),
     RemoveLease(i64),
@@ -214,7 +214,7 @@ impl World {
     }
 
     fn interrupt(&mut self, step: &Step) {
-        // What is durable, or a later checkpoint that happened to be kept.
+        // A restart may find the last durable checkpoint, or a later one that happened to reach the disk.
         let allowed: Vec<Model> = [&self.durable].into_iter().chain(&self.since).cloned().collect();
         match step {
             Step::Reopen => {

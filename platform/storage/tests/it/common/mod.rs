@@ -95,7 +95,7 @@ pub fn contents(storage: &dyn Storage) -> Model {
     model
 }
 
-/// Returns the size that a state's records and leases account for.
+/// Returns the expected `Size::in_use` of a state: the bytes of its records and leases.
 pub fn in_use(model: &Model) -> u64 {
     let body = |record: &Record| match record {
         Record::Put(kv) => 37 + kv.key.len() + kv.value.len(),
