@@ -1,9 +1,9 @@
 //! Writing, with group commit.
 //!
-//! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn* and
-//! syncs for all that have appended; meanwhile others append and form the next batch. Every sync of the open
-//! pack is made in a turn, so that a failure reaches all blocks that it can concern. What is pending is
-//! bounded by the size of a pack.
+//! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn*, a
+//! lock, and syncs for all writers that have appended; meanwhile others append and form the next batch. Every
+//! sync of the open pack holds the turn, so that a failed sync fails all blocks that it may have affected.
+//! The unsynced data is bounded by the size of a pack.
 //!
 //! After a failure, only what was never acknowledged is freed. A copy in doubt is freed once the one that
 //! replaces it is durable.
@@ -20,7 +20,8 @@ use crate::error::BlockError;
 use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
 use crate::pack::Pack;
 
-/// The header is advanced after this much data. That bounds the data that must be checked on opening.
+/// The pack header's mark of durable slots is advanced after this much data. That bounds the data that must
+/// be checked on opening.
 const CHECKPOINT_BYTES: u32 = 16 << 20;
 
 /// A block that is written, but perhaps not durable.
@@ -83,7 +84,8 @@ impl<D: Disk> OpenPack<D> {
     }
 }
 
-/// A lock that a writer stops waiting for when another writer has synced its block.
+/// The lock for syncing the open pack. Unlike with a mutex, a writer can stop waiting for it once another
+/// writer's sync has covered its block.
 #[derive(Default)]
 pub(crate) struct SyncTurn {
     is_taken: Mutex<bool>,
@@ -119,7 +121,7 @@ impl Drop for Turn<'_> {
 
 impl<D: Disk> Blocks<D> {
     /// Stores a block durably. A block that is stored already and passes its check is not written again.
-    /// After an error the block is not held, but may be after a restart.
+    /// After an error the block does not count as stored, but it may appear after a restart.
     pub fn write(&self, key: Key, data: &[u8]) -> Result<(), BlockError> {
         self.write_bytes(key, Bytes::copy_from_slice(data))
     }
@@ -188,7 +190,8 @@ impl<D: Disk> Blocks<D> {
         let number = tail.last_pack.ok_or_else(unlisted)?.checked_add(1).ok_or(BlockError::Full)?;
         let name = PackName { cluster: self.cluster, number, slots: self.options.pack_blocks + 1 };
         let created = Pack::create(&self.disk, name);
-        // After any other failure, the same name is tried again.
+        // The number is used up if the pack was created or exists already. After any other failure, the next
+        // attempt uses the same name.
         if created.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::AlreadyExists) {
             tail.last_pack = Some(number);
         }
@@ -210,7 +213,8 @@ impl<D: Disk> Blocks<D> {
         synced
     }
 
-    /// Acts on the outcome of a sync that began when the slots before `durable` were written.
+    /// Completes a sync that covers the slots before `durable`: lists their blocks and reports success to
+    /// their writers. After a `failure`, abandons the pack instead.
     fn complete(&self, _: &Turn<'_>, tail: &mut Tail<D>, durable: u32, failure: Option<&io::Error>) {
         if let Some(error) = failure {
             return self.abandon(tail, error);
@@ -224,7 +228,7 @@ impl<D: Disk> Blocks<D> {
         }
         if open.next_offset - open.checkpoint >= CHECKPOINT_BYTES {
             open.checkpoint = open.next_offset;
-            // An old header only makes the next start check more blocks.
+            // An error is harmless: with an outdated header, the next start only checks more blocks.
             let _ = open.pack.write_slot(0, Slot::Header { durable, closed: false });
         }
     }
@@ -239,11 +243,12 @@ impl<D: Disk> Blocks<D> {
             let _ = appended.0.set(Err(error.clone()));
             locations.push(location);
         }
-        // The pack's header stays open, so the next start deals with what is left.
+        // An error is harmless: the header still marks the pack as open, so the next start
+        // checks these blocks.
         let _ = self.release_in_closed_pack(open.pack.name, &locations);
     }
 
-    /// Syncs and closes a pack that is full, unless another writer has.
+    /// Syncs and closes a pack that is full, unless another writer has closed it already.
     fn close(&self, name: PackName) {
         let turn = self.turn.take();
         let mut tail = lock(&self.tail);

@@ -94,18 +94,20 @@ impl<D: Disk> Blocks<D> {
         std::mem::take(&mut lock(&self.notices))
     }
 
-    /// Returns true if the block is durable and not in doubt. Never waits for the disk.
+    /// Returns true if the block is durable and not [in doubt](crate#nothing-is-freed-on-a-guess). Never
+    /// waits for the disk.
     pub fn contains(&self, key: Key) -> bool {
         self.index().is_sound(&key)
     }
 
-    /// Returns true if the disk may have blocks that are not listed, since packs or entries of them could not
+    /// Returns true if the disk may have blocks that the index lacks, because some packs or slots could not
     /// be loaded. Never waits for the disk.
     pub fn has_unlisted(&self) -> bool {
         self.has_unlisted.load(Ordering::Acquire)
     }
 
-    /// Returns the number of blocks that are in doubt. Never waits for the disk.
+    /// Returns the number of blocks that are [in doubt](crate#nothing-is-freed-on-a-guess). Never
+    /// waits for the disk.
     pub fn doubts(&self) -> u64 {
         self.index().doubts()
     }
@@ -128,8 +130,9 @@ impl<D: Disk> Blocks<D> {
         Some((name.file(), start..start + u64::from(location.length)))
     }
 
-    /// Reads a range, clamped to the block. A failure puts the block in doubt, unless the process lacks
-    /// descriptors or memory. Reading it whole ends the doubt.
+    /// Reads a range, clamped to the block; `None` if the key is unknown. A failure puts the block [in
+    /// doubt](crate#nothing-is-freed-on-a-guess), unless the process lacks descriptors or memory. A
+    /// successful read of the whole block clears the doubt.
     pub fn read(&self, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
         loop {
             let Some((name, location)) = self.index().get(&key) else { return Ok(None) };
@@ -143,7 +146,7 @@ impl<D: Disk> Blocks<D> {
                 }
                 Err(error) => error,
             };
-            // Otherwise the block was removed or replaced during the read.
+            // If `add_doubt` returns false, the block was removed or replaced during the read: try again.
             if is_exhaustion(&error) || self.index().add_doubt(key, location, Doubt::Unread) {
                 return Err(match is_damage(&error) {
                     true => BlockError::Damaged { path: self.disk.path(&name.file()) },
@@ -153,12 +156,13 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Ends the doubt about a block. `data` is the whole block, and has passed its check.
+    /// Marks a block as sound again. `data` is the whole block, and has passed its check. A block that may be
+    /// in the page cache only is first rewritten and synced.
     fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
         let Some(doubt) = self.index().doubt(&key) else { return };
         if doubt == Doubt::Unsynced {
-            // A removal takes this lock after the block has left the index, so nothing that it has freed is
-            // written again.
+            // A removal drops the block from the index, and then frees its space under this lock. So a block
+            // that is still listed while the lock is held can be rewritten without writing into freed space.
             let _reclaiming = lock(&self.reclaiming);
             let sync = |pack: Pack<D>| pack.rewrite(location, data.clone()).and_then(|()| pack.file.sync());
             let is_listed = self.index().is_at(&key, location);
@@ -169,8 +173,8 @@ impl<D: Disk> Blocks<D> {
         self.index().clear_doubt(&key, location);
     }
 
-    /// Removes those of the keys that are listed, in doubt or not, and frees their space. After an error they
-    /// are not listed either, but may be back, whole, after a restart.
+    /// Removes the blocks with these keys, sound or not, and frees their space. Unknown keys are ignored.
+    /// After an error the blocks are gone from the index too, but may reappear intact after a restart.
     pub fn remove(&self, keys: &[Key]) -> Result<(), BlockError> {
         let unlist = |key| {
             let mut index = self.index();
@@ -179,8 +183,8 @@ impl<D: Disk> Blocks<D> {
         self.release_all(keys.iter().filter_map(unlist))
     }
 
-    /// Frees the copies that durable ones have replaced. Copies that cannot be freed are left to the next
-    /// start.
+    /// Frees the old copies of blocks that have been written again durably. If that fails, the
+    /// next start frees them.
     pub(crate) fn release_replaced(&self) {
         let replaced = self.index().take_replaced();
         let _ = self.release_all(replaced);

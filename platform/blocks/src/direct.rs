@@ -1,9 +1,9 @@
 //! A pack on the file system, whose large blocks bypass the page cache.
 //!
-//! In the cache, uploads would push out the states of all groups, and an fdatasync would write many megabytes
-//! at once while the log waits for the same disk. A scrub would verify memory instead of the disk. The price
-//! is that a large object comes from the disk each time it is read. Where the file system refuses direct I/O,
-//! the cache is used.
+//! Through the cache, uploads would evict the state files of all groups, and an fdatasync would write many
+//! megabytes at once while the log waits for the same disk. A scrub would verify memory instead of the disk.
+//! The price is that a large object comes from the disk each time it is read. Where the file system refuses
+//! direct I/O, the cache is used.
 //!
 //! A sync also fails if the file has been unlinked: data written to it would be lost when the process ends.
 
@@ -57,7 +57,8 @@ impl PackFile {
             file.ok().filter(|_| self.space.is_none() || self.cached.is_at(&self.path).unwrap_or(false))
         };
         let result = transfer(self.direct.get_or_init(open).as_ref()?);
-        // The memory is not aligned, or the device wants more alignment.
+        // `InvalidInput` means that the buffer is not aligned, or that the device needs a larger alignment.
+        // Fall back to the page cache then.
         Some(result)
             .filter(|result| !matches!(result, Err(error) if error.kind() == io::ErrorKind::InvalidInput))
     }

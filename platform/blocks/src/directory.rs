@@ -1,9 +1,9 @@
-//! Blocks on the file system, in a folder that exists only from its first file on.
+//! Blocks on the file system, in a folder that is created only when the first file is written.
 //!
 //! Before a file is created, opened for writing or removed, the path must still lead to the folder that was
-//! locked, and the label must still be there. So a folder that is removed, emptied or unmounted is not
-//! created again, and whatever has taken its place is not touched. A pack is never created over a file that
-//! exists.
+//! locked, and the *label*, the file that names the folder's owner, must still be there. So a folder that is
+//! removed, emptied or unmounted is not created again, and whatever has taken its place is not touched. A
+//! pack is never created over a file that exists.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -48,10 +48,12 @@ impl DiskBlocks {
         blocks
     }
 
-    /// Puts in doubt the blocks of packs whose files were deleted externally, and returns their number.
-    /// Otherwise they would be relied on until each is read.
+    /// Finds packs whose files were deleted externally, marks their blocks as [in
+    /// doubt](crate#nothing-is-freed-on-a-guess), and returns the number of these blocks. Otherwise each
+    /// would count as stored until it is read.
     pub fn doubt_vanished_packs(&self) -> Result<usize, BlockError> {
-        // Take the packs before the listing, so that the listing has the file of each pack unless it is gone.
+        // Get the packs from the index before listing the folder. In the other order, a pack created in
+        // between would look deleted.
         let (packs, disk) = (self.index().packs(), self.disk());
         if packs.is_empty() {
             return Ok(0);
@@ -115,8 +117,8 @@ impl Directory {
         }
     }
 
-    /// Writes, syncs and removes a small file, in a folder that it creates if there never was one. Returns
-    /// true if the file system can punch holes.
+    /// Tests the disk: writes, syncs and removes a small file. Creates the folder if there never was one.
+    /// Returns true if the file system can punch holes.
     pub fn probe(&self) -> Result<bool, BlockError> {
         let probe = |disk: RealDisk| {
             let (file, mut first) = (disk.create(PROBE)?, [1]);

@@ -25,7 +25,7 @@ pub(crate) type Checksums = [u32; MAX_BLOCK_BYTES / PIECE_BYTES];
 pub(crate) struct PackName {
     pub cluster: u64,
     pub number: u32,
-    /// The size of the table, with the header.
+    /// The number of slots in the table, including the header slot.
     pub slots: u32,
 }
 
@@ -81,7 +81,7 @@ pub(crate) enum Slot {
     /// The block is gone, but may still take space.
     Removed,
     Free,
-    /// The slots before `durable` are durable with their data. A closed pack has no others.
+    /// The slots before `durable` are durable with their data. A closed pack has no later slots in use.
     Header {
         durable: u32,
         closed: bool,

@@ -1,4 +1,5 @@
-//! The blocks that are held, in memory: 40 bytes for each in a B-tree, about 60 with its slack.
+//! The in-memory index of the stored blocks: 40 bytes per block in a B-tree, about 60 with the tree's
+//! overhead. A block in this index is *listed*.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ pub struct Usage {
 /// Why a listed block is not relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Doubt {
-    /// A read has failed, or its check has.
+    /// A read of the block has failed, with an I/O error or a wrong checksum.
     Unread,
     /// The block was among the last written before a restart and could not be checked and synced, so it may
     /// be in the page cache only.
@@ -25,7 +26,7 @@ pub(crate) enum Doubt {
 struct PackEntry {
     name: PackName,
     blocks: u32,
-    /// The pack may hold blocks that are not listed, so it is never deleted.
+    /// The pack may hold blocks that could not be loaded into the index, so it is never deleted.
     is_pinned: bool,
     /// The pack's file was found to be gone.
     has_vanished: bool,
@@ -37,7 +38,7 @@ pub(crate) struct Index {
     doubts: BTreeMap<Key, Doubt>,
     /// Every pack that is loaded.
     packs: BTreeMap<u32, PackEntry>,
-    /// Copies that a durable one has replaced, until a writer frees them.
+    /// The old copies of blocks that were written again durably. They stay here until a writer frees them.
     replaced: Vec<(PackName, Location)>,
     bytes: u64,
 }
@@ -72,7 +73,8 @@ impl Index {
         self.doubts.len() as u64
     }
 
-    /// Puts a block in doubt. Returns false, and changes nothing, if the key is no longer at this location.
+    /// Marks a block as not reliable, for the reason `doubt`. Returns false, and changes nothing, if the key
+    /// is no longer at this location.
     pub fn add_doubt(&mut self, key: Key, location: Location, doubt: Doubt) -> bool {
         let is_there = self.is_at(&key, location);
         if is_there {
@@ -87,8 +89,8 @@ impl Index {
         }
     }
 
-    /// Lists a block. A copy that was listed before will be freed, so in that case the new copy must be sound
-    /// and durable.
+    /// Adds a block to the index. An earlier copy with the same key is queued to be freed, so in that case
+    /// the new copy must be sound and durable.
     pub fn insert(&mut self, key: Key, location: Location) {
         self.replaced.extend(self.get(&key));
         self.remove(&key);
@@ -121,7 +123,8 @@ impl Index {
         self.packs.values().map(|pack| pack.name).collect()
     }
 
-    /// Puts all blocks of a pack in doubt when its file is first found to be gone. Returns their number.
+    /// Records whether a pack's file is missing. When it first goes missing, marks all its blocks as in doubt
+    /// and returns their number; otherwise returns 0.
     pub fn set_vanished(&mut self, number: u32, has_vanished: bool) -> usize {
         let Some(pack) = self.packs.get_mut(&number) else { return 0 };
         if std::mem::replace(&mut pack.has_vanished, has_vanished) || !has_vanished {

@@ -20,17 +20,18 @@
 //! | 16..40 | its key |
 //! | 40..104 | a checksum for each piece of 64 KiB, over key, piece number and data |
 //!
-//! Slots and space are used once. One pack takes new blocks; after a restart, or a failed sync, a new one
-//! begins.
+//! Slots and space are never reused. One pack takes new blocks; after a restart, or a failed
+//! sync, a new one begins.
 //!
 //! # Invariants
 //!
-//! - *A block is listed only once it is durable.* Data and slot are written together and share one fdatasync
-//!   with all concurrent writers, so a crash can keep a slot without its data. The header records the slot up
-//!   to which that is impossible. It is advanced every 16 MiB; opening checks the blocks after it.
-//! - *A listed block is never punched.* Its slot is marked as removed and synced first. It is marked as free
-//!   when the hole is durable, so opening finishes what a crash has interrupted. All this overwrites, and
-//!   works on a full disk.
+//! - *A block is listed (in the in-memory index) only once it is durable.* Data and slot are written together
+//!   and share one fdatasync with all concurrent writers, so a crash can keep a slot without its data. The
+//!   header records up to which slot all blocks are known to be durable. That mark is advanced every 16 MiB;
+//!   opening checks the blocks after it.
+//! - *No hole is punched where a listed block is.* A block's slot is marked as removed and synced first. It
+//!   is marked as free when the hole is durable, so opening finishes what a crash has interrupted. These
+//!   steps only overwrite existing bytes, so they work on a full disk.
 //! - *A failed sync is not retried*, because the kernel then considers the pages clean. Everything that was
 //!   not durable in that pack fails. For the same reason, opening writes the blocks that it has checked once
 //!   more before it syncs them.
@@ -48,7 +49,7 @@
 //!
 //! Slots share sectors, so a write that is torn must leave the bytes intact that it does not change; an
 //! unreadable sector of the table hides all its blocks. Where the file system cannot punch holes, space comes
-//! back only with a whole pack. Doubt is not written to the disk that has caused it, so after a restart it
+//! back only with a whole pack. That a block is in doubt is recorded in memory only, so after a restart it
 //! takes another read to find a damaged block.
 //!
 //! ```

@@ -13,9 +13,9 @@ pub struct Notice {
 pub enum Finding {
     /// No part of the pack can be read.
     LeftOut { cause: String },
-    /// The pack is loaded, after it had been left out.
+    /// A retry has loaded a pack that could not be read before.
     Loaded { blocks: usize },
-    /// Slots that cannot be read or decoded, and copies that may or may not be needed.
+    /// Slots that cannot be read or decoded, or whose block is a duplicate that could not safely be freed.
     Unknown { slots: usize },
     /// Blocks that cannot be read, fail their check, or cannot be synced.
     InDoubt { blocks: usize },

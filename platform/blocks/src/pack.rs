@@ -29,8 +29,8 @@ impl<D: Disk> Pack<D> {
         Ok(Pack { name, file: disk.open_read_only(&name.file())? })
     }
 
-    /// Creates a pack. The header is durable before any data, so that a table of zeros is never taken for
-    /// that of an empty pack.
+    /// Creates a pack. The header is durable before any data, so a pack with data and a table of zeros is
+    /// known to be damaged, and is never taken for an empty one.
     pub fn create(disk: &D, name: PackName) -> io::Result<Self> {
         let pack = Pack::<D> { name, file: disk.create(&name.file())? };
         pack.write_slot(0, Slot::Header { durable: 1, closed: false })
@@ -57,8 +57,8 @@ impl<D: Disk> Pack<D> {
         self.file.write_at(&[Bytes::copy_from_slice(&content.encode(&self.name, slot))], slot_offset(slot))
     }
 
-    /// Reads and checks the pieces that a range touches, clamped to the block. A failed check is
-    /// `InvalidData`.
+    /// Reads a range, clamped to the block, and verifies the checksum of each 64 KiB piece that it touches. A
+    /// failed check is `InvalidData`.
     pub fn read(&self, key: &Key, location: Location, offset: u32, length: u32) -> io::Result<Bytes> {
         let end = offset.saturating_add(length).min(location.length) as usize;
         let start = offset as usize;
@@ -87,8 +87,8 @@ impl<D: Disk> Pack<D> {
         let slot = self.read_slot(location.slot)?.ok_or(io::ErrorKind::InvalidData)?;
         let written = self.file.write_at(&[data], location.offset.into());
         match written.and_then(|()| self.write_slot(location.slot, slot)) {
-            // A full copy-on-write file system cannot overwrite. It must still be possible to start and to
-            // delete.
+            // A full copy-on-write file system cannot even overwrite. Ignore that, so that the member can
+            // still start and delete blocks.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
             written => written,
         }

@@ -6,11 +6,11 @@
 //! |---|---|
 //! | a copy of a block | another copy has just passed its check, and is durable |
 //! | the space between a pack's blocks | every slot was read and decoded, and none refers to that space |
-//! | a pack | the same, and no slot has a block |
+//! | a pack | every slot was read and decoded, and none has a block |
 //!
 //! Once an operation on a pack has failed, nothing more is written to it. A block that may be torn is kept in
-//! doubt: it cannot be told from one that was acknowledged and is damaged. Its pack stays open, so that the
-//! next start checks it again.
+//! doubt: it cannot be told from one that was acknowledged and is damaged. Its pack's header is not marked as
+//! closed, so that the next start checks it again.
 
 use std::io;
 use std::ops::Range;
@@ -28,11 +28,11 @@ use crate::notice::{Finding, Notice};
 use crate::pack::Pack;
 use crate::table::Table;
 
-/// The number of blocks that are checked before any of them is written again. It bounds the memory, and the
-/// syncs for a pack without a header.
+/// Recovery checks this many blocks, and then rewrites and syncs them as one batch. This bounds the memory,
+/// and the number of syncs for a pack without a header, in which all blocks must be checked.
 const REWRITE_BLOCKS: usize = 64;
 
-/// A copy of a block, and why it cannot be relied on.
+/// A copy of a block found in a pack: its key, its location, and the reason to doubt it, if any.
 type Found = (Key, Location, Option<Doubt>);
 
 impl<D: Disk> Blocks<D> {
@@ -70,7 +70,8 @@ impl<D: Disk> Blocks<D> {
     fn load_pack(&self, name: PackName) -> io::Result<usize> {
         let pack = Pack::open_read_only(&self.disk, name)?;
         let mut table = Table::read(&pack)?;
-        // Blocks can be removed as soon as they are listed, but their pack must stay as it is until the end.
+        // A block can be removed as soon as it is in the index. The lock keeps such a removal from changing
+        // the pack before loading has finished.
         let _reclaiming = lock(&self.reclaiming);
         let found = self.confirm(&pack, &mut table);
         let doubts = found.iter().filter(|(_, _, doubt)| doubt.is_some()).count();
@@ -100,7 +101,8 @@ impl<D: Disk> Blocks<D> {
         Ok(blocks)
     }
 
-    /// Checks the blocks that are not known to be durable, and makes those durable that pass.
+    /// Checks the blocks that are not known to be durable, and rewrites and syncs the intact ones. Returns
+    /// all blocks of the pack.
     fn confirm(&self, pack: &Pack<D>, table: &mut Table) -> Vec<Found> {
         let is_recent = |location: &Location| location.slot >= table.durable;
         let mut sound: Vec<(Location, Bytes)> = Vec::new();
@@ -138,7 +140,8 @@ impl<D: Disk> Blocks<D> {
         found
     }
 
-    /// Lists a copy, unless an equally good copy is listed already. Returns true if it did.
+    /// Adds a copy of a block to the index, unless the index has an equally good copy already.
+    /// Returns true if it did.
     fn list(&self, pack: &Pack<D>, (key, location, doubt): Found) -> bool {
         let mut index = self.index();
         if index.get(&key).is_none() {
@@ -165,7 +168,8 @@ impl<D: Disk> Blocks<D> {
         Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read(key, location, 0, u32::MAX)).is_ok()
     }
 
-    /// Frees what is known to be dead, and closes the pack if all its blocks are confirmed.
+    /// Frees the space that is known to be unused, and marks the pack as closed if all its blocks are known
+    /// to be intact and durable (`is_confirmed`).
     fn finish(
         &self,
         name: PackName,

@@ -144,7 +144,7 @@ fn of_two_copies_a_start_keeps_the_sound_one() {
     assert_whole(&open(&disk), "the older copy");
 }
 
-/// A disk on which opening fails with an error of the system, for writing or at all.
+/// A disk on which opening a file fails with a chosen OS error, set separately for writing and for reading.
 #[derive(Clone, Default)]
 struct Refusing {
     disk: MemoryDisk,

@@ -24,7 +24,7 @@ fn content(number: u8) -> Vec<u8> {
     data(number, [1, 700, 4096, 9000][usize::from(number) % 4])
 }
 
-/// Keys that must be held, and keys that may be.
+/// The keys that the store must have, and the keys that it may have.
 #[derive(Default)]
 struct Model {
     acknowledged: BTreeSet<u8>,

@@ -84,7 +84,8 @@ fn a_folder_that_is_moved_away_takes_nothing_and_what_replaces_it_is_not_touched
     blocks.write(key(2), b"two").unwrap();
 }
 
-/// Whole pages of a large block bypass the page cache, and all else does not; buffers are used again.
+/// Mixes both I/O paths: large page-aligned transfers bypass the page cache and reuse pooled buffers, and all
+/// others go through the cache.
 #[test]
 fn large_and_small_blocks_and_reads_mix() {
     let folder = tempfile::tempdir().unwrap();
