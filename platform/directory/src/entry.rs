@@ -34,7 +34,7 @@ pub struct DirectoryEntry {
     /// and log entries must not reappear in a new group of the same name.
     pub id: u32,
     /// The group's initial members. Only they may start with an empty store, and only before they have
-    /// promised anything in the group. All other members are sent their store.
+    /// promised anything in the group. All other members must receive a snapshot.
     pub founders: Vec<u64>,
     /// The number of founders that must accept a write; 0 for a majority.
     pub write_quorum: u32,
@@ -60,7 +60,8 @@ impl DirectoryEntry {
         self.replicas.contains(&member) || self.leaving.contains(&member)
     }
 
-    /// Returns the members that should serve clients.
+    /// Returns the members that should serve clients: those in `replicas` that are not joining or, if all of
+    /// them are joining, the leaving members.
     pub fn serving(&self) -> impl Iterator<Item = u64> {
         let has_all = self.replicas.iter().any(|member| !self.joining.contains(member));
         let (all, old) = (self.replicas.iter(), self.leaving.iter());

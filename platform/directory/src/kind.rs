@@ -11,7 +11,7 @@ pub enum GroupKind {
     Keyspace,
     /// The records of an object store's bucket.
     Bucket,
-    /// An entry that says which members keep a share of the buckets' data. It is placed and moved like a
+    /// An entry that says which members store one part of the buckets' blocks. It is placed and moved like a
     /// group, but no group runs for it.
     Volume,
 }
@@ -27,13 +27,13 @@ impl GroupKind {
         }
     }
 
-    /// Returns the kind of a name in the directory.
+    /// Returns the kind of the entry with this full name, as its prefix tells.
     pub fn of(name: &str) -> GroupKind {
         let has_prefix = |kind: &GroupKind| name.starts_with(kind.prefix());
         GroupKind::ALL.into_iter().rfind(has_prefix).unwrap_or(GroupKind::Keyspace)
     }
 
-    /// Returns the directory's name for an entry of this kind.
+    /// Returns an entry's full name in the directory: the kind's prefix, then `own`.
     pub fn name(self, own: &str) -> String {
         [self.prefix(), own].concat()
     }

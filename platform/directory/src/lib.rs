@@ -1,8 +1,8 @@
 //! The directory of a cluster: all its groups and volumes, and the members that hold their replicas.
 //!
 //! The directory is a part of the first group's state, so that every member knows the same entries. Each
-//! entry has a [kind](GroupKind). The directory itself starts nothing: members start and stop their replicas
-//! as it says.
+//! entry has a [kind](GroupKind). The directory itself starts nothing: members read it, and start and stop
+//! their replicas accordingly.
 //!
 //! # How a replica moves
 //!
@@ -14,7 +14,8 @@
 //! a move.
 //!
 //! A report can arrive late, when the replicas have moved again and are returning to the same members. So
-//! from level 5 on, a report names the move by its generation: [`DirectoryChange::SettleMoves`].
+//! from cluster level 5 on, a report names the move by the entry's *generation*, a counter of its moves:
+//! [`DirectoryChange::SettleMoves`].
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -66,10 +67,11 @@ pub enum DirectoryChange {
     Delete {
         name: String,
     },
-    /// Moves replicas. Keyspaces that no longer exist are skipped.
+    /// Sets where the replicas of these entries ought to be, which starts a move. Entries that no
+    /// longer exist are skipped.
     Place(Vec<Placement>),
-    /// Reports that the groups have exactly these members. A report is ignored if that placement is no longer
-    /// wanted, and always from level 5 on.
+    /// Reports that the groups now have exactly these members, which ends their moves. A report is ignored if
+    /// that placement is no longer wanted. From level 5 on it is always ignored: `SettleMoves` replaces it.
     Settle(Vec<Placement>),
     /// Reports that these moves are complete. A report is ignored if another move has begun since. Requires
     /// level 5.
@@ -105,8 +107,8 @@ pub struct Directory {
     store_id: Option<u64>,
 }
 
-/// Omits the store id if there is none, so that the output is the same as below level 6, whose recorded
-/// encodings contain this text.
+/// Omits the store id if there is none. The recorded encodings of levels below 6 contain this `Debug` output,
+/// so it must not change for them.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Directory");
@@ -140,7 +142,7 @@ impl Directory {
         is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None })
     }
 
-    /// Returns the greatest id that any keyspace has had.
+    /// Returns the greatest id that any entry has had.
     pub fn last_id(&self) -> u32 {
         self.last_id
     }
@@ -190,7 +192,7 @@ impl Directory {
         self.keyspaces.is_empty()
     }
 
-    /// Returns the generations of all keyspaces, by name.
+    /// Returns the generation (the counter of moves) of every entry, in the order of their names.
     pub fn generations_mut(&mut self) -> impl Iterator<Item = &mut u64> {
         self.keyspaces.values_mut().map(|keyspace| &mut keyspace.generation)
     }
@@ -313,8 +315,8 @@ impl Directory {
         self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
     }
 
-    /// Reduces the directory to one member, which continues alone with the keyspaces whose groups it has.
-    /// Returns the names of the other keyspaces, which are lost.
+    /// Reduces the directory to one member, which continues alone with all volumes and with the groups for
+    /// which `has` returns true. Removes the other groups, which are lost, and returns their names.
     pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
         self.nodes.clear();
         let is_lost =
@@ -361,7 +363,7 @@ impl Directory {
     }
 }
 
-/// Returns the wanted members that are voters, or all voters if there are none.
+/// Returns the members of `wanted` that are voters, or all voters if none of them is.
 fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
     let chosen: Vec<u64> = voters.iter().copied().filter(|id| wanted.contains(id)).collect();
     if chosen.is_empty() { voters.to_vec() } else { chosen }
