@@ -37,7 +37,8 @@ impl BlobId {
         BlockId { volume: self.volume, bucket: owner, epoch: self.epoch, nonce: self.nonce, index }
     }
 
-    /// Returns true if the blob is fenced: at this epoch, its owner accepts it only if it lists it already.
+    /// Returns true if the blob is fenced at its owner's `epoch`: the upload began so long ago that the owner
+    /// refuses to commit or reserve the blob, unless it lists the blob already.
     pub fn is_fenced(self, epoch: u32) -> bool {
         epoch.saturating_sub(self.epoch) >= FENCE_EPOCHS
     }

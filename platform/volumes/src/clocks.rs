@@ -1,19 +1,20 @@
 //! The cluster's time, as one member computes it from the clocks of the voters.
 //!
-//! An age is the difference of two times, so a wrong clock can destroy data at either end. Each end errs to
-//! its safe side:
+//! An object's age is the current time minus the timestamp of its write. It expires too early if
+//! the current time is too late, or if the timestamp is too early. So each of the two is computed
+//! to err on its safe side:
 //!
 //! | time | is | so a minority of wrong clocks |
 //! |---|---|---|
-//! | by which things expire | the latest that a majority has reached | cannot make it too late |
-//! | with which a write is stamped | the earliest that a majority has not passed | cannot make it too early |
+//! | the current time, for expiry | the latest time that a majority has reached | cannot make it too late |
+//! | the timestamp of a write | the earliest time that a majority has not passed | cannot make it too early |
 //!
 //! Both are the median if the voters are odd in number and all answer. If two clocks differ and no third
 //! decides, writes get the later time and expiry the earlier, so things expire late. A lone member has only
 //! its own clock.
 //!
-//! A clock is kept as its *base*: its value when this member's monotonic clock was 0. So a stamp needs no
-//! message, and a jump of this member's wall clock moves only its own vote.
+//! A clock is kept as its *base*: its value when this member's monotonic clock was 0. So a timestamp needs no
+//! message, and a jump of this member's wall clock changes only its own reading.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -23,10 +24,10 @@ use quorate_group::Now;
 /// Clocks that differ by no more than this agree. The tolerance exceeds the time that an answer may take.
 const TOLERANCE_MS: u64 = 5_000;
 
-/// After this time without a round, a write waits for one.
+/// If the voters' clocks were last read longer ago than this, a write waits until they are read again.
 const MAX_AGE_MS: u64 = 60_000;
 
-/// The bases of clocks, by member.
+/// Each member's clock as its *base*: its Unix time in ms when this member's monotonic clock was 0.
 pub type Bases = BTreeMap<u64, i64>;
 
 pub fn base(wall_ms: u64, monotonic_ms: u64) -> i64 {
@@ -37,8 +38,8 @@ pub fn own_base(now: Now) -> i64 {
     base(now.wall_us / 1000, now.monotonic_ms)
 }
 
-/// Returns true if this member was paused, or its clock jumped, during a round that waits for `timeout_ms`.
-/// Its readings are then of an unknown age.
+/// Returns true if this member was paused, or its clock jumped, while it read the voters' clocks with a
+/// timeout of `timeout_ms`. It is then unknown how old the readings are.
 pub fn is_interrupted(began: Now, ended: Now, timeout_ms: u64) -> bool {
     ended.monotonic_ms.abs_diff(began.monotonic_ms) > timeout_ms + TOLERANCE_MS
         || own_base(ended).abs_diff(own_base(began)) > TOLERANCE_MS
@@ -54,13 +55,15 @@ fn ascending(bases: &Bases) -> Vec<i64> {
     sorted
 }
 
-/// Returns true if a majority of `voters` agrees, so that the remaining clocks cannot change the result.
+/// Returns true if the clocks of a majority of `voters` agree within the tolerance, so that the remaining
+/// clocks cannot change the result.
 pub fn is_decided(bases: &Bases, voters: usize) -> bool {
     let agree = |some: &[i64]| some[0].abs_diff(some[some.len() - 1]) <= TOLERANCE_MS;
     ascending(bases).windows(majority(voters)).any(agree)
 }
 
-/// Returns the greatest base that a majority of `voters` has reached.
+/// Returns the latest time, as a base, that the clocks of a majority of `voters` have reached. Returns `None`
+/// if fewer than a majority were read.
 pub fn reached(bases: &Bases, voters: usize) -> Option<i64> {
     ascending(bases).into_iter().nth_back(majority(voters) - 1)
 }
@@ -84,7 +87,7 @@ pub struct Clocks {
     far_off: BTreeSet<u64>,
 }
 
-/// An observation that is new since the previous round.
+/// A change in the clocks since they were last read, to be logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// This member's wall clock has moved this much further than its monotonic clock.
@@ -101,7 +104,7 @@ pub enum Finding {
 }
 
 impl Clocks {
-    /// Records the readings of a round that ends now.
+    /// Records the clocks that were `read` in a round that ends `now`, and returns the changes worth logging.
     pub fn record(&mut self, voters: &[u64], read: &Bases, now: Now) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.jump_ms(now).map(|by_ms| Finding::Jumped { by_ms }));
         self.bases.extend(read);
@@ -132,18 +135,21 @@ impl Clocks {
         Some(own_base(now).saturating_sub(self.not_passed()?))
     }
 
-    /// Returns the timestamp for a write, or `None` if a round is needed first: after a jump of this member's
-    /// clock, the others may have jumped too, or its machine may have been suspended.
+    /// Returns the timestamp for a write, or `None` if the voters' clocks must be read first. That is so if
+    /// the readings are missing or too old, or if this member's clock has jumped since: the other clocks may
+    /// have jumped too, or this machine may have been suspended.
     pub fn stamp_ms(&self, now: Now) -> Option<u64> {
         let is_recent = |last: &Round| now.monotonic_ms.abs_diff(last.ended.monotonic_ms) <= MAX_AGE_MS;
         let last = self.last.filter(|last| is_recent(last) && self.jump_ms(now).is_none())?;
         let (wall_ms, ahead_ms) = (now.wall_us / 1000, self.offset_ms(now)?);
-        // Old readings alone may move a stamp only to the safe side.
+        // If no majority answered in the last round, the offset rests on old readings. It may then make a
+        // timestamp later, which only delays expiry, but never earlier.
         let is_own_used = ahead_ms.unsigned_abs() <= TOLERANCE_MS || (ahead_ms > 0 && !last.has_majority);
         Some(if is_own_used { wall_ms } else { wall_ms.saturating_sub_signed(ahead_ms) })
     }
 
-    /// Returns the least base that a majority has not passed.
+    /// Returns the earliest time, as a base, that the clocks of a majority have not passed. Writes are
+    /// stamped with this time.
     fn not_passed(&self) -> Option<i64> {
         ascending(&self.bases).get(majority(self.voters) - 1).copied()
     }

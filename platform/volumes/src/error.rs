@@ -30,9 +30,9 @@ pub enum Error {
     NotHere,
     /// A block fails its checksum, or a record of its owner cannot be decoded.
     Damaged,
-    /// A member is to be removed, and the replicas that stay have not confirmed its blocks.
+    /// A member is to be removed, and the remaining replicas have not confirmed that they have its blocks.
     Unconfirmed,
-    /// A response does not belong to the kind of its request.
+    /// A response is of the wrong variant for its request.
     UnexpectedResponse,
 }
 

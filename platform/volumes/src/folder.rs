@@ -1,20 +1,20 @@
 //! Decides whether a folder of blocks is a member's own.
 //!
 //! A member removes the blocks that its store does not list, so it must never take another store's folder for
-//! its own. The cluster id cannot distinguish them: it follows from the flags, and a restored or newly
-//! founded cluster has it again, with the same group ids.
+//! its own. The cluster id cannot distinguish them: it is derived from the flags, so a restored or newly
+//! founded cluster has the same cluster id, and the same group ids.
 //!
 //! So the folder has a [`Label`], and the data directory keeps a copy.
 //!
 //! | field | what it detects |
 //! |---|---|
-//! | `folder` | a folder that is missing or exchanged. This needs nothing of other members, and works at every level |
+//! | `folder` | a folder that is missing or exchanged. This needs no other member, and works at every cluster level |
 //! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
-//! | `store`, `member` | for a member without a copy: whether the folder is that of a former member of this very store |
+//! | `store`, `member` | for a member without a copy of the label: whether the folder belonged to a former member of the same store |
 //!
 //! The copy is written before the label, so the label's generation is never the greater one. Only a folder's
-//! first label comes before the copy; it has generation 0, and counts as none. Release 0.3 wrote no labels,
-//! and ignores them.
+//! first label is written before the copy; it has generation 0, and is ignored as long as there is no copy.
+//! Release 0.3 wrote no labels, and ignores them.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -65,7 +65,7 @@ pub enum Origin {
     Joined,
     /// The data directory was empty: the member replaces one whose disk is lost.
     Replaced,
-    /// The member has run before. Without volumes, it has never stored a block.
+    /// The member has run before. If `has_volumes` is false, it has never stored a block.
     Restarted { has_volumes: bool },
 }
 
@@ -85,7 +85,8 @@ pub struct Facts<'a> {
     pub consent: Consent,
     /// The data directory's copy of the label.
     pub remembered: Option<Label>,
-    /// The folder's label. A folder that cannot be read is not judged.
+    /// The folder's label. `None` means that it has none; for a folder that cannot be read,
+    /// `judge` is not called.
     pub label: Option<Label>,
     pub has_packs: bool,
     /// The id of the object store, as far as the member knows.
@@ -100,12 +101,13 @@ pub struct Facts<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The folder is the member's, and is to have this label.
+    /// The folder is the member's, and must get this label.
     Own(Label),
     /// The folder has no blocks, and the member has never had any. The folder gets this label once there is
     /// an object store.
     Unused(Label),
-    /// Nothing in the folder may be used or changed until the facts are confirmed.
+    /// Nothing in the folder may be used or changed until the store's id and the former members have been
+    /// read linearizably (`Facts::is_confirmed`).
     Wait,
     Refuse(Refusal),
 }
@@ -120,7 +122,8 @@ pub enum Refusal {
     OtherMember(u64),
     /// The folder has been written more recently than the data directory.
     Newer,
-    /// A [`Consent`] that stayed in the configuration would let the next mistake pass.
+    /// The folder is fine, but a [`Consent`] flag is set. It is refused, because a flag left in the
+    /// configuration would disable the check when it is next needed.
     NeedlessConsent,
 }
 
@@ -146,11 +149,11 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
             return Verdict::Refuse(Refusal::Missing);
         }
         _ if !facts.has_packs => Verdict::Unused(new),
-        // After a crash, the copy may know the store's id before the state does.
+        // After a crash, the recovered state may not have the store's id yet, while the label's copy does.
         (Some(copy), Some(label)) => Verdict::Refuse(stranger(&label, member, store.or(copy.store))),
         (Some(_), None) => Verdict::Refuse(Refusal::Unproven),
         (None, Some(label)) => judge_inherited(facts, &label, kept),
-        // Release 0.3 wrote this folder.
+        // Blocks, but neither a label nor a copy of one: release 0.3, which had no labels, wrote this folder.
         (None, None) => match facts.origin {
             Origin::Replaced | Origin::Restarted { has_volumes: true } => Verdict::Own(new),
             _ => Verdict::Refuse(Refusal::Unproven),
@@ -162,7 +165,7 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
     }
 }
 
-/// Returns true if both ids are known, and differ.
+/// Returns true if the label's store id and `store` are both known, and differ.
 pub fn is_of_other_store(label: &Label, store: Option<u64>) -> bool {
     label.store.zip(store).is_some_and(|(theirs, ours)| theirs != ours)
 }
@@ -175,8 +178,8 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
             Verdict::Refuse(Refusal::OtherStore)
         }
         _ if label.member == facts.member => Verdict::Refuse(Refusal::Newer),
-        // Without an id, the operator's claim that this is the same member must suffice. A data directory
-        // that has run without a copy of the label was replaced under release 0.3.
+        // The label has no store id, so trust the operator's claim that this member replaces the former one.
+        // A member that has run before without a copy of the label made that replacement under release 0.3.
         None if is_former
             && matches!(facts.origin, Origin::Replaced | Origin::Restarted { has_volumes: true }) =>
         {

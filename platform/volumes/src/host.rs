@@ -44,7 +44,8 @@ pub struct DiskState {
     pub has_unlisted: bool,
 }
 
-/// The progress of a member's slow scrub.
+/// The progress of a member's background scrub: the time slot (`turn`) whose volume it is reading,
+/// and the next block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPosition {
     pub turn: u64,
@@ -65,7 +66,8 @@ pub trait Host: Send + Sync {
     /// Returns this member's id.
     fn member(&self) -> u64;
 
-    /// Returns the members as this member has applied them. Like the directory, they can be stale.
+    /// Returns the cluster's members, from this member's applied state. Like the directory,
+    /// the list can be stale.
     fn members(&self) -> Arc<Members>;
 
     /// Returns this member's copy of the directory. The host must call
@@ -89,8 +91,8 @@ pub trait Host: Send + Sync {
     /// Returns true if this member believes that it leads a group.
     fn leads(&self, group: u32) -> bool;
 
-    /// Returns a handle to a group whose kind [owns blobs](GroupKind::owns_blobs). The name has no prefix of
-    /// the kind. With `None` the group counts as one that does not answer, so its blocks are kept.
+    /// Returns a handle to a group whose kind [owns blobs](GroupKind::owns_blobs). `name` is without the
+    /// kind's prefix. If the result is `None`, the group is treated as unreachable, so its blocks are kept.
     fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>>;
 
     fn is_connected(&self, member: u64) -> bool;
@@ -140,9 +142,10 @@ pub trait Host: Send + Sync {
 
     fn now(&self) -> quorate_group::Now;
 
-    /// Returns a number that no incarnation of any member has had before, except with negligible probability.
+    /// Returns a random number that no incarnation of any member has drawn before, except with
+    /// negligible probability.
     fn nonce(&self) -> u64;
 
-    /// Calls `change` under a lock. `change` does not call the host.
+    /// Calls `change` on the member's shared state, under a lock. `change` must not call the host.
     fn with_state(&self, change: &mut dyn FnMut(&mut MemberState));
 }

@@ -3,10 +3,10 @@
 //! | term | meaning |
 //! |---|---|
 //! | blob | the bytes of one upload. It never changes |
-//! | block | a section of a blob: what is sent, stored and repaired |
+//! | block | a section of a blob: the unit that is sent, stored and repaired |
 //! | volume | an entry of the directory that says which members keep a blob's blocks. It is placed and moved like a group |
 //! | owner | a consensus group that lists the blobs which it needs: see [`Owner`] |
-//! | epoch | a counter that an owner raises at intervals. It fences uploads, so no clock decides what is garbage |
+//! | epoch | a counter that an owner raises at intervals. An upload that is two epochs old is *fenced*: it can no longer commit. So no clock decides what is garbage |
 //!
 //! [`Volumes`] is written as futures which reach clock, disk and network only through a [`Host`]: the server
 //! polls them with threads, the simulator in an order that its seed decides.
@@ -14,12 +14,12 @@
 //! Invariants:
 //! 1. A blob is committed only after each of its blocks is on the disks of a majority of its volume's
 //!    replicas.
-//! 2. An owner that does not list a blob two epochs after its upload began never will. Only then are its
-//!    blocks garbage.
-//! 3. A member removes any other block only after all replicas of its volume have confirmed that they have
-//!    it.
-//! 4. A member that answers leaves the cluster only after a majority of the replicas that stay has confirmed
-//!    each of its blocks.
+//! 2. If an owner does not list a blob two epochs after its upload began, it never will. Only then are the
+//!    blob's blocks garbage.
+//! 3. A member removes a block that is not garbage only after all replicas of the block's volume have
+//!    confirmed that they have it.
+//! 4. A reachable member is removed from the cluster only after a majority of the remaining replicas has
+//!    confirmed each of its blocks.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -4,19 +4,19 @@
 //! |---|---|
 //! | `volumes` | the handle that all tasks share |
 //! | `owners` | finds the groups that own blobs |
-//! | `writer`, `download` | blobs to the replicas of a volume, and from them |
+//! | `writer`, `download` | upload blobs to the replicas of a volume, and download them |
 //! | `serve` | answers other members |
-//! | `heartbeat` | finds members that hang, and tells those that uploads have left out |
-//! | `repair` | rounds that run the next three |
+//! | `heartbeat` | finds members that hang, and tells members that uploads have skipped them |
+//! | `repair` | runs `fetch`, `garbage` and `moves` in rounds |
 //! | `fetch` | fetches the blocks that this member lacks |
 //! | `garbage` | removes blocks that no owner lists |
-//! | `moves` | hands over the blocks of volumes that have left, and ends moves |
+//! | `moves` | hands over the blocks of volumes that have moved to other members, and ends moves |
 //! | `scrub` | reads all blocks to find damage |
-//! | `time` | reads the members' clocks, by which writes are dated and things expire |
-//! | `background` | runs all that, and watches this member's disks |
-//! | `health` | what this member says of itself |
+//! | `time` | reads the members' clocks, for the timestamps of writes and for expiry |
+//! | `background` | runs the background tasks, and watches this member's disks |
+//! | `health` | builds this member's report of its own state |
 //! | `removal` | makes sure that the cluster can do without a member's blocks |
-//! | `admin` | what an operator asks of all members |
+//! | `admin` | operator commands that go to all members |
 
 mod admin;
 mod background;

@@ -24,10 +24,11 @@ pub enum Request {
         offset: u32,
         length: u32,
     },
-    /// Asks which of these blocks, all of one volume, the member lacks. The sender may rely on the member for
-    /// the others.
+    /// Asks which of these blocks, all of one volume, the member lacks. The answer confirms that it
+    /// keeps all the others.
     Lacks(Vec<BlockId>),
-    /// Asks for which of these volumes the member has done its part of a move.
+    /// Asks for which of these volumes the member has done its part of a move: it has fetched all blocks of a
+    /// volume that it is `joining`, and has none left of one that it is `leaving`.
     Moved {
         joining: Vec<u32>,
         leaving: Vec<u32>,
@@ -39,7 +40,7 @@ pub enum Request {
         for_blocks: bool,
     },
     Report,
-    /// Starts a round of repair soon. This request and the next are answered with the report.
+    /// Starts a round of repair soon. This request and `Scrub` are answered with the member's report.
     Repair,
     /// Reads and verifies all blocks.
     Scrub,
@@ -68,8 +69,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// Returns true if the request or its answer carries a block, behind which other requests should not
-    /// wait.
+    /// Returns true if the request or its answer carries a block, so that small requests should not
+    /// be queued behind it.
     pub fn is_bulk(&self) -> bool {
         matches!(self, Request::Store { .. } | Request::Read { .. })
     }
@@ -119,18 +120,18 @@ pub struct Health {
     pub report: Report,
     /// Block reads that have failed on the member's disk since the member started.
     pub unreadable: u64,
-    /// For this field and the next, see [`DiskState`](crate::DiskState).
+    /// For `used_bytes` and `disk_failure`, see [`DiskState`](crate::DiskState).
     pub used_bytes: u64,
     pub disk_failure: Option<String>,
     /// Some of the owners that did not answer the member's last round of repair.
     pub silent_owners: Vec<String>,
-    /// Members that this member's uploads have skipped, and that have not been told yet. Their counts are too
-    /// low.
+    /// Members that this member's uploads have skipped, and that have not been told yet. Their counts of
+    /// missing blocks are too low.
     pub left_out: Vec<u64>,
     /// How far the member's clock is ahead of the cluster's time; 0 if that is not known.
     pub clock_offset_ms: i64,
-    /// Whether all owners were compared since the member last had a reason to doubt its count of missing
-    /// blocks. Otherwise that count is a lower bound.
+    /// True if `report.missing` is up to date: every owner's blobs were compared with the disk since the last
+    /// event that may have left blocks missing. Otherwise that count is a lower bound.
     pub is_counted: bool,
     /// The member's disk has not finished a write for a second.
     pub is_stalled: bool,

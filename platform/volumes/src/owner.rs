@@ -24,8 +24,8 @@ pub trait Owner: Send + Sync {
     /// epochs. Fails with [`Error::UploadExpired`] if it is too late for that.
     fn reserve(&mut self, blob: BlobId) -> Task<'_, Result<(), Error>>;
 
-    /// Returns a counter that rises with every change except that of the epoch, and the epoch. It is called
-    /// only from level 6 on.
+    /// Returns the group's count of changes, and its epoch. Raising the epoch does not count as a change. It
+    /// is called only from level 6 on.
     fn changes(&mut self) -> Task<'_, Result<(u64, u32), Error>>;
 
     /// Returns the counter of changes from this member's replica, which can be stale, or `None` without a
@@ -40,7 +40,7 @@ pub trait Owner: Send + Sync {
         after: Option<BlobId>,
     ) -> Task<'_, Result<Vec<(BlobId, u32)>, Error>>;
 
-    /// Returns those of the blobs that are neither committed nor reserved, in the same order, and the epoch
-    /// at which that was so.
+    /// Returns those of the blobs that are neither committed nor reserved, in the same order, and the group's
+    /// epoch as of the same read.
     fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), Error>>;
 }

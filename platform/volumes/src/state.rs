@@ -17,25 +17,27 @@ pub struct MemberState {
     /// The number of block reads that have failed on the disk.
     pub(crate) unreadable: u64,
     pub(crate) writes: Writes,
-    /// The owners that the next round of repair must compare, because blocks of them may be missing here.
+    /// The owners whose blobs the next round of repair must compare with the disk, because some of their
+    /// blocks may be missing here.
     pub(crate) stale: Stale,
     /// The volumes, with their generations, for which the report counts the missing blocks. `None` while they
     /// are being counted.
     pub(crate) counted: Option<BTreeMap<u32, u64>>,
     /// Some of the owners that did not answer in the last round.
     pub(crate) silent_owners: Vec<String>,
-    /// Volumes of which the last round of repair left nothing missing here, each with its generation when
-    /// that round began. After a later move the entry is meaningless: the volume may have been elsewhere
-    /// meanwhile.
+    /// The volumes that had no missing blocks here after the last round of repair, each with its generation
+    /// (move counter) when that round began. An entry is void once the generation has changed: the volume may
+    /// have been on other members meanwhile.
     pub(crate) complete: BTreeMap<u32, u64>,
-    /// Owners of which blocks were written since the last round began. These blocks may be garbage.
+    /// Owners whose blocks were written here since the last round began. These blocks may be garbage.
     pub(crate) written: BTreeSet<u32>,
     /// Blobs, with their owners, that long downloads have asked to keep since the last round began.
     pub(crate) retained: BTreeSet<(u32, BlobId)>,
-    /// The volume whose blocks this member is about to remove. Nobody may rely on them meanwhile.
+    /// The volume whose blocks this member is about to remove. Meanwhile it confirms none of
+    /// them to other members.
     pub(crate) handing_over: Option<u32>,
-    /// Attempts to remove this member from the cluster, each with its deadline. Nobody may rely on any of its
-    /// blocks meanwhile.
+    /// Attempts to remove this member from the cluster, each with its deadline. Until then it confirms no
+    /// blocks to other members.
     pub(crate) removals: BTreeMap<u64, u64>,
     /// Members with a full disk, and when they said so.
     pub(crate) full: BTreeMap<u64, (FreeSpace, u64)>,
@@ -77,11 +79,11 @@ impl Stale {
 /// The condition of a member, which may be this one, as heartbeats and uploads have shown it.
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// When the heartbeat that made the member suspected was sent.
+    /// When the unanswered heartbeat was sent, if the member is suspected.
     pub silent_since_ms: Option<u64>,
     pub is_slow: bool,
-    /// Owners of which the member has missed blocks. `hints` have yet to be sent, and `hints_sent` to be
-    /// acknowledged.
+    /// The owners of blocks that this peer has missed. `hints` have yet to be sent, and `hints_sent`
+    /// to be acknowledged.
     pub hints: BTreeSet<u32>,
     pub hints_sent: BTreeSet<u32>,
 }

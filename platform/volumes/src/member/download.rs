@@ -35,7 +35,7 @@ pub struct Download {
     asked: VecDeque<(Section, u64, Call)>,
     max_asked: usize,
     max_section_bytes: u32,
-    /// Members that have not answered are asked last.
+    /// Members that have left a read of this download unanswered. They are asked last.
     silent: BTreeSet<u64>,
     /// When the download began, or last asked for its blobs to be kept.
     retained_ms: u64,
@@ -122,8 +122,8 @@ impl Section {
 }
 
 impl Volumes {
-    /// Returns the members that may have a block, the likeliest first. All members are included: one may not
-    /// have handed the block over yet.
+    /// Returns the members that may have a block, the likeliest first. All connected members are included,
+    /// since a former replica may not have handed the block over yet.
     fn sources(&self, block: BlockId, silent: &BTreeSet<u64>) -> Vec<u64> {
         let (own, volume) = (self.host.member(), self.volume(block.volume).unwrap_or_default());
         let (members, has_own) = (self.host.members(), self.host.has_block(block));
@@ -134,7 +134,8 @@ impl Volumes {
             (
                 member != own || !has_own,
                 silent.contains(&member) || self.is_suspected(member),
-                // A block that is in doubt here may be the last copy, and readable again.
+                // Without a sound local copy, this member comes late but is still asked: a copy whose read
+                // has failed may be the last one, and may be readable again.
                 member == own,
                 !volume.is_held_by(member),
                 volume.joining.contains(&member),
@@ -146,7 +147,7 @@ impl Volumes {
 
     async fn read_anywhere(&self, section: Section, silent: &mut BTreeSet<u64>) -> Result<Bytes, Error> {
         // Two passes: the block may have moved from a member that is asked late to one that was asked early.
-        // The second time every member is waited for.
+        // The second pass waits even for members that are suspected to hang.
         for is_last_pass in [false, true] {
             for member in self.sources(section.block, silent) {
                 let call = self.host.call(member, section.request());

@@ -2,11 +2,11 @@
 //!
 //! The owners say which blocks a volume has, so one rule covers a member that was down, a damaged block, an
 //! empty disk and a new replica: fetch what is listed and not here. Comparing replicas with each other
-//! instead would bring deleted blocks back, and would not notice what all of them have lost.
+//! instead would bring deleted blocks back, and would not notice a block that all replicas have lost.
 //!
-//! There is one exception. An owner without a majority lists nothing, and would hold up the move of every
-//! volume. So after a while a new replica copies all that the volume's other members have of that owner. Any
-//! garbage among these blocks is removed when the owner is available again.
+//! There is one exception. An owner without a majority cannot list its blobs, which would hold up the move of
+//! every volume. So after a while a new replica copies all blocks of that owner from the volume's other
+//! members. Any garbage among these blocks is removed when the owner is available again.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -25,14 +25,15 @@ use crate::tasks::for_each_concurrent;
 /// The number of blocks that are fetched concurrently.
 const WINDOW: usize = 4;
 
-/// How long a new replica waits for an owner's list of blobs.
+/// How long a new replica waits for an owner's list of blobs, before it copies that owner's blocks from the
+/// other members instead.
 const LIST_TIMEOUT_MS: u64 = 20_000;
 
 impl Volumes {
     /// Fetches the missing blocks of `answering`, the owners that have answered in this round.
     ///
     /// # Errors
-    /// Says what is left undone, and why.
+    /// Some blocks are still missing, or some owners do not answer. The text gives the reason.
     pub(super) async fn fill(&self, rounds: &mut Rounds, answering: Vec<OwnerHandle>) -> Result<(), String> {
         let volumes: Vec<u32> = rounds.volumes.keys().copied().collect();
         // Count first, so that the operator can see the progress.
@@ -124,8 +125,8 @@ impl Volumes {
         self.state(|state| state.complete = complete);
     }
 
-    /// If this member is joining a volume, fetches the blocks of an owner that the volume's other members
-    /// have. Members that are leaving may be dead.
+    /// If this member is joining volume `id`, fetches all blocks of `owner` that the volume's other members
+    /// have. This is for an owner that does not answer. Leaving members are asked only if they are alive.
     async fn copy_unlisted(&self, id: u32, owner: u32) -> Result<(), Error> {
         let own = self.host.member();
         let Some(volume) = self.volume(id).filter(|volume| volume.joining.contains(&own)) else {
@@ -185,7 +186,7 @@ impl Volumes {
     }
 }
 
-/// Pages of the blocks that an owner lists in some volumes.
+/// A cursor that reads, page by page, the blocks of an owner's committed blobs in some volumes.
 pub(super) struct Listed<'a> {
     volumes: &'a [u32],
     after: Option<BlobId>,

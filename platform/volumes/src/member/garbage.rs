@@ -2,11 +2,11 @@
 //!
 //! Before a member removes a block, it must know one of two things:
 //! * Its owner does not list its blob and has [fenced](crate::BlobId::is_fenced) it, so it never will. Both
-//!   are read in one linearizable query. For downloads that are under way, the blob is kept another two
-//!   epochs after it was first found unlisted, or after a download last asked for that.
+//!   are read in one linearizable query. So that running downloads can finish, the blob is kept for two more
+//!   epochs after it was first found unlisted, or after a download last asked to keep it.
 //! * The directory has allocated its owner's id, and no longer lists it.
 //!
-//! An owner that does not answer keeps all its blocks.
+//! No block is removed while its owner does not answer.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -24,21 +24,22 @@ const PAGE_BLOCKS: usize = 4096;
 
 const GRACE_EPOCHS: u32 = 2;
 
-/// Blobs that were last found unlisted, by owner, each with the epoch since which it has been unlisted.
+/// The blobs on this disk that their owner did not list at the last check. Maps (owner, blob) to the owner's
+/// epoch when the blob was first found unlisted.
 pub(super) type Unlisted = BTreeMap<(u32, BlobId), u32>;
 
 impl Volumes {
     /// Removes the garbage of these owners, and the blocks of deleted ones.
     ///
     /// # Errors
-    /// Says what is left undone.
+    /// An owner does not answer, or the disk fails to remove blocks. The text says which.
     pub(super) async fn remove_garbage(
         &self,
         of: Vec<&mut OwnerHandle>,
         unlisted: &mut Unlisted,
     ) -> Result<(), String> {
-        // Both come from one copy of the directory: an owner whose id is allocated but not listed has been
-        // deleted.
+        // The list and `last_id` must come from the same copy of the directory: an owner whose id is
+        // allocated but not listed has been deleted.
         let directory = self.host.directory();
         let listed: BTreeSet<u32> = directory.iter().map(|(_, group)| group.id).collect();
         let is_deleted = |id: u32| id <= directory.last_id() && !listed.contains(&id);
@@ -77,7 +78,8 @@ impl Volumes {
         result
     }
 
-    /// Returns the next blocks of the owners that are wanted, ordered by owner; `None` at the end.
+    /// Returns the next page of local blocks whose owner `is_wanted`, ordered by owner, and advances `from`.
+    /// Returns `None` at the end.
     fn page_of(&self, from: &mut Option<BlockId>, is_wanted: impl Fn(u32) -> bool) -> Option<Vec<BlockId>> {
         let mut first = self.host.blocks((*from)?, 1).pop()?;
         while !is_wanted(first.bucket) {

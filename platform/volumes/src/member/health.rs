@@ -14,7 +14,8 @@ impl Volumes {
         Report { blocks, bytes, is_full, ..self.state(|state| state.report.clone()) }
     }
 
-    /// Returns the report, with details on how far it can be trusted.
+    /// Returns this member's report with further details: the state of its disk and clock, and whether its
+    /// count of missing blocks is complete.
     pub fn health(&self) -> Health {
         let (report, volumes, now) = (self.report(), self.own_volumes(), self.now_ms());
         let (DiskState { failure, used_bytes, .. }, has_volumes) = (self.host.disk(), self.has_volumes());

@@ -5,15 +5,16 @@
 //!
 //! | a member is | if | and then |
 //! |---|---|---|
-//! | slow | it has missed the grace for a block, or says that its disk stalls or fails | uploads leave it out while others suffice |
+//! | slow | it has not stored a block within a second of the majority, or says that its disk stalls or fails | uploads leave it out while others suffice |
 //! | suspected | a heartbeat has had no answer for a second | it is slow; reads and commands go to it last |
-//! | hung | for five seconds | moves and an operator's commands take it for dead |
+//! | hung | a heartbeat has had no answer for five seconds | moves and operator commands treat it as dead |
 //!
 //! A suspicion can be false. So a client's request never fails because of one, and nothing is removed because
 //! of one.
 //!
-//! A heartbeat also names the owners of which the receiver has missed blocks, as in Dynamo's hinted handoff.
-//! Hints are lost with the process; its connections then close, which makes the others compare everything.
+//! A heartbeat also carries *hints*, as in Dynamo's hinted handoff: the owners of blocks that the receiver
+//! has missed. Hints are lost when the sender's process ends. But its connections then close, which makes the
+//! other members check all owners for missing blocks.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

@@ -1,14 +1,15 @@
 //! Moves of volumes. The directory says where a volume ought to be; then
 //!
-//! 1. members that leave refuse new blocks, and those that join fetch what the owners list, by their repair;
+//! 1. members that leave refuse new blocks, and those that join fetch the blocks that the owners list, in
+//!    their rounds of repair;
 //! 2. each leaving member *hands over*: it sends the replicas what they still lack, such as blocks that are
-//!    not committed yet, and removes a block once all of them have confirmed it, and has read it there if
-//!    only one replica stays;
+//!    not committed yet, and removes a block once all of them have confirmed that they have it. If only one
+//!    replica stays, the leaving member first reads the block back from it;
 //! 3. the first group's leader tells the directory that the move has settled.
 //!
-//! A member confirms no block of a volume while it hands that over. So of two members that each take the
-//! other for a replica, at most one removes a block, and no block is lost however old their directories are
-//! and however moves overlap. An error or a missing answer is not a confirmation.
+//! While a member hands over a volume, it confirms none of that volume's blocks to others. So if two members
+//! each take the other for a replica, at most one of them removes a block. No block is lost, however stale
+//! their directories are and however moves overlap. An error or a missing answer is not a confirmation.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -34,7 +35,8 @@ impl Volumes {
     /// Hands over the blocks of all volumes that have left this member.
     ///
     /// # Errors
-    /// This member still has blocks of others' volumes. The text gives the reason for the last such volume.
+    /// This member still has blocks of volumes of which it is not a replica. The text gives the reason for
+    /// the last such volume.
     pub(super) async fn hand_over_all(&self) -> Result<(), String> {
         let (mut next, mut result) = (Some(0), Ok(()));
         while let Some(first) = next.and_then(|id| self.host.blocks(BlockId::first_of(id), 1).pop()) {
@@ -52,7 +54,8 @@ impl Volumes {
             if blocks.is_empty() {
                 break;
             }
-            // Wait until the new replicas are complete, or blocks would be both fetched and sent.
+            // Wait until the new replicas have fetched their blocks. Otherwise a block could be transferred
+            // twice: fetched by them, and sent from here.
             for member in &volume.joining {
                 if self.ask_moved(*member, [id].into(), Vec::new()).await.is_empty() {
                     return Err(format!("member {member:x} has not fetched its new volumes yet"));
@@ -106,8 +109,8 @@ impl Volumes {
         Ok(())
     }
 
-    /// Supplies the only remaining replica, and reads its copies, because one may have undetected damage. The
-    /// replica then lacks that block, and the next attempt sends it.
+    /// Like `supply`, for the only remaining replica. Also reads its copies, because one may have undetected
+    /// damage. A failed read makes the replica count that block as missing, so the next attempt sends it.
     pub(super) async fn supply_last(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         self.supply(member, blocks).await?;
         self.verify_at(member, blocks).await
@@ -132,8 +135,8 @@ impl Volumes {
     }
 
     /// Ends the moves whose members have done their part. A leaving member that is down or hangs is not
-    /// waited for: it may be dead, and the new replicas have all that is listed. If it comes back, it hands
-    /// over then.
+    /// waited for: it may be dead, and the new replicas have all blocks that the owners list. If it comes
+    /// back, it hands over its blocks then.
     pub(super) async fn settle_moves(&self) {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);

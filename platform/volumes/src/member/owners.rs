@@ -13,7 +13,8 @@ use crate::owner::Owner;
 /// The cluster level that [`Owner::changes`] needs.
 const CHANGES_LEVEL: u32 = 6;
 
-/// An owner that the directory lists. If the host has no handle to it, it does not answer.
+/// An owner that the directory lists. If the host has no handle to it, every request fails with
+/// `Error::Unavailable`.
 pub(super) struct OwnerHandle {
     pub id: u32,
     owner: Option<Box<dyn Owner>>,

@@ -1,14 +1,14 @@
 //! What must hold before a member is removed from the cluster, which takes its blocks away.
 //!
-//! The directory cannot tell: a block needs only a majority, so a replica that was down or full lacks blocks
-//! without being marked. So the member itself is asked. It first stops taking and confirming blocks, and then
-//! has each of its blocks confirmed by a majority of the replicas that stay, sending what they lack. That
-//! covers uploads that are not committed yet. Of two members that are removed at the same time, at most one
-//! relies on the other, just as in a [hand-over](super::moves). If only one replica stays, its copies are
-//! also read.
+//! The directory cannot tell whether a removal is safe: a block needs only a majority, so a replica that was
+//! down or full lacks blocks, and the directory does not record that. So the member itself is asked. It first
+//! stops accepting and confirming blocks. Then it has a majority of the remaining replicas confirm each of
+//! its blocks, and sends them those that they lack. That covers uploads that are not committed yet. Of two
+//! members that are removed at the same time, at most one relies on the other, just as in a
+//! [hand-over](super::moves). If only one replica stays, its copies are also read, to verify them.
 //!
-//! A member that is dead cannot help, and must be removable. Then the blocks that are left without a copy are
-//! counted.
+//! A dead member cannot do this, but must still be removable. In that case the blocks that no other replica
+//! has are only counted, and the count is reported.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -24,8 +24,9 @@ use crate::host::{Severity, Task};
 use crate::message::{Request, Response};
 use crate::tasks::within;
 
-/// The timeout for the confirmations, or for the count. etcd's clients do not wait much longer for a removal;
-/// a member that needs more time must be drained first.
+/// How long a removal waits for the replicas to confirm the member's blocks or, for a dead member, for the
+/// count of blocks without another copy. etcd's clients do not wait much longer for a removal; a member that
+/// needs more time must be drained first.
 const TIMEOUT_MS: u64 = 3_000;
 
 /// How long a member that has agreed to its removal accepts no blocks, unless it is told earlier that it
@@ -40,7 +41,8 @@ const PAGE_BLOCKS: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removal {
     member: u64,
-    /// Names the attempt, if the member has stopped taking blocks for it.
+    /// The id of this attempt at removal, if the member was asked to stop accepting blocks.
+    /// Cancelling needs it.
     attempt: Option<u64>,
     /// The number of blocks that no other answering member has; `None` if they could not be counted in
     /// time.
@@ -93,7 +95,7 @@ impl Volumes {
         until_ms.is_some_and(|until_ms| self.now_ms() < until_ms)
     }
 
-    /// Prepares this member for its removal. The future is boxed because it serves requests itself, and so
+    /// Prepares this member for its removal. The future is boxed because it makes requests itself, and so
     /// that the future of every other request stays small.
     pub(super) fn prepare_removal(&self, attempt: u64) -> Task<'_, Result<(), Error>> {
         Box::pin(self.pause_and_secure(attempt))
@@ -166,7 +168,7 @@ impl Volumes {
             && self.count_without_copy(member).await == Some(0)
     }
 
-    /// Counts the listed blocks in a member's volumes that no other replica confirms. Returns `None` if a
+    /// Counts the listed blocks in a member's volumes that no other replica confirms. Returns `None` if an
     /// owner does not answer.
     async fn count_without_copy(&self, member: u64) -> Option<u64> {
         let directory = self.host.directory();
@@ -191,7 +193,8 @@ impl Volumes {
     async fn unconfirmed(&self, mut blocks: Vec<BlockId>, but: u64) -> Vec<BlockId> {
         let volume = blocks.first().and_then(|block| self.volume(block.volume)).unwrap_or_default();
         let staying: Vec<u64> = volume.replicas.into_iter().filter(|member| *member != but).collect();
-        // While the member answers, a sound copy can still replace one with undetected damage.
+        // If only one replica stays, verify its copies. As long as `but` is alive, its copy can still replace
+        // one with undetected damage.
         if let [last] = staying[..]
             && self.is_alive(but)
             && self.verify_at(last, &blocks).await.is_err()

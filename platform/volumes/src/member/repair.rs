@@ -1,8 +1,8 @@
 //! Rounds in which a member makes its disk match what the owners list.
 //!
 //! A round asks the owners whether they have changed, and then removes [garbage](super::garbage),
-//! [fetches](super::fetch) what is missing and [hands over](super::moves) what has moved. It compares only
-//! what may differ:
+//! [fetches](super::fetch) what is missing and [hands over](super::moves) what has moved. It compares an
+//! owner's list of blobs with the disk only if they may differ:
 //!
 //! | a round begins | and compares |
 //! |---|---|
@@ -28,8 +28,8 @@ use crate::tasks::for_each_concurrent;
 /// The delay after a round that has left work undone. It doubles with each further such round.
 const RETRY_MS: u64 = 500;
 
-/// The pause between two rounds is as long as the last round took, within these bounds. Hints and damage must
-/// not keep the owners busy.
+/// The pause between two rounds is as long as the last round took, within these bounds. Every hint and every
+/// damaged block triggers a round, so without a pause the owners could be queried constantly.
 const MIN_PAUSE_MS: u64 = 100;
 const MAX_PAUSE_MS: u64 = 2_000;
 
@@ -42,8 +42,8 @@ const MAX_NAMED: usize = 10;
 /// The state that repair keeps for an owner.
 #[derive(Default)]
 pub(super) struct Known {
-    /// The owner's count of changes, unless the cluster's level has none; and its epoch when that count was
-    /// first seen.
+    /// The owner's count of changes, and its epoch when that count was first seen. `None` if it is not known,
+    /// as below cluster level 6.
     changes: Option<(u64, u32)>,
     epoch: u32,
     /// This disk has no garbage of the owner, and nothing that could become garbage unless the owner or the
@@ -62,7 +62,7 @@ pub(super) struct Rounds {
     pub owners: BTreeMap<u32, Known>,
     /// This member's volumes, with their generations, when the last round began.
     pub volumes: BTreeMap<u32, u64>,
-    /// Blocks that the last round left missing.
+    /// The number of blocks that were still missing after the last round.
     pub fetch_failed: u64,
     unlisted: Unlisted,
     next_survey_ms: u64,
@@ -71,7 +71,8 @@ pub(super) struct Rounds {
 }
 
 impl Volumes {
-    /// Schedules a round soon that compares one owner, or all owners.
+    /// Schedules a round of repair that compares the disk with the blobs that `owner` lists; with
+    /// `None`, for all owners.
     pub(super) fn compare(&self, owner: Option<u32>) {
         self.state(|state| match owner {
             Some(owner) => _ = state.stale.owners.insert(owner),
@@ -123,7 +124,8 @@ impl Volumes {
         self.note(rounds, "move", handed_over) && is_filled && is_clean
     }
 
-    /// Returns the owners to ask in this round, and consumes the staleness marks set since the last round.
+    /// Returns the owners to ask in this round. Takes and clears the requests to compare (`stale`) that have
+    /// accumulated since the last round.
     fn owners_to_ask(&self, rounds: &mut Rounds) -> Vec<OwnerHandle> {
         let (volumes, now) = (self.own_volumes(), self.now_ms());
         let (mut stale, written) = self.state(|state| {
@@ -140,7 +142,7 @@ impl Volumes {
         let mut before = core::mem::take(&mut rounds.owners);
         let mut asked = Vec::new();
         for owner in self.known_owners() {
-            // For a new owner, this member lacks blocks only if it gets a hint.
+            // A new owner starts as complete: if an upload skips this member, the uploader sends it a hint.
             let new = || Known { is_filled: true, ..Known::default() };
             let mut known = before.remove(&owner.id).unwrap_or_else(new);
             known.is_filled &= !stale.is_everything && !stale.owners.contains(&owner.id);
@@ -203,8 +205,8 @@ impl Volumes {
 }
 
 impl Known {
-    /// Returns true if this member's own replica of an owner shows nothing new to compare. Asking the group
-    /// would wake it.
+    /// Returns true if the owner need not be asked: it has no garbage here, and this member's own replica
+    /// shows no change since the last round. Asking would wake a quiescent group.
     fn is_idle(&self, owner: &OwnerHandle) -> bool {
         let changes = self.changes.map(|(changes, _)| changes);
         self.is_clean && changes.is_some() && owner.local_changes() == changes
@@ -217,9 +219,10 @@ impl Known {
 }
 
 impl Rounds {
-    /// Records that these owners have been examined for garbage. A reservation ends with a sweep, which does
-    /// not count as a change. So an owner stays unclean until all reservations made before its last change
-    /// have ended.
+    /// Records that these owners have been examined for garbage. A blob that an unfinished upload has
+    /// reserved becomes garbage when the reservation expires, `FENCE_EPOCHS` epochs later, and that does
+    /// not count as a change of the owner. So an owner is clean only once that many epochs have passed
+    /// since its last change.
     fn set_clean(&mut self, examined: &[u32]) {
         let has_unlisted: BTreeSet<u32> = self.unlisted.keys().map(|(owner, _)| *owner).collect();
         for id in examined.iter().filter(|id| !has_unlisted.contains(id)) {

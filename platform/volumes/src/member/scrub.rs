@@ -1,7 +1,7 @@
 //! Reads blocks only to verify them, so that damage is repaired while other replicas are sound.
 //!
-//! The volumes take turns by the wall clock. A member saves its position, resumes from there after a restart,
-//! and catches up on the turns that it has missed.
+//! Wall-clock time is divided into *turns*, and one volume is scrubbed in each turn. A member saves its
+//! position, resumes from there after a restart, and catches up on the turns that it has missed.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -37,7 +37,8 @@ impl Volumes {
             let (turn, into_ms) = (self.wall_ms() / turn_ms, self.wall_ms() % turn_ms);
             let mut position = resume(saved, turn, volumes.len() as u64);
             if position.turn <= turn && !volumes.is_empty() && !self.is_scrub_asked() {
-                // Members differ in their turns, so that a volume is read somewhere several times as often.
+                // The member's id offsets the order, so the replicas of a volume scrub it in different turns,
+                // and some copy of it is read more often.
                 let at = position.turn.wrapping_add(self.host.member()) % volumes.len() as u64;
                 self.scrub_slowly(volumes[at as usize], &mut position).await;
                 saved = Some(position);
@@ -97,8 +98,8 @@ impl Volumes {
         self.log_tally("the scrub of all blocks ends", &tally);
     }
 
-    /// Reads a block, which triggers its repair if it is damaged. Returns true if it could be compared with
-    /// its checksum.
+    /// Reads a block, which triggers its repair if it is damaged. Returns true if its checksum was checked,
+    /// whether or not it matched.
     async fn verify(&self, block: BlockId, tally: &mut Tally) -> bool {
         let (count, is_verified) = match self.read(block, 0, u32::MAX).await {
             Ok(_) => (&mut tally.sound, true),

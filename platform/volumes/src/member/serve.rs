@@ -66,7 +66,8 @@ impl Volumes {
         })
     }
 
-    /// Returns true if others may rely on the blocks that this member has of a volume.
+    /// Returns true if this member may confirm blocks of `volume` to others: it is a replica, and is neither
+    /// handing the volume over nor being removed.
     fn is_keeping(&self, volume: u32) -> bool {
         self.volume(volume).is_some_and(|volume| volume.replicas.contains(&self.host.member()))
             && self.state(|state| state.handing_over != Some(volume))
@@ -81,13 +82,14 @@ impl Volumes {
         if self.is_keeping(block.volume) {
             self.write(block, data).await?;
         }
-        // Check again: a member that has reported that it holds nothing of a volume must acknowledge nothing
-        // afterwards.
+        // Check again, since the volume may have moved away during the write. Once this member has reported
+        // that it holds nothing of the volume, it must not acknowledge another block of it.
         if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
     }
 
-    /// Returns the blocks that this member lacks. A member hands over only what it has confirmed before the
-    /// hand-over began, so the disk is checked last.
+    /// Returns those of `blocks`, all of one volume, that this member lacks; the caller takes the others as
+    /// confirmed. Fails unless this member is keeping the volume. That is checked before the disk, so every
+    /// confirmed block was confirmed before a hand-over of it began.
     fn missing_of(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
         if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
             return Err(Error::NotHere);

@@ -19,11 +19,13 @@ use crate::tasks::race;
 /// The cluster level that [`Request::Clock`] needs.
 const LEVEL: u32 = 6;
 
-/// The interval between two rounds. The short one applies while a clock is far off, or no majority answers.
+/// The interval between two rounds. The short interval applies while a clock is far off, or
+/// no majority answers.
 const INTERVAL_MS: u64 = 10_000;
 const SHORT_INTERVAL_MS: u64 = 1_000;
 
-/// The timeout for an answer. A reading lags by the time that its answer has taken.
+/// The timeout for an answer. It also bounds the error of a reading, which is behind by the time that the
+/// answer took to arrive.
 const TIMEOUT_MS: u64 = 4_000;
 
 /// Which answers a round waits for.
@@ -35,14 +37,14 @@ enum Wait {
 
 impl Volumes {
     /// Returns how far this member's clock is ahead of the cluster's time; negative if it is behind. Returns
-    /// `None` until the member has heard from a majority of the voters, which it asks once there is an owner
-    /// and the level is 6.
+    /// `None` until the member has read the clocks of a majority of the voters. It starts to read them once a
+    /// group that owns blobs exists and the cluster is at level 6.
     pub fn clock_offset_ms(&self) -> Option<i64> {
         let now = self.host.now();
         self.state(|state| state.clocks.offset_ms(now))
     }
 
-    /// Returns the timestamp for a write, since the Unix epoch.
+    /// Returns the timestamp for a write, in milliseconds since the Unix epoch.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if this member has never heard from a majority of the voters.
@@ -85,7 +87,7 @@ impl Volumes {
         }
     }
 
-    /// Runs one round. Returns its readings, and the number of voters.
+    /// Reads the voters' clocks once. Returns the readings, and the number of voters.
     async fn read_clocks(&self, wait: Wait) -> (Bases, usize) {
         let (own, began) = (self.host.member(), self.host.now());
         let voters: Vec<u64> = self.host.members().voters().collect();

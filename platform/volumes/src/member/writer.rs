@@ -1,10 +1,10 @@
 //! Stores the bytes of an upload as a blob.
 //!
 //! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk.
-//! The others get a moment more, so that a slower disk slows the upload down instead of falling ever further
-//! behind. A replica that misses this grace period is left out for the rest of the blob, and by all uploads
-//! for as long as it is [slow](super::heartbeat). A replica that was left out gets a hint after the commit,
-//! and fetches the blocks that it lacks.
+//! The other replicas get a grace period, so that a slower disk slows the upload down instead of falling ever
+//! further behind. A replica that misses this grace period is left out for the rest of the blob. Other
+//! uploads leave it out too, for as long as it is [slow](super::heartbeat). A replica that was left out gets
+//! a hint after the commit, and fetches the blocks that it lacks.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -31,10 +31,11 @@ pub const MAX_WRITER_BLOCKS: usize = WINDOW + 1;
 /// moving.
 const MAX_RESENDS: u32 = 8;
 
-/// How long replicas may take after a majority has a block.
+/// How long an upload waits for the remaining replicas once a majority has stored a block.
 pub(super) const GRACE_MS: u64 = 1_000;
 
-/// Stores one blob; see the [module](self). If a writer is dropped, the blocks that it has stored are swept.
+/// Stores one blob; see the [module](self). If a writer is dropped, the blocks that it has stored are later
+/// removed as garbage.
 pub struct Writer<O> {
     volumes: Volumes,
     owner: O,
@@ -48,11 +49,13 @@ pub struct Writer<O> {
     first_generation: u64,
     next_index: u32,
     sent: VecDeque<Sent>,
-    /// Members that are sent no more blocks while the others suffice.
+    /// Replicas that have failed or been too slow. They get no more blocks as long as the
+    /// others form a majority.
     left_out: BTreeSet<u64>,
     /// Members that may lack a block.
     lacking: BTreeSet<u64>,
-    /// When the owner's epoch was read, or the blob was last reserved.
+    /// When the owner's epoch was read, or the blob was last reserved. The reservation must be renewed in
+    /// time, or the upload expires.
     fenced_since_ms: u64,
 }
 
@@ -76,8 +79,8 @@ pub struct Hints {
 }
 
 impl Volumes {
-    /// Returns a writer for one blob. `expected` is the size if it is known, otherwise 0; it only saves
-    /// copies.
+    /// Returns a writer for one blob. `expected` is the size if it is known, otherwise 0; it is only used to
+    /// preallocate the buffer.
     pub fn writer<O: Owner>(&self, owner: O, expected: u64) -> Writer<O> {
         Writer {
             volumes: self.clone(),
@@ -95,8 +98,8 @@ impl Volumes {
         }
     }
 
-    /// Has the replicas that lack blocks of a blob fetch them. Call it after each attempt to commit the blob,
-    /// and not before: a member that compares earlier finds nothing missing.
+    /// Tells the replicas that lack blocks of a blob to fetch them. Call it after each attempt to commit the
+    /// blob, and not before: until the owner lists the blob, a replica finds nothing missing.
     pub fn send_hints(&self, owner: u32, hints: &Hints) {
         // Members that have joined the volume meanwhile lack blocks, too.
         let moved = hints.placed.and_then(|(id, began)| self.volume(id).filter(|it| it.generation != began));
@@ -142,8 +145,8 @@ impl<O: Owner> Writer<O> {
         (self.owner, self.buffer.freeze())
     }
 
-    /// Finishes the upload. The blob must be committed to the returned owner, since it belongs to that very
-    /// group.
+    /// Finishes the upload. The blob must be committed to the returned owner, since its blocks are stored
+    /// under that group's id.
     ///
     /// # Errors
     /// Too few replicas have taken a block.
@@ -170,7 +173,7 @@ impl<O: Owner> Writer<O> {
             match self.owner.reserve(id).await {
                 Ok(()) => self.fenced_since_ms = now,
                 Err(error @ (Error::UploadExpired | Error::NoSuchOwner)) => return Err(error),
-                // There is time for another attempt.
+                // The upload has not expired yet, so retry after a tenth of the usual interval.
                 Err(_) => self.fenced_since_ms += self.volumes.options.sweep_ms / 30,
             }
         }
@@ -203,7 +206,8 @@ impl<O: Owner> Writer<O> {
         Ok(*self.id.insert(BlobId { volume: self.volumes.choose_volume(nonce)?, epoch, nonce }))
     }
 
-    /// Sends a block to its volume's replicas. `is_repeated` means that the healthy replicas did not suffice.
+    /// Sends a block to its volume's replicas. A resend (`is_repeated`) also goes to the replicas that are
+    /// slow or were left out.
     fn send(&mut self, block: BlockId, data: Bytes, is_repeated: bool) -> Result<Sent, Error> {
         let volumes = &self.volumes;
         let volume = volumes.volume(block.volume).ok_or(Error::Unavailable)?;
@@ -283,8 +287,8 @@ impl<O: Owner> Writer<O> {
 }
 
 impl Volumes {
-    /// Chooses one of the volumes with the fewest replicas that are down, full or slow. So such a member
-    /// costs nothing while enough others are healthy.
+    /// Chooses one of the volumes with the fewest replicas that are down, full or slow. So uploads avoid such
+    /// members where they can. `draw`, a random number, picks among equally good volumes.
     fn choose_volume(&self, draw: u64) -> Result<u32, Error> {
         let (directory, members) = (self.host.directory(), self.host.members());
         let is_full = |member: &u64| !self.free_space_of(*member).for_blocks;

@@ -1,4 +1,4 @@
-//! The volumes keep what an owner lists, and what an owner that does not answer may list.
+//! The volumes keep the blobs that an owner lists, and all blobs of an owner that does not answer.
 
 use quorate_directory::{DirectoryChange, GroupKind};
 use quorate_volumes::{Blob, Host};
