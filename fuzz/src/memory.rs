@@ -1,4 +1,4 @@
-//! Counts the memory in use, so that an input that takes far more than its size is a finding.
+//! Counts the memory in use, so that the fuzzer reports an input that needs far more memory than its size.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -26,7 +26,7 @@ pub fn bounded(bytes: usize, decode: impl FnOnce()) {
 fn take(bytes: usize) {
     let in_use = IN_USE.fetch_add(bytes, Relaxed) + bytes;
     if in_use > LIMIT.load(Relaxed) {
-        // The report needs memory, too.
+        // Lift the limit first, because the report allocates, too.
         LIMIT.store(usize::MAX, Relaxed);
         let place = std::backtrace::Backtrace::force_capture();
         eprintln!("this input takes too much memory: {bytes} bytes more make {in_use}, at\n{place}");

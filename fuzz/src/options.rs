@@ -5,8 +5,8 @@
 //! | 0 | lines: the arguments, and among them variables as `NAME=value` |
 //! | 1 | a file for `--config-file` |
 //!
-//! The flags are part of a binary. So `fuzz/` compiles them once more, and the flags' own tests compile this
-//! file.
+//! The flags are part of a binary, so they cannot be imported: `fuzz/` includes their source by path. The
+//! flags' own tests include this file in the same way.
 
 use crate::flags::{Parsed, parse};
 

@@ -1,7 +1,7 @@
 //! `cargo xtask fuzz`: runs the fuzzer in `fuzz/`, which is outside the workspace.
 //!
-//! libFuzzer needs to see which code an input reaches. The instrumentation for that is a part of LLVM that
-//! the stable compiler has, too; only the C++ compiler is needed beside it.
+//! libFuzzer needs to see which code an input reaches. The instrumentation for that is an LLVM pass that the
+//! stable Rust compiler has, too. So no nightly compiler is needed, only a C++ compiler for libFuzzer itself.
 
 use std::fs;
 use std::path::Path;

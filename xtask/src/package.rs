@@ -49,7 +49,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// Builds both packages of the binary that Cargo builds with this profile.
 ///
 /// # Errors
-/// The failure, and the missing program.
+/// A step fails. If a program is missing, the message names it.
 pub fn run(profile: &str) -> Result<(), String> {
     cargo(&["build", "--locked", "--package", "quorate", "--profile", profile, "--target-dir", "target"])?;
     let binary = root().join("target").join(profile).join("quorate");

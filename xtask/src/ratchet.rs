@@ -1,4 +1,4 @@
-//! Sizes that are past their limits today, and may only shrink.
+//! The ratchet: a table of items that exceed their size limits today, and may only shrink.
 //!
 //! The table is `xtask/ratchet.txt`, one exception a line:
 //!
@@ -11,9 +11,9 @@
 //! `tuples` counts, in the whole tree, the statements that bind several values at once, such as
 //! `let (a, b) = (x, y);`. Their limit is 0: each value has a `let` of its own.
 //!
-//! `verify` demands that every item above a limit is in the table with its exact size. Something new that is
-//! too large is a finding, something listed that grew is a finding, and so is something that shrank, until
-//! `fix` has lowered the entry: otherwise it could grow back unseen. `fix` never raises and never adds.
+//! `verify` demands that every item above a limit is in the table with its exact size. It reports an unlisted
+//! item that is too large, and a listed one that has grown. It also reports one that has shrunk, until `fix`
+//! lowers its entry: otherwise it could grow back unnoticed. `fix` never raises or adds an entry.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,7 +37,7 @@ pub enum Item {
     File(String),
     /// A function, by path and name. Of several with one name in a file the longest counts.
     Function(String, String),
-    /// All statements that take a tuple apart as soon as it is written.
+    /// The count of all statements of the form `let (a, b) = (x, y);`.
     Tuples,
 }
 

@@ -1,8 +1,8 @@
 //! Just enough of Rust's grammar to tell code from comments and literals, and to find functions.
 //!
 //! A parser would know more and cost more: these checks need to know that a brace in a string is not a brace
-//! and that a word in a comment is not a call. [`Source`] sorts every byte into one of three kinds;
-//! everything else is a search in one kind with the others blanked out.
+//! and that a word in a comment is not a call. [`Source`] classifies every byte as code, comment or literal;
+//! each check then searches one of these kinds with the others blanked out.
 //!
 //! Source: the Rust reference, chapters "Comments" and "Tokens" (string, raw string, byte string, C string
 //! and character literals; lifetimes).

@@ -18,6 +18,8 @@ const PAGES_NEED: [&str; 2] = ["web/node_modules", "web/lab/lab.wasm"];
 /// The environment variable that, if set, makes a skipped test a failure.
 const NO_SKIPS: &str = "QUORATE_TEST_NO_SKIPS";
 
+/// Runs all test suites, and then lists the skipped tests.
+///
 /// # Errors
 /// Says which tests fail.
 pub fn run() -> Result<(), String> {

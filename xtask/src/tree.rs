@@ -3,7 +3,7 @@
 //! The tree is read once. The checks are functions of it and never touch the disk, so that a test can plant
 //! any fault in a tree that exists only in memory.
 //!
-//! Generated code is known by path only: nobody writes it, so no rule of style applies to it.
+//! Generated code is listed by path, without its text, so no rule of style applies to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

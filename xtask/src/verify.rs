@@ -6,17 +6,17 @@
 //! | the platform knows no service, and no service knows another | [`layers`] |
 //! | crates stay small | [`crate_size`] |
 //! | files and folders inside a crate import each other in layers, not in circles | [`imports`] |
-//! | files and functions stay small, and what is not may only shrink; so may the number of tuples of unrelated values | [`ratchet`] |
-//! | every module opens with an essay; no half-done code | [`style`] |
+//! | files and functions stay small; exceptions, and the number of tuple bindings, only shrink | [`ratchet`] |
+//! | every module opens with a doc comment; no unfinished code | [`style`] |
 //! | no doc comment only repeats a name | [`comments`] |
 //! | comments and documents are at most 110 columns wide | [`width`] |
 //! | the code and the documents use the field's terms | [`vocabulary`] |
-//! | nothing names the machine it was written on, or a stranger's host | [`words`] |
+//! | nothing names a path of one particular machine, or a host that is not on a list | [`words`] |
 //! | links, paths and commands named in documents exist | [`documents`] |
 //! | generated code is as generated | [`codegen`] |
 //!
-//! It reads only; each finding says where, what and what to do. Every check is proven by a test that plants
-//! what it looks for.
+//! The command writes nothing. Each finding gives its location, the problem and the remedy. Every check has a
+//! test that plants what the check looks for.
 
 mod comments;
 mod crate_size;

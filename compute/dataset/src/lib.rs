@@ -30,7 +30,7 @@
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | the graph behind a dataset, and the engine's plan of it |
 //! | `engine`, `memory`, `spill` | threads, the memory that they share, and the files for what does not fit |
-//! | `sum`, `checked`, `decimals`, `extreme` | replacements for the engine's SQL arithmetic where it is wrong |
+//! | `sum`, `checked`, `decimals`, `extreme` | replacements for SQL arithmetic that the engine gets wrong |
 //! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | support for running on a cluster |
 //! | `step`, `error`, `warnings` | errors with their location, and warnings about skipped input |
 

@@ -35,7 +35,7 @@ enum Builder {
     Microseconds(TimestampMicrosecondBuilder, TimestampShape),
     Nanoseconds(TimestampNanosecondBuilder, TimestampShape),
     Text(StringBuilder),
-    /// JSON strings that stay text as long as no time among them has another time zone than this shape.
+    /// Times in JSON strings, kept as text. A time whose offset differs from this shape's does not fit.
     QuotedTime(StringBuilder, TimestampShape),
     /// Values of a declared type, collected as text and cast by Arrow in `finish`.
     Given(StringBuilder, DataType),

@@ -1,5 +1,5 @@
-//! Types of Arrow that files store, and the type that holds two of them. The rule is that of
-//! [`InferredType::merge`](crate::InferredType::merge).
+//! Arrow types that are given (stored in a file, or declared) and not inferred, and the common type of two of
+//! them. The rule is that of [`InferredType::merge`](crate::InferredType::merge).
 
 use std::cmp::max;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use arrow::ipc::convert::{IpcSchemaEncoder, fb_to_schema};
 use arrow::ipc::writer::DictionaryTracker;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// A type that can be sent to another process.
+/// An Arrow type with serde support, so that it can be sent to another process.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Given(pub DataType);
 
@@ -38,7 +38,8 @@ impl<'de> Deserialize<'de> for Given {
 /// Returns a type that holds the values of both types, or `None` if there is none, as for a list and a
 /// number, or for times with and without a zone.
 ///
-/// A value that it cannot hold after all, such as a long id among fractions, is an error when it is read.
+/// The type may still not hold every value, such as a long id among fractions. Reading
+/// that value is an error.
 pub fn unite(a: &DataType, b: &DataType) -> Option<DataType> {
     use DataType::{Date32, Date64, Dictionary, Duration, Map, Null, Struct, Timestamp};
     Some(match (a, b) {

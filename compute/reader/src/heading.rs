@@ -47,7 +47,7 @@ pub struct Heading {
     pub warnings: Vec<String>,
     /// The option that would skip a possible title, to be suggested in an error about the number of fields.
     pub hint: Option<String>,
-    /// A line that could be either a title or the header.
+    /// A line that could be either a title or the header: its number, and the error message for it.
     pub doubt: Option<(u64, String)>,
 }
 
@@ -108,7 +108,7 @@ impl Lines<'_> {
                 format!("line {line} has none of the declared names, but is taken for the header. The option header decides that")
             });
         }
-        // Years, or the numbers that pandas gives to columns without names.
+        // Whether a value could be a name: text, a year, or the number that pandas gives an unnamed column.
         let is_name = |(at, value): (usize, &String)| {
             !is_typed(value)
                 || value

@@ -44,14 +44,15 @@ const SPOT_BYTES: u64 = 32 << 10;
 /// Names the file, the line and the cause.
 pub fn infer(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Layout, Error> {
     if format == Format::Json && options.notation != Notation::default() {
-        // JSON has one way to write numbers.
+        // JSON has only one way to write numbers, so the notation is ignored.
         return infer(paths, format, &Options { notation: Notation::default(), ..options.clone() }, depth);
     }
     let schemas = match infer_files(paths, format, options, depth) {
         Err(_) if depth == Depth::Sample => return infer(paths, format, options, Depth::All),
         schemas => schemas?,
     };
-    // One program has written all files. In some of them, nothing needed a backslash.
+    // If some files escape quotes with backslashes, assume that all do: probably one program wrote them, and
+    // the others had nothing to escape in their samples.
     let has_backslashes = |schema: &FileSchema| matches!(&schema.file.form, Form::Csv { dialect, .. } if dialect.has_backslashes);
     if options.has_backslashes.is_none()
         && schemas.iter().any(has_backslashes)
@@ -72,7 +73,7 @@ fn infer_files(
     depth: Depth,
 ) -> Result<Vec<FileSchema>, Error> {
     if format == Format::Parquet {
-        // This inference waits for a disk or a server, not for a processor.
+        // Reading Parquet footers is bound by I/O, so concurrency is not limited to the number of processors.
         return concurrently(paths, |path| {
             let bytes = quorate_filesystem::size(path).map_err(|error| Error::new(path, None, error))?;
             parquet::decoding(path, || parquet::infer(path, bytes, options, depth))
@@ -373,7 +374,7 @@ impl Sniffer<'_> {
     }
 }
 
-/// What the rows of a CSV file have shown.
+/// What has been inferred from the rows of a CSV file so far.
 #[derive(Default)]
 struct Rows {
     columns: Columns,

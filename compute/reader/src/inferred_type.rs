@@ -1,4 +1,4 @@
-//! What has been seen of a column, and so the type that holds all of it.
+//! The type of a column, inferred as the narrowest one that holds all values seen so far.
 //!
 //! [`InferredType`] is a semilattice: merging is associative, commutative and idempotent. So the type does
 //! not depend on the order of the values, nor on how they are divided among files. If a type was decided from
@@ -26,8 +26,8 @@ pub enum InferredType {
     List(Box<InferredType>),
     /// An object, with its fields in the order in which they were first seen.
     Object(Vec<(String, InferredType)>),
-    /// Strings of JSON with times that have a zone. They are text unless their offsets differ, since text
-    /// would then sort wrongly.
+    /// JSON strings that are times with a zone. They stay text if all have the same offset. Otherwise they
+    /// become timestamps, since as text they would sort wrongly.
     QuotedTime(TimestampShape),
     /// A type that a file stores, or that is declared.
     Given(Given),

@@ -20,7 +20,8 @@ pub fn leaves(schema: &SchemaDescriptor) -> impl Iterator<Item = usize> {
     (0..schema.num_columns()).filter(|leaf| schema.column(*leaf).physical_type() == Type::INT96)
 }
 
-/// Returns true if all times of a leaf column keep their value in nanoseconds, or else in microseconds.
+/// Returns true if all times of a leaf column are represented exactly in the unit: nanoseconds if
+/// `in_nanoseconds`, otherwise microseconds.
 pub fn fits(
     file: impl ChunkReader + 'static,
     group: &RowGroupMetaData,

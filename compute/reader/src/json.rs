@@ -1,5 +1,5 @@
-//! JSON: where a value ends, and what it is made of. `serde_json` parses; numbers stay the text that they
-//! are.
+//! Splits JSON into values, and values into their parts. `serde_json` does the parsing; numbers are kept as
+//! text, so that no digit is lost.
 
 use std::borrow::Cow;
 use std::fmt;

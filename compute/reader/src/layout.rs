@@ -14,7 +14,7 @@ use crate::open::FileEncoding;
 use crate::options::Notation;
 use crate::records::Dialect;
 
-/// A file that cannot be read, or not as it was understood.
+/// A file cannot be read, or contradicts its inferred layout.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Error {
     pub path: PathBuf,
@@ -60,7 +60,7 @@ pub enum Form {
         /// For each column of the file, its column in the table.
         columns: Vec<Option<usize>>,
         /// The leaf columns of the type INT96 that need nanoseconds. The others are read in microseconds,
-        /// which reach further.
+        /// which cover a wider range of dates.
         nanoseconds: Vec<usize>,
     },
 }
@@ -71,11 +71,11 @@ pub struct FileLayout {
     pub bytes: u64,
     pub coding: FileEncoding,
     pub form: Form,
-    /// Offsets between two records, if all records were examined.
+    /// Offsets of record boundaries at which the file can be split, if all records were examined.
     pub cuts: Option<Vec<u64>>,
     /// Columns of the table whose value is in the name of a folder.
     pub constants: Vec<(usize, String)>,
-    /// Members of JSON objects whose column has the name in another case.
+    /// JSON member names that differ from their column's name only in case, each with that column.
     pub aliases: Vec<(String, usize)>,
     /// Warnings for the user about what is skipped or guessed.
     pub warnings: Vec<String>,
@@ -146,7 +146,7 @@ pub struct Layout {
     /// Whether all values were examined. Otherwise files are also split at offsets that are only probably
     /// between two records.
     pub is_complete: bool,
-    /// Whether the columns are declared, so that others in the files do not count.
+    /// Whether the user declared the columns. Other columns in the files are then ignored.
     pub is_declared: bool,
     pub keeps_empty_rows: bool,
     /// Files and folders beside those of the table that are not read.

@@ -1,5 +1,5 @@
-//! Reads tables from files as people write them: the result is what a careful person would get, or an error
-//! names the cause.
+//! Reads tables from files as people write them. The result is either what a careful person would read from
+//! them, or an error that names the cause.
 //!
 //! [`infer()`] detects how each file of a table is written, and which types hold all values of its columns.
 //! [`splits`] divides the files among readers, and a [`Reader`] makes record batches of its part. Inference
@@ -8,7 +8,7 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `options` | what need not be found out |
+//! | `options` | settings that override inference |
 //! | `open` | compression and encodings |
 //! | `records`, `json` | where a record ends, and its values |
 //! | `dialect`, `heading` | separator and quotes of a CSV file; its title and header |

@@ -56,8 +56,8 @@ impl Columns {
         column.seen = merged;
     }
 
-    /// Returns the name that a column of another file has here: `ID` is `Id`, unless that file has several
-    /// such names.
+    /// Returns this table's name for a column of another file, matching without regard to case: `ID` maps to
+    /// `Id`. If that file's columns, `others`, have several spellings of the name, it stays as it is.
     fn name_of(&self, name: &str, others: &[ColumnLayout]) -> String {
         let is_same = |column: &&ColumnLayout| column.name.eq_ignore_ascii_case(name);
         if self.known.contains_key(name) || others.iter().filter(is_same).count() > 1 {
@@ -199,7 +199,7 @@ fn declared_places(schema: &FileSchema, options: &Options) -> Result<Vec<Option<
             .map_err(|cause| Error::new(path, None, cause));
     }
     let place = |name: &&str| {
-        // Of `id` and `ID`, only one can be meant.
+        // If a file has both `id` and `ID`, only the exact match maps to the declared column.
         let is_meant =
             |at: &usize| options.columns[*at].0 == *name || !names.contains(&options.columns[*at].0.as_str());
         declared::by_name(&options.columns, name).filter(is_meant)

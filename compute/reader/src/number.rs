@@ -1,4 +1,4 @@
-//! Numbers as text: what must be kept of them, and their values.
+//! Numbers as text: the precision that a type needs to hold them, and their parsing.
 
 use std::cmp::max;
 
@@ -34,8 +34,8 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum NumberType {
     Int64,
-    /// A floating-point number. `is_final` means that no decimal could replace it, so a number may have
-    /// trailing zeros.
+    /// A floating-point number. `is_final` means that no further value can turn the column into a decimal. A
+    /// number with trailing zeros, which would otherwise call for a decimal, then fits as well.
     Float64 {
         is_final: bool,
     },
@@ -223,7 +223,7 @@ fn short_float(text: &[u8]) -> Option<f64> {
 fn long_float(text: &str, is_final: bool) -> Option<f64> {
     let shape = shape(text)?;
     let fits = if is_final { !shape.is_exact } else { !shape.has_zeros && !shape.is_precise };
-    // The sign that C prints before some NaNs would sort them before all numbers.
+    // Drop the sign of `-nan`, which C prints: a negative NaN would sort before all numbers.
     let value = text.parse().ok().filter(|_| fits);
     value.map(|value: f64| if value.is_nan() { f64::NAN } else { value })
 }

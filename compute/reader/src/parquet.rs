@@ -33,7 +33,7 @@ use crate::options::Options;
 
 /// Reads a file's metadata. A file ends with its metadata, their length in four bytes, and `PAR1`.
 fn metadata(path: &Path, bytes: u64) -> Result<Arc<ParquetMetaData>> {
-    /// Most metadata are within this many bytes of the end, which saves a request.
+    /// The number of bytes read from the end at first. Most metadata fit, which saves a second request.
     const GUESS: u64 = 64 << 10;
     let last = |length: u64| {
         let mut tail = vec![];
@@ -162,7 +162,7 @@ pub fn bounds(layout: &Layout, file: &FileLayout, wanted: &[usize]) -> Vec<Optio
         let Some(at) = columns.iter().position(|place| *place == Some(column)) else {
             return of_constant(layout, file, column, groups.len());
         };
-        // Statistics leave NaN out.
+        // Statistics omit NaN, so they do not bound a floating-point column.
         if data_type.is_floating() || data_type.is_nested() {
             return None;
         }
@@ -184,11 +184,12 @@ fn of_statistics(footer: &ArrowReaderMetadata, at: usize, data_type: &DataType) 
         StatisticsConverter::try_new(field.name(), footer.schema(), footer.parquet_schema()).ok()?;
     let statistics = statistics.with_missing_null_counts_as_zero(false);
     let leaf = statistics.parquet_column_index()?;
-    // Old writers have compared bytes and unsigned numbers with a sign, and INT96 has no order.
+    // Old writers compared bytes and unsigned numbers as signed, so their bounds are wrong. INT96
+    // has no defined order.
     let is_signed = field.data_type().is_signed_integer() || field.data_type().is_temporal();
     let has_order =
         is_signed || footer.metadata().file_metadata().column_order(leaf) != ColumnOrder::UNDEFINED;
-    // In another type, the values may have another order.
+    // The bounds may not hold after a conversion to another type, which can order values differently.
     let is_same = field.data_type() == data_type || field.data_type().is_string() && data_type.is_string();
     if !has_order || !is_same || footer.parquet_schema().column(leaf).physical_type() == Type::INT96 {
         return None;

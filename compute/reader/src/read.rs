@@ -1,4 +1,4 @@
-//! Reads the parts of a table that one reader has, as record batches.
+//! Reads the splits assigned to one reader as record batches.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ const BATCH_BYTES: u64 = 4 << 20;
 
 /// Reads some columns of some splits.
 ///
-/// A value that contradicts the layout is an [`Error`], never another value. If the layout is not complete, a
-/// complete one may hold the value.
+/// A value that contradicts the layout is an [`Error`], never another value. If the layout was inferred from
+/// a sample, one inferred from all values may hold it.
 pub struct Reader {
     layout: Arc<Layout>,
     splits: std::vec::IntoIter<Split>,
@@ -236,7 +236,8 @@ impl Part {
                     }
                     rows += 1;
                 } else if !file.has_empty_rows {
-                    // Inference from the whole file will warn about this row.
+                    // Fail, so that the layout is inferred again from the whole file, which
+                    // warns about this row.
                     return Err(failed("a row has no value".into()));
                 }
             }

@@ -1,8 +1,8 @@
 //! CSV records: where one ends, and its fields.
 //!
 //! CSV libraries accept any input: a quote that is never closed silently swallows the rest of a file. Here
-//! that is an error, which also proves that a file was split between records: a reader that reads up to a
-//! split point within quotes finds them open.
+//! that is an error. The error also verifies split points: if a file was split within quotes, the reader of
+//! the part before the split ends with an open quote, and fails.
 
 use std::io::{self, Read};
 
@@ -78,15 +78,15 @@ impl Fields {
         self.ranges.iter().any(has_quote)
     }
 
-    /// Returns true if there is nothing between the separators, or nothing but spaces in a line that should
-    /// have some.
+    /// Returns true if all fields are empty and unquoted, or if the line has only white space although the
+    /// table has several columns.
     pub fn is_blank(&self, record: &[u8], width: usize) -> bool {
         let is_empty = self.ranges.iter().all(|(from, to, _)| from == to);
         is_empty && !self.has_quotes || width > 1 && self.len() == 1 && record.trim_ascii().is_empty()
     }
 
-    /// Returns true if a [blank](Fields::is_blank) record may be a row of nulls: it has separators, or a row
-    /// needs none.
+    /// Returns true if a [blank](Fields::is_blank) record may be a row of nulls: it has separators, or the
+    /// table has only one column.
     pub fn is_empty_row(&self, record: &[u8], width: usize) -> bool {
         self.len() > 1 || width == 1 && record.trim_ascii().is_empty()
     }
@@ -220,8 +220,8 @@ impl<R: Read> Buffer<R> {
         if self.bytes.len() > Self::MOST_BYTES {
             return Err(io::Error::other("a record has more than 64 MiB, or a quote is never closed"));
         }
-        // A record longer than a piece is read in ever larger ones, so that looking for its end again costs
-        // little.
+        // Double the buffer for a record longer than a piece. The record is parsed from its start after each
+        // fill, and doubling keeps the total cost linear.
         let wanted = self.bytes.len().max(Self::PIECE_BYTES) as u64;
         let read = self.input.by_ref().take(wanted).read_to_end(&mut self.bytes)?;
         self.has_ended = (read as u64) < wanted;

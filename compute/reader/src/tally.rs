@@ -1,5 +1,5 @@
-//! Detects whether a text column was meant to have numbers or times, in which case ordering it as text would
-//! surprise.
+//! Detects whether a text column was meant to have numbers or times. Users are warned when they order such a
+//! column, since it sorts as text.
 
 /// Up to this many different words, such as `NA` and `-`, can stand for missing values, however often they
 /// occur.

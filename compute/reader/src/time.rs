@@ -21,7 +21,7 @@ pub struct TimestampShape {
 }
 
 impl TimestampShape {
-    /// Merges two clocks. Returns `None` if no type can hold both.
+    /// Returns the shape that holds the times of both, or `None` if no type can.
     pub fn merge(self, other: Self) -> Option<Self> {
         let digits = max(self.digits, other.digits);
         let has_offsets = self.has_offsets || other.has_offsets || self.zone != other.zone;
@@ -121,8 +121,8 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
     clock.merge(clock).map(|clock| (time, clock))
 }
 
-/// Parses a time into the unit of a clock, if it fits that clock. Among times without a zone, a date means
-/// its midnight.
+/// Parses a time into microseconds or nanoseconds since the Unix epoch, whichever the shape `of` needs.
+/// Returns `None` if it does not fit that shape. Among times without a zone, a date means its midnight.
 pub fn ticks(text: &str, of: TimestampShape, dates: Dates) -> Option<i64> {
     let midnight = || {
         let day = NaiveDate::from_num_days_from_ce_opt(date(text, dates)? + 719_163)?;

@@ -219,7 +219,7 @@ fn columns_are_matched_by_name() {
         read(&["id,name\n1,Ada", "Bob,York\nCyd,Hull"]).split(" names").next(),
         Some("its first line has none of the")
     );
-    // The parts that `split` makes of a table.
+    // As the Unix tool `split` cuts a table: only the first part has the header.
     assert_eq!(read(&["id,name\n1,Ada", "2,Bob\n3,Cyd"]), "id bigint, name text\n1 | Ada\n2 | Bob\n3 | Cyd");
     assert_eq!(
         read(&["id,name\n1,Ada", "2,Bob,x\n3,Cyd,y"]).split(" of ").next(),

@@ -1,5 +1,5 @@
-//! Random files: nothing panics, partitions do not matter, and what libraries for CSV and JSON read is read
-//! as they do.
+//! Tests with random files: nothing panics, the number of partitions does not change the result, and the
+//! values agree with those that the CSV and JSON libraries read.
 
 use std::fs;
 use std::path::PathBuf;

@@ -17,10 +17,10 @@
 //!
 //! # Caveats
 //!
-//! Disks are instant, and a message takes one millisecond in each direction, whatever its size.
-//! `quorate bench` measures real processes. With random delays of disks the counts would not be exact, and
-//! the protocols differ in the writes that a commit waits for only during elections and synchronisation. The
-//! bytes are those of the messages of the cores, without frames and addresses.
+//! Disks are instant, and a message takes one millisecond in each direction, whatever its size. Random disk
+//! delays would make the counts inexact and add little: the protocols differ in the writes that a commit
+//! waits for only during elections and synchronisation. The bytes are those of the cores' messages, without
+//! frames and addresses. To measure real processes, use `quorate bench`.
 
 mod cost;
 mod crash;

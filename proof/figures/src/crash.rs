@@ -127,7 +127,8 @@ fn shown(value: Option<f64>) -> String {
     value.map_or("over 10 s".into(), |value| format!("{value:.0} ms"))
 }
 
-/// The four lines of which the paper gives numbers, measured with one assumption.
+/// The downtimes for the four ranges of timeouts for which the paper gives numbers, measured with one assumed
+/// arrival time of requests.
 struct Four {
     none: Times,
     five: Times,
@@ -151,8 +152,8 @@ impl Four {
         ]
     }
 
-    /// Compares the shape: no leader without randomness, medians and means within 25 %, the worst of a
-    /// thousand within 50 %.
+    /// Returns, for each range, whether it roughly agrees with the paper: no leader without randomness,
+    /// medians and means within 25 %, the worst of a thousand within 50 %.
     fn agrees(&self) -> [bool; 4] {
         let near = |value: Option<f64>, published: f64, by: f64| {
             value.is_some_and(|value| (1.0 - by..=1.0 + by).contains(&(value / published)))

@@ -3,15 +3,15 @@
 //! The timers of all followers start when the last heartbeat arrives, and messages take a constant time. A
 //! vote is split if the term has no leader, because other nodes became candidates before they received the
 //! first candidate's request. The result depends on the ratio of the message delay to the range of the
-//! timeouts, and on the number of votes that a candidate can do without.
+//! timeouts, and on the number of votes that a candidate can miss and still win.
 //!
 //! # Calculation
 //!
-//! Let the timeouts be uniform over a range of 1, and let a message take λ. The vote is split if more
-//! followers than can be missed time out within λ after the first. If m can be missed, the gap between the
-//! first and the (m+2)-th of s timeouts decides. It has a Beta distribution: the probability is that of more
-//! than m successes in s trials with probability λ ([`expected`]). This gives the published numbers to the
-//! last digit.
+//! Let the timeouts be uniform over a range of 1, and let a message take λ. A follower that times out within
+//! λ after the first one votes for itself, so the first misses its vote. If a candidate can miss m votes, the
+//! vote is split when the gap between the first and the (m+2)-th of s timeouts is less than λ. That gap has a
+//! Beta distribution: the probability is that of more than m successes in s trials with probability λ
+//! ([`expected`]). This gives the published numbers to the last digit.
 //!
 //! # As shipped
 //!
@@ -20,9 +20,10 @@
 //! if its timeout expires within λ of the first, as before. If the delays vary, this is only approximately
 //! true.
 //!
-//! But followers also take turns: each campaigns after its turn at the latest. That avoids split votes if
-//! turns are further apart than λ and sooner than the drawn timeouts. In this experiment they are half of the
-//! range apart, so that drawn timeouts come between them, and some more votes are split.
+//! But the shipped core also staggers its followers: each has a fixed *turn*, and campaigns at its turn or at
+//! its random timeout, whichever comes first. That avoids split votes if turns are more than λ apart and come
+//! before the random timeouts. In this experiment they are half of the range apart, so random timeouts fall
+//! between them, and slightly more votes are split.
 
 use crate::Effort;
 use crate::core::{Variant, election};
@@ -128,8 +129,8 @@ mod tests {
         }
     }
 
-    /// Estimates the share of split votes if followers also take turns, by drawing timeouts without running
-    /// nodes.
+    /// Estimates the share of split votes if each follower campaigns at its fixed turn at the latest. It
+    /// draws timeouts, and runs no nodes.
     fn expected_in_turn(up: u64, missable: u64, ratio: f64) -> f64 {
         const DRAWS: u64 = 50_000;
         let mut random = Random::new(1);

@@ -2,8 +2,8 @@
 //!
 //! Of five voters one or two are down, the leader among them. Messages take 30 to 40 ms, timeouts are 300 to
 //! 600 ms. The time is counted from the last heartbeat of the leader, which reaches all nodes at once, as in
-//! the other simulations of the dissertation. The published means are a few percent longer; they may include
-//! more than the time until the winner has its votes, which is measured here.
+//! the other simulations of the dissertation. This experiment stops the clock when the winner has its votes.
+//! The published means are a few percent longer, so they may include more than that.
 
 use crate::Effort;
 use crate::core::{Variant, election};

@@ -45,7 +45,8 @@ impl Delay {
             Delay::Fixed(time) => time,
             Delay::Uniform(low, high) => random.between(low, high + 1),
             Delay::Tail(least, median) => {
-                // A uniform number in (0, 1] with 53 bits. The binary logarithm counts half-lives.
+                // Draw a uniform number in (0, 1] with 53 bits. Its negated binary logarithm is exponentially
+                // distributed with a median of 1.
                 let uniform = ((random.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64;
                 least + (-uniform.log2() * median as f64) as Time
             }
@@ -332,8 +333,8 @@ impl<C: Consensus> World<C> {
         self.deliver(self.nodes[at].0, to, message, delay);
     }
 
-    /// Starts a sync if there are unsynced writes and no sync is running. Returns the last write that is
-    /// durable at once.
+    /// Starts a sync if there are unsynced writes and no sync is running. If syncs take no time, returns the
+    /// last write, which is then durable; otherwise the completion is scheduled as an event.
     fn sync(&mut self, at: usize) -> Option<Seq> {
         let node = &mut self.nodes[at].1;
         if node.syncing.is_some() || node.written <= node.durable {

@@ -1,4 +1,4 @@
-//! Bugs in a core's rules, for tests that demand that the checks catch them.
+//! Plants bugs in a core's rules, for tests that assert that the checks catch them.
 
 use crate::chaos::chaos;
 use crate::{CoreAdapter, Detail, Planted, Script};
@@ -6,7 +6,7 @@ use crate::{CoreAdapter, Detail, Planted, Script};
 /// The number of seeds within which a bug must be caught.
 const SEEDS: u64 = 1_000;
 
-/// Asserts that a random run violates one of these properties, before any other is.
+/// Asserts that some random run fails, and that the first violation is of one of these properties.
 #[track_caller]
 pub fn assert_chaos_fails<D: CoreAdapter>(planted: Option<Planted>, properties: &[&str]) {
     assert_names((0..SEEDS).find_map(|seed| chaos::<D>(seed, Detail::Silent, planted).err()), properties);
@@ -31,8 +31,8 @@ pub fn read_script(name: &str) -> String {
     std::fs::read_to_string(format!("tests/scripts/{name}")).expect("the script is there")
 }
 
-/// Defines the enum `Bug` and the type `Broken`: the published rules, except for the one that the bug on this
-/// thread breaks.
+/// Defines the enum `Bug` and the type `Broken`, which implements the published rules, except for the one
+/// that the current thread's `Bug` breaks.
 ///
 /// The bug is chosen at run time, with `BUG.set(…)`. A type for each bug would compile the whole core once
 /// more for each. Needs the core's `Rules`, `Paper` and `Adapter` in scope.

@@ -321,7 +321,7 @@ impl<D: CoreAdapter> Run<D> {
                 _ => voters.push(id),
             }
         }
-        // Two voters need each other, so neither log may be damaged.
+        // A group of two voters needs both for a quorum, so avoid it in runs that damage logs.
         if self.faults.damage == 0 || voters.len() > 2 {
             self.cluster.step(leader, Event::Change(Membership::new(voters, learners)));
         }

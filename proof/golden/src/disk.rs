@@ -8,7 +8,7 @@ use quorate_protocol::{Ballot, Entry, EntryKind, Index, LogId, Membership, Recov
 #[derive(Clone, Debug, Default)]
 pub struct LogView {
     pub promised: Ballot,
-    /// Zab's currentEpoch.
+    /// Zab's currentEpoch: the ballot of the last leader whose history this replica has adopted.
     pub joined: Ballot,
     /// The entry before the first.
     pub base: LogId,

@@ -1,4 +1,4 @@
-//! Recorded encodings: the bytes that the members of a level exchange and store never change.
+//! Recorded encodings: within one cluster level, the bytes that members exchange and store never change.
 //!
 //! A file has a line for each kind of value: its bytes, and what they mean. `UPDATE_GOLDENFILES=1` adds lines
 //! for kinds that are new, and changes none.
@@ -19,7 +19,7 @@ pub struct Form<T> {
 }
 
 impl<T: Encode + Decode> Form<T> {
-    /// Returns the form of a type that has a layout.
+    /// Returns the form of a type that implements `Encode` and `Decode`.
     pub fn of(kind: fn(&T) -> String) -> Self {
         Form { kind, encode: Writer::whole, decode: |bytes| Reader::whole(bytes).expect("recorded bytes") }
     }
@@ -80,7 +80,7 @@ pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<It
     std::fs::write(path, recorded).expect("a file");
 }
 
-/// Returns the meaning of a value as the files record it, where types keep their first names.
+/// Returns a value's `Debug` text as the files record it: renamed types appear under their original names.
 fn describe(value: &impl Debug) -> String {
     let renamed =
         [("DirectoryEntry", "Keyspace"), ("GroupSettings", "KeyspaceSettings"), ("Placement", "Placed")];

@@ -14,7 +14,7 @@ use crate::network::Packet;
 use crate::node::ReadState;
 use crate::report::{show_data, show_entry};
 
-/// Events that follow from effects, at the same replica.
+/// The events that a replica's effects cause at that same replica, and that it has yet to handle.
 type Todo<D> = VecDeque<Event<MessageOf<D>>>;
 
 impl<D: CoreAdapter> Cluster<D> {

@@ -7,7 +7,7 @@
 //!
 //! | part | what it is |
 //! |---|---|
-//! | [`Cluster`] | the replicas, their disks, the network, and the gateway of every step |
+//! | [`Cluster`] | the replicas, their disks and the network; every step goes through it |
 //! | [`Disk`] | what survives a crash: promise, log, checkpoint of the state machine |
 //! | [`Network`] | a queue per link; links can be cut |
 //! | [`Observer`] | sees everything, and checks the properties below after every step |
@@ -27,7 +27,7 @@
 //! |---|---|
 //! | the core's own invariants | `Consensus::check` |
 //! | ElectionSafety: at most one leader in a round | Raft figure 3 |
-//! | LogMatching: an entry's name determines its content and its predecessor (dense logs) | Raft figure 3 |
+//! | LogMatching: an entry's id determines its content and its predecessor (dense logs) | Raft figure 3 |
 //! | one value to a slot and ballot; nothing accepted below a promise; a chosen value never changes (sparse logs) | Paxos Made Simple |
 //! | LeaderCompleteness: a leader's log holds all that was committed in earlier rounds | Raft figure 3 |
 //! | StateMachineSafety: an index, once committed, never changes value | Raft figure 3 |
@@ -129,8 +129,8 @@ pub trait CoreAdapter {
     fn claims(from: NodeId, to: NodeId, message: &<Self::Core as Consensus>::Message) -> Claims;
 }
 
-/// Runs a script of `scripts/conformance`, which every core must pass with the same transcript: it shows only
-/// what all cores have in common, the leader, the applied commands, the reads served.
+/// Runs a script of `scripts/conformance`, which every core must pass with the same transcript. That
+/// transcript shows only what all cores have in common: the leader, the applied commands, the reads served.
 ///
 /// # Errors
 /// If the transcript differs, or a property is violated.

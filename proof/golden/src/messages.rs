@@ -50,8 +50,9 @@ pub fn client_message(random: &mut Random) -> ClientMessage {
     }
 }
 
-/// Checks that messages are read back, that truncated ones are refused, that damaged ones cause no panic, and
-/// that the recorded bytes hold. `message` makes one of each kind in turn.
+/// Checks that messages survive encoding and decoding, that truncated ones are refused, that damaged ones
+/// cause no panic, and that the recorded encodings have not changed. `message` makes a random message, and
+/// cycles through the kinds as its first argument grows.
 pub fn check<M: Encode + Decode + Debug + PartialEq>(
     message: fn(u64, &mut Random) -> M,
     kind: fn(&M) -> String,
@@ -68,7 +69,8 @@ pub fn check<M: Encode + Decode + Debug + PartialEq>(
         }
         let mut damaged = whole.to_vec();
         for _ in 0..random.between(1, 5) {
-            // The head holds kind, counts and lengths: most of what can go wrong.
+            // Damage the first bytes: they hold the kind, counts and lengths, where
+            // decoders are most at risk.
             let at = random.below(damaged.len().min(80) as u64) as usize;
             damaged[at] = random.next_u64() as u8;
         }

@@ -4,9 +4,12 @@
 //! ones (Multi-Paxos, which rewrites an entry's ballot in place) they are compared by kind and content, and
 //! leaders by whole ballot; [`Slots`] checks the properties of Paxos for each slot.
 //!
-//! Two properties that look true and are not, and so are not checked: that every voter's log is no more up to
-//! date than the winner's (it may have been truncated since), and that a committed entry is never truncated
-//! anywhere (a minority that has not heard of the new term may still obey an old leader).
+//! Two properties look true but are not, and so are not checked:
+//!
+//! * "No voter's log is more up to date than that of the candidate it elected." The logs may have changed
+//!   since the vote, by truncation.
+//! * "A committed entry is never truncated anywhere." A minority that has not heard of the new term may still
+//!   obey an old leader.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +33,7 @@ pub struct Observer {
     pub leaders: BTreeMap<Ballot, NodeId>,
     /// The committed log, from index 1.
     pub committed: Vec<Committed>,
-    /// Every entry ever written to a dense log, with the name of the one before it.
+    /// Every entry ever written to a dense log, with the id of its predecessor.
     written: BTreeMap<LogId, (LogId, Entry)>,
     /// The entries written to sparse logs.
     slots: Slots,
@@ -125,9 +128,9 @@ impl Observer {
         Ok(news)
     }
 
-    /// Checks that a newly committed entry is on the disks of a quorum, by the membership of the node that
-    /// commits it (`held` tells which dense logs have it), and in the logs of present leaders of later
-    /// rounds.
+    /// Checks that a newly committed entry is on the disks of a quorum of `membership`, which is that of the
+    /// committing node, and in the log of every current leader of a later round. For dense logs, `held`
+    /// returns true if a node's disk has the entry.
     pub fn holds<'a>(
         &mut self,
         entry: &Entry,

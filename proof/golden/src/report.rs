@@ -7,8 +7,8 @@ use quorate_protocol::{Ballot, ClientMessage, Entry, EntryKind, ForwardId, Membe
 pub enum Detail {
     /// Nothing.
     Silent,
-    /// Only what all cores have in common: the leader, the applied commands, the reads served; for each
-    /// command of a script, node by node.
+    /// Only what all cores have in common: the leader, the applied commands, the reads served. The output of
+    /// each script command is sorted by node.
     Neutral,
     /// Rounds, indexes, writes and messages too.
     Full,
@@ -25,7 +25,7 @@ pub fn show_data(entry: &Entry) -> String {
     }
 }
 
-/// Returns the kind of a message that members exchange for clients, and its content.
+/// Returns the kind and the content of a message that carries a client's proposal or read between members.
 pub fn show_client_message(message: &ClientMessage) -> (&'static str, String) {
     match message {
         ClientMessage::Forward { id: ForwardId { number, .. }, proposals } => {

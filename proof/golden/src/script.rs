@@ -218,7 +218,7 @@ fn picked<D: CoreAdapter>(
     }
 }
 
-/// Adjusts positions: each packet taken off a queue shifts those behind it.
+/// Adjusts queue positions for taking the packets one after the other: each removal shifts those behind it.
 fn shifted(picked: Vec<(NodeId, NodeId, usize)>) -> Vec<(NodeId, NodeId, usize)> {
     let before = |i: usize, link: (NodeId, NodeId)| {
         picked[..i].iter().filter(|(from, to, _)| (*from, *to) == link).count()

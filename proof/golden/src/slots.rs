@@ -5,10 +5,10 @@
 //! accepts nothing below what it promised (P1a), and once a value is chosen, every higher ballot writes the
 //! same (P2b).
 //!
-//! A value is chosen at the lowest ballot at which enough voters have ever had it on disk. They may have
-//! accepted it anew at later ballots since, in place; earlier acceptances still count. This is checked when a
-//! node reports the entry as committed, with that node's membership, together with everything written at
-//! higher ballots before that.
+//! A value is chosen at the lowest ballot at which a quorum has ever had it on disk. Voters may since have
+//! overwritten it with a later ballot; their earlier acceptances still count. The check runs when a node
+//! reports the entry as committed: it uses that node's membership, and also covers everything that was
+//! written at higher ballots until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 

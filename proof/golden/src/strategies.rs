@@ -11,7 +11,8 @@ pub fn samples<S: Strategy>(strategy: S) -> impl Iterator<Item = S::Value> {
     (0..2_000).map(move |_| strategy.new_tree(&mut runner).expect("a sample").current())
 }
 
-/// Generates short byte strings, and now and then one that the writer keeps as a segment of its own.
+/// Generates short byte strings, and now and then one so long that the codec's `Writer` keeps it as a
+/// separate segment instead of copying it.
 pub fn bytes() -> impl Strategy<Value = Bytes> {
     prop_oneof![
         9 => proptest::collection::vec(any::<u8>(), 0..60).prop_map(Bytes::from),

@@ -43,11 +43,11 @@ use crate::scenario::Scenario;
 use crate::search::{Bounds, SearchReport, search};
 use crate::world::World;
 
-/// Every election timeout is two ticks, without randomness: after one tick a voter no longer protects its
-/// leader, after two it campaigns.
+/// Every election timeout is two ticks, without randomness. After one tick without hearing from its leader, a
+/// voter grants votes to others; after two it campaigns.
 const TIMEOUT_TICKS: u32 = 2;
 
-/// The difference between the rules of two searches.
+/// The parts of a core's rules that vary between searches.
 #[derive(Clone, Copy, Debug)]
 struct Variant {
     pre_vote: bool,
@@ -55,8 +55,8 @@ struct Variant {
 }
 
 thread_local! {
-    /// The rules of the search on this thread. With a type for each variant the whole core would be compiled
-    /// for each.
+    /// The rules of the search on this thread. They are chosen at run time, because a type for each variant
+    /// would compile the whole core once for each.
     static VARIANT: Cell<Variant> = const { Cell::new(Variant { pre_vote: false, bug: None }) };
 }
 

@@ -136,8 +136,8 @@ impl History {
     }
 }
 
-/// Returns true if two logs that share an entry are equal up to it. Entries are numbered by their whole
-/// content; `same_name` also finds entries with the same id and different values.
+/// Returns true if two logs that share an entry are equal up to it (LogMatching). Entries count as shared if
+/// their numbers are equal, or if `same_name` says that they have the same id despite different values.
 pub(crate) fn logs_match(
     a: &[EntryNumber],
     b: &[EntryNumber],

@@ -27,8 +27,8 @@
 //! # Caveats
 //!
 //! * Nodes are compared by a 128-bit digest of their state. A collision is possible, but extremely unlikely.
-//! * In some scenarios messages of a round that their receiver has left are lost. The sender then learns of
-//!   the later round only from its candidates, not from a reply.
+//! * Some scenarios drop a message if its receiver has moved on to a later round. The sender then learns of
+//!   that round only from its candidates, not from a reply.
 //! * Reads, leases, snapshots, learners and forwarded proposals do not occur. Scripts and simulation cover
 //!   them.
 

@@ -7,8 +7,8 @@
 //!
 //! Two nodes are equal if their cores (as far as their `Hash` covers them, which is everything that their
 //! future depends on), disks, pending writes and waiting messages are equal. They are compared by a 128-bit
-//! digest. A field that is missing in a core's `Hash` hides states from the search; one that only counts the
-//! past, such as the number of a write, makes equal states differ.
+//! digest. A field that is missing from a core's `Hash` hides states from the search. A hashed field that
+//! only counts past events, such as the number of a write, makes equivalent states look different.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -29,7 +29,8 @@ pub trait Core: Consensus + Clone + Hash {
     /// Returns the round that a message belongs to or requests votes for.
     fn round(message: &Self::Message) -> u64;
 
-    /// Counts something that a node may repeat any number of times and that must be limited here.
+    /// Returns the message's count of an action that a node may repeat without bound, such as Zab's requests
+    /// for synchronization. The search skips steps that exceed a small limit, to keep the state space finite.
     fn repetitions(_message: &Self::Message) -> u64 {
         0
     }
@@ -106,7 +107,8 @@ impl Disk {
             promised: self.promised,
             joined: self.joined,
             entries: self.entries.clone(),
-            // Nothing is damaged here, and then only a dense log reports its last entry.
+            // A dense log always reports its last entry here. A sparse log does so only after damage, which
+            // the search does not model.
             held: if sparse { LogId::default() } else { last },
             ..Recovered::default()
         }
@@ -189,8 +191,8 @@ impl<C: Core> Node<C> {
         (self.config.id, &self.core, self.disk.promised, self.disk.joined, self.applied).hash(hasher);
         let mut out = Writer::new();
         out.list(&self.disk.entries);
-        // Only the order of writes matters, and the number of writes that a message waits for, not their
-        // sequence numbers.
+        // Hash the order of the writes, and how many of them each message waits for, but not their sequence
+        // numbers: those would make equivalent states differ.
         for (_, ops) in &self.pending {
             out.list(ops);
         }

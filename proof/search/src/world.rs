@@ -59,14 +59,15 @@ pub(crate) struct Limits {
     pub changes: u32,
     /// The maximum number of ticks of followers and candidates that make them request votes.
     pub campaigns: u32,
-    /// Whether messages of a round that their receiver has left can arrive.
+    /// Whether a message can still arrive after its receiver has moved on to a later round.
     pub stale: bool,
     /// Whether writes become durable in a separate step instead of at once.
     pub syncs: bool,
     pub voters: &'static [u64],
     /// The target memberships of changes.
     pub targets: &'static [&'static [u64]],
-    /// The initial contents of the disks, if they are not empty: the result of a possible past.
+    /// The initial contents of the disks, if they are not empty. They must be a state that
+    /// the protocol can reach.
     pub past: Option<[Past; NODES]>,
 }
 
@@ -402,7 +403,7 @@ impl<C: Core> System for World<C> {
             }
             for (action, spent) in self.actions(state, at) {
                 if let Some(next) = self.follow(state, at, action, spent) {
-                    // An action without effect only uses up limits.
+                    // Skip an action that changes nothing but the use of the limits.
                     let same = State { spent: state.spent, ..next } == *state;
                     found.extend((!same).then_some(((at, action), next)));
                 }

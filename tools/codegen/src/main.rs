@@ -104,7 +104,8 @@ fn generate() -> Result<BTreeMap<String, Vec<u8>>, String> {
     for text in files.values_mut() {
         text.splice(0..0, BANNER.bytes());
     }
-    // The comments are in the Rust; nobody reads them at run time.
+    // Leave the comments out of the descriptors: the generated Rust has them, and nothing
+    // reads them at run time.
     compiler.include_source_info(false);
     files.insert(DESCRIPTORS.to_owned(), compiler.encode_file_descriptor_set());
     Ok(files)

@@ -6,7 +6,8 @@ use std::sync::mpsc::Sender;
 use heck::ToSnakeCase;
 use prost_build::{Method, Service, ServiceGenerator};
 
-/// Passes the services on, since prost's formatter would spread each row of a table over many lines.
+/// Collects the services instead of generating their code within prost, whose formatter would spread each row
+/// of a table over many lines.
 pub struct Collector(pub Sender<Service>);
 
 impl ServiceGenerator for Collector {

@@ -1,5 +1,5 @@
-//! Serves files over HTTP for a browser on this machine. Modules need a server: a browser does not load them
-//! from `file://`.
+//! Serves files over HTTP for a browser on this machine. JavaScript modules need a server: a browser does not
+//! load them from `file://`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -19,6 +19,8 @@ const TYPES: [(&str, &str); 6] = [
 /// The timeout of an idle connection: a browser keeps connections open that it does not use.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Serves the files of `folder` on the loopback address until the process ends.
+///
 /// # Errors
 /// The port is taken.
 pub fn until_stopped(folder: &Path, port: u16) -> Result<(), String> {
@@ -40,7 +42,7 @@ fn answer(folder: &Path, mut socket: TcpStream) -> std::io::Result<()> {
     lines.read_line(&mut request)?;
     while lines.read_line(&mut String::new())? > 2 {}
     let target = request.split(' ').nth(1).unwrap_or_default().split(['?', '#']).next().unwrap_or_default();
-    // The links of a page are relative to its folder, which ends with a slash.
+    // Redirect a folder's URL to end with a slash, or the page's relative links would resolve wrongly.
     if !target.ends_with('/') && below(folder, target).is_some_and(|path| path.is_dir()) {
         return write!(
             socket,

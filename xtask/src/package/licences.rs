@@ -1,8 +1,8 @@
 //! The licences of all libraries that the binary contains, as their terms demand.
 //!
-//! The libraries are those of `cargo tree`, without what only runs at build time, and their texts are those
-//! in the sources that Cargo has unpacked. Equal texts are listed once. A library without a text has that of
-//! another from the same repository; failing that, the standard terms if it names the MIT licence.
+//! The libraries are those that `cargo tree` lists, without build-time dependencies. Their licence texts come
+//! from the sources that Cargo has unpacked, and equal texts are listed once. A library without a text gets
+//! that of another library from the same repository, or else the standard terms if its licence is MIT.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,8 +16,10 @@ const NAMES: [&str; 4] = ["licen", "copying", "copyright", "notice"];
 /// A library: name and version, licence, and repository.
 type Library = [String; 3];
 
+/// Returns one text that lists all libraries in the binary with their licences.
+///
 /// # Errors
-/// A library whose licence cannot be found.
+/// A library's licence cannot be found.
 pub fn collect() -> Result<String, String> {
     let tree = output(&[
         "tree",
@@ -65,7 +67,7 @@ fn standard_terms(licence: &str, repository: &str) -> Option<String> {
     Some(format!("Copyright the authors of {repository}\n\n{}", terms.trim_end()))
 }
 
-/// Parses the lines of `cargo tree`. Our own crates have a path.
+/// Parses the lines of `cargo tree`, and skips our own crates, which it prints with a path.
 fn libraries(tree: &str) -> Vec<Library> {
     let lines = tree.lines().filter(|line| !line.contains(" (/"));
     let fields =

@@ -1,7 +1,7 @@
 //! The directory for the tests' data: in memory if the machine has room there, otherwise on the disk.
 //!
-//! On a shared disk an fsync can take longer than an election timeout. No cluster can then keep what the
-//! tests demand, such as that no request fails. A `TMPDIR` that is set is always respected.
+//! On a shared disk an fsync can take longer than an election timeout. No cluster can then meet the tests'
+//! expectations, such as that no request fails. If `TMPDIR` is set, it is always used.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

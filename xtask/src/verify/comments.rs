@@ -1,7 +1,7 @@
 //! No doc comment only repeats the name of its item.
 //!
-//! Found are comments of one line whose words all occur in the name below, articles and prepositions aside. A
-//! comment says what the name does not; one that cannot is left out. The derive macros of `clap` print
+//! The check reports one-line comments whose words all occur in the item's name, articles and prepositions
+//! aside. A comment should say what the name does not, or be left out. The derive macros of `clap` print
 //! comments as help texts, so files that use them are exempt.
 
 use crate::finding::Finding;
@@ -46,7 +46,7 @@ fn file(path: &str, text: &str) -> Vec<Finding> {
     findings
 }
 
-/// The name that an item's first line declares.
+/// Returns the name that an item's first line declares.
 fn name(item: &str) -> Option<&str> {
     let item = item.strip_prefix("pub(").and_then(|rest| rest.split_once(')')).map_or(item, |(_, rest)| rest);
     let names = item.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
@@ -65,7 +65,7 @@ fn repeats(comment: &str, name: &str) -> bool {
     words.peek().is_some() && !words.any(says)
 }
 
-/// The words of a name in snake or camel case, in lower case.
+/// Splits a name in snake or camel case into its words, in lower case.
 fn parts(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     for c in name.chars() {

@@ -1,7 +1,7 @@
 //! Crates depend on each other in one direction, pure crates are pure, and one file per host names the
 //! protocols.
 //!
-//! [`EDGES`] is the architecture: adding an edge changes it, and a review should treat it so.
+//! [`EDGES`] defines the architecture, so review a new edge as a change of the architecture.
 //! Dev-dependencies are not in the table: only [`super::layers`] restricts them. The workspace's manifest
 //! declares each version once.
 
@@ -129,8 +129,8 @@ const PURE: [&str; 14] = [
     "volumes",
 ];
 
-/// JavaScript finds functions by their names, and an attribute that keeps a name counts as unsafe code. So
-/// this crate has `deny`, with one exception for the file that has them.
+/// The crate that exports functions to JavaScript. Exporting needs an attribute that counts as unsafe code,
+/// so this crate has `deny(unsafe_code)` instead of `forbid`, with an exception for the file of exports.
 const EXPORTING: &str = "web";
 
 /// Libraries that pure crates may use.
@@ -242,7 +242,7 @@ pub(super) fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &st
     }
 }
 
-/// The attributes that a crate's root must have.
+/// Reports the attributes that a crate's root must have and lacks.
 fn attributes(tree: &Tree, Package { folder, name: package, .. }: Package<'_>) -> Vec<Finding> {
     let library = format!("{folder}/src/lib.rs");
     let Some(text) = tree.text(&library) else { return Vec::new() };
@@ -259,7 +259,7 @@ fn attributes(tree: &Tree, Package { folder, name: package, .. }: Package<'_>) -
         .collect()
 }
 
-/// Where a protocol is named that must not be.
+/// Reports each use of a protocol's crate outside the files that [`PROTOCOLS`] allows.
 fn protocols(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     let sources: Vec<String> =
@@ -292,7 +292,7 @@ mod tests {
         check(&Tree::planted(files)).iter().map(ToString::to_string).collect()
     }
 
-    /// The findings when the crate's manifest has this under this table.
+    /// Returns the findings for a crate whose manifest has `line` in the table `table`.
     fn with(package: &str, table: &str, line: &str) -> Vec<String> {
         let manifest = format!("[package]\nversion = \"1\"\n\n[{table}]\n{line}\n");
         let (path, library) = (format!("store/{package}/Cargo.toml"), format!("store/{package}/src/lib.rs"));

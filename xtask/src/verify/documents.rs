@@ -35,7 +35,7 @@ const BINARIES: [(&str, &[&str]); 3] = [
     ("quorate-compute", &["compute/cli/src/main.rs", "compute/cluster/src/command.rs"]),
 ];
 
-/// A record of the past, which may name what is gone.
+/// The changelog, which may name paths and commands that no longer exist.
 const HISTORY: &str = "CHANGELOG.md";
 
 const MAP: &str = "ARCHITECTURE.md";
@@ -91,7 +91,7 @@ struct Part<'a> {
     text: &'a str,
 }
 
-/// A document in pieces.
+/// Splits a Markdown document into prose, code spans and lines of code blocks.
 fn parts(text: &str) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     let mut fenced = false;
@@ -102,7 +102,7 @@ fn parts(text: &str) -> Vec<Part<'_>> {
         } else if fenced {
             parts.push(Part { kind: Kind::Block, line: line_number, text: line });
         } else {
-            // A span does not cross a line as we write it; an odd backtick leaves the rest prose.
+            // Our code spans never cross a line, so text after an unmatched backtick is prose.
             let pieces: Vec<&str> = line.split('`').collect();
             for (nth, text) in pieces.iter().enumerate() {
                 let span = nth % 2 == 1 && nth + 1 < pieces.len();
@@ -117,7 +117,7 @@ fn parts(text: &str) -> Vec<Part<'_>> {
     parts
 }
 
-/// The links in a piece of prose that lead nowhere.
+/// Reports the broken relative links in a piece of prose.
 fn links(tree: &Tree, path: &str, part: &Part<'_>) -> Vec<Finding> {
     let targets = part.text.match_indices("](").map(|(at, _)| &part.text[at + 2..]);
     let targets = targets.filter_map(|rest| rest.split_once(')').map(|(target, _)| target));
@@ -137,7 +137,7 @@ fn leads_somewhere(tree: &Tree, path: &str, target: &str) -> bool {
     anchor.is_empty() || tree.text(&file).is_some_and(has_anchor)
 }
 
-/// A path relative to the folder of a document, from the root; nothing where it leaves the tree.
+/// Resolves a link relative to a document into a path from the root. Returns `None` if it leaves the tree.
 fn resolve(document: &str, target: &str) -> Option<String> {
     let mut at: Vec<&str> = document.split('/').collect();
     at.pop();
@@ -151,14 +151,14 @@ fn resolve(document: &str, target: &str) -> Option<String> {
     Some(at.join("/"))
 }
 
-/// The anchor of a heading.
+/// Returns the anchor by which links refer to a heading.
 fn slug(heading: &str) -> String {
     let words = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = words.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
-/// A path in backticks that does not exist.
+/// Reports a code span that looks like a path in this workspace, if that path does not exist.
 fn named_path(tree: &Tree, path: &str, part: &Part<'_>) -> Option<Finding> {
     let named = part.text;
     if !FOLDERS.iter().any(|folder| named.starts_with(folder)) || named.contains([' ', '*', '<', '{', '…'])
@@ -173,7 +173,7 @@ fn named_path(tree: &Tree, path: &str, part: &Part<'_>) -> Option<Finding> {
 
 /// The commands that exist.
 struct Commands {
-    /// By binary, in the order of [`BINARIES`]. Empty if none of its files was found.
+    /// The subcommands of each binary, in the order of [`BINARIES`]. Empty if none of its files was found.
     verbs: [Vec<String>; 3],
 }
 
@@ -183,7 +183,7 @@ impl Commands {
         Commands { verbs: BINARIES.map(|(_, files)| read(files)) }
     }
 
-    /// The commands in a piece of code that do not exist.
+    /// Reports the commands in a piece of code that do not exist.
     fn missing(&self, path: &str, part: &Part<'_>) -> Vec<Finding> {
         let words: Vec<&str> = part.text.split_whitespace().collect();
         let used = (0..words.len()).filter_map(|at| self.unknown(&words[at..]));
@@ -191,7 +191,8 @@ impl Commands {
         used.map(|word| Finding::new(path, part.line, what(word), "name an existing one")).collect()
     }
 
-    /// The command that these words call, if they begin with a binary or `cargo` and it does not exist.
+    /// If `words` begin with a call of one of our binaries, directly or through `cargo`, returns its
+    /// subcommand if that does not exist.
     fn unknown<'a>(&self, words: &[&'a str]) -> Option<&'a str> {
         let (first, rest) = words.split_first()?;
         let [quorate, lab, compute] = &self.verbs;
@@ -217,7 +218,7 @@ impl Commands {
     }
 }
 
-/// A binary's commands, from the enum that declares them.
+/// Extracts a binary's subcommands from the source of the enum that declares them.
 fn verbs(cli: &str) -> Vec<String> {
     let code = Source::new(cli).code;
     let body = ["enum Verb {", "enum Command {"].iter().find_map(|head| code.split_once(head));
@@ -238,7 +239,7 @@ fn verbs(cli: &str) -> Vec<String> {
     verbs
 }
 
-/// `MoveLeader` as `move-leader`.
+/// Converts a name such as `MoveLeader` to `move-leader`.
 fn kebab(name: &str) -> String {
     let mut word = String::new();
     for c in name.chars() {

@@ -1,11 +1,12 @@
-//! Imports inside a crate form layers, not circles.
+//! Imports inside a crate form layers, not cycles.
 //!
-//! Three rules. At most [`LARGEST_CYCLE`] files may import each other in a circle. The folders of a crate's
-//! `src` never do. The folders of the largest crates have an order ([`LAYERS`]), and imports point down it.
+//! There are three rules. An import cycle has at most [`LARGEST_CYCLE`] files. The folders of a crate's
+//! `src` form no cycle at all. The folders of the largest crates have an order ([`LAYERS`]), and
+//! imports point down it.
 //!
 //! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It leads
-//! to the file that defines the item: re-exports are followed. A path into a module's own children is none,
-//! nor is one in tests.
+//! to the file that defines the item: re-exports are followed. Paths into a module's own children, and paths
+//! in tests, do not count as imports.
 //!
 //! Caveats: a glob import leads to the named module only, and macros are read as ordinary code.
 
@@ -17,7 +18,7 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 use paths::Modules;
 
-/// Files that may import each other in a circle, at most.
+/// The maximum number of files in an import cycle.
 const LARGEST_CYCLE: usize = 4;
 
 /// The folders of crates, from top to bottom.
@@ -86,7 +87,7 @@ fn folder_cycles(imports: &Imports<'_>, source: &str) -> Vec<Finding> {
     findings
 }
 
-/// Imports of a folder in a higher layer.
+/// Reports imports from a folder into one in a higher layer.
 fn upward(imports: &Imports<'_>, source: &str, layers: &[&str]) -> Vec<Finding> {
     let layer = |path| {
         let folder = folder(path, source)?;
@@ -115,12 +116,12 @@ fn between_folders<'a>(
     })
 }
 
-/// The folder directly below `source` that holds a file.
+/// Returns the folder directly below `source` that holds a file.
 fn folder<'a>(path: &'a str, source: &str) -> Option<&'a str> {
     path.strip_prefix(source)?.split_once('/').map(|(folder, _)| folder)
 }
 
-/// The groups whose members all reach each other.
+/// Returns the strongly connected components of a graph that contain a cycle.
 fn cycles<'a>(edges: &BTreeMap<&'a str, BTreeSet<&'a str>>) -> Vec<Vec<&'a str>> {
     let reached = |from: &'a str| {
         let (mut reached, mut next) = (BTreeSet::new(), vec![from]);

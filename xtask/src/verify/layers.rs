@@ -5,8 +5,8 @@
 //! | `protocols/`, `platform/` | `services/`, `store/` |
 //! | the folder of a service | the folder of another service, `store/` |
 //!
-//! The rules go by folders, so no entry in the table of [`super::dependencies`] can lift them. They hold for
-//! dev-dependencies, too. Caveat: only direct dependencies are checked.
+//! The rules are based on folders, so no entry in the table of [`super::dependencies`] can override them.
+//! They hold for dev-dependencies, too. Caveat: only direct dependencies are checked.
 
 use super::dependencies::dependencies;
 use crate::finding::Finding;

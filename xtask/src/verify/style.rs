@@ -1,4 +1,4 @@
-//! Every module opens with an essay, and nothing half done is left in.
+//! Every module opens with a doc comment (its *essay*), and no unfinished code is left in.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
@@ -7,10 +7,10 @@ use crate::tree::Tree;
 /// Macros that stand for code not written or not meant to stay.
 const MACROS: [&str; 3] = ["todo", "unimplemented", "dbg"];
 
-/// Words in comments that postpone. Taken apart, so that this file has none.
+/// Comment markers for postponed work. They are split, so that the check does not find them in this file.
 const MARKS: [&str; 2] = [concat!("FIX", "ME"), concat!("XX", "X")];
 
-/// The findings of all Rust files.
+/// Checks all Rust files.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     tree.ending(".rs").flat_map(|(path, text)| file(path, text)).collect()
 }

@@ -20,7 +20,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// `prose` has the same lines as `text`, with everything but the prose blanked out.
+/// Reports the lines of prose that are too wide. `prose` has the same lines as `text`, with everything but
+/// the prose blanked out.
 fn wide_lines(path: &str, text: &str, prose: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut is_in_code_block = false;

@@ -19,8 +19,8 @@ const OURS: &[&str] = &[
 ];
 
 /// Hosts that may be linked to.
-// The last three are in names of formats: of every SVG file, of the copyright of a Debian package, and of
-// S3's XML.
+// The last three occur in identifiers of formats: the SVG namespace, Debian's copyright format, and the
+// namespace of S3's XML.
 const HOSTS: [&str; 6] =
     ["github.com", "docs.rs", "www.apache.org", "www.w3.org", "www.debian.org", "s3.amazonaws.com"];
 
@@ -64,7 +64,7 @@ fn first_segments(line: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The hosts of the URLs in a line.
+/// Returns the hosts of the URLs in a line.
 fn hosts(line: &str) -> impl Iterator<Item = &str> {
     line.match_indices("://").filter_map(|(at, _)| {
         if !line[..at].ends_with("http") && !line[..at].ends_with("https") {

@@ -56,7 +56,7 @@ impl Batches {
     }
 
     pub fn next(&mut self) -> Result<Option<RecordBatch>, Error> {
-        // Which file is read may change meanwhile.
+        // `read` may move on to another file, so the error's path is filled in afterwards.
         let batch = decoding(Path::new(""), || self.read());
         batch.map_err(|error| Error { path: self.layout.files[self.file].path.clone(), ..error })
     }

@@ -1,9 +1,12 @@
 //! Zab and its planted bugs.
 //!
-//! `skip-joint` is not found within 6,000,000 states of `change-crashes`, at depth 22: Raft, which has fewer
-//! messages, takes 24 steps. A leader without the latest history does no harm in `elections`: a node that is
-//! behind uses the last epoch that it has accepted, and where old messages are lost, nodes that have accepted
-//! a later epoch never receive its messages. Simulation and the random tests of the core find both.
+//! The search misses two bugs; simulation and the random tests of the core find both.
+//!
+//! * `skip-joint` is not found within 6,000,000 states of `change-crashes`, which reach depth 22. Even Raft,
+//!   which has fewer messages, needs 24 steps.
+//! * Electing a leader without the latest history does no harm in `elections`. That scenario drops messages
+//!   of old epochs, and a candidate that is behind still sends with its old epoch, so the nodes that are
+//!   ahead never receive its messages.
 
 use quorate_protocol::{Membership, Random};
 use quorate_zab::{Body, Message, Paper, Rules, Zab};
@@ -14,8 +17,8 @@ use crate::node::{Core, HostBugs, describe_entry};
 pub(super) const SEARCHED: Searched = Searched {
     name: "zab",
     small: &["one-leader", "one-leader-crashes", "two-voters", "elections", "one-campaign", "crashes"],
-    // An epoch begins with so many messages that late ones, or a crash at any moment, cause more states than
-    // this limit.
+    // Starting an epoch takes so many messages that scenarios with late messages, or with a crash at any
+    // moment, exceed this limit.
     states: 1_000_000,
     run: run_with::<Zab<SearchedRules>>,
     plants: &PLANTS,
@@ -30,9 +33,9 @@ const PLANTS: [Plant; 3] = [
 impl<R: Rules + Clone> Core for Zab<R> {
     const SYMMETRIC: bool = false;
 
-    /// Returns the epoch that the sender has accepted, also for messages that do not name one. So where old
-    /// messages are lost, nodes that have accepted a later epoch do not receive the messages of a candidate
-    /// that is behind. Otherwise the number of states would be unlimited.
+    /// Returns the epoch that the sender has accepted, also for messages that do not name one. So in
+    /// scenarios that drop messages of old rounds, a candidate that is behind cannot reach nodes that have
+    /// accepted a later epoch. Otherwise the number of states would be unlimited.
     fn round(message: &Message) -> u64 {
         message.epoch
     }

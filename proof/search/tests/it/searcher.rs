@@ -1,4 +1,4 @@
-//! The searcher visits puzzles and protocols with published numbers of states.
+//! Tests the search on puzzles and protocols whose numbers of states are published.
 
 use quorate_search::{Bounds, System, search};
 

@@ -1,4 +1,4 @@
-//! From the paths in a crate's code to the files they lead to.
+//! Resolves the paths in a crate's code to the files that define what they name.
 //!
 //! Source: the Rust reference, chapters "Paths" and "Use declarations".
 //!
@@ -14,7 +14,7 @@ use crate::tree::Tree;
 /// A path from the crate's root, without `crate`.
 type Path = Vec<String>;
 
-/// Re-exports followed in a row, at most; they could form a circle.
+/// The maximum number of re-exports that are followed in a row, since they could form a cycle.
 const MOST_REEXPORTS: usize = 8;
 
 /// A file of a crate.
@@ -28,11 +28,11 @@ struct Module<'a> {
 /// The files of a crate by the paths of their modules.
 pub struct Modules<'a>(BTreeMap<Path, Module<'a>>);
 
-/// A path in the code, with its place.
+/// A path in the code, with its byte offset.
 struct Use {
     at: usize,
     path: Path,
-    /// The name it gets, in a `use` declaration.
+    /// The name under which a `use` declaration imports the item; `None` for a path outside of one.
     name: Option<String>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Modules<'a> {
         imports
     }
 
-    /// The file that defines what a path names.
+    /// Returns the file that defines what a path names, following at most `reexports` re-exports.
     fn resolve(&self, path: &[String], reexports: usize) -> Option<&'a str> {
         let (length, module) =
             (0..=path.len()).rev().find_map(|length| Some((length, self.0.get(&path[..length])?)))?;
@@ -95,7 +95,7 @@ fn is_child(path: &[String], own: &[String]) -> bool {
     path.len() > own.len() && path.starts_with(own)
 }
 
-/// The code without its inline module `tests`.
+/// Returns the code with its inline module `tests` blanked out.
 fn without_tests(mut code: String) -> String {
     let tests = words(&code, "mod tests").next();
     if let Some(at) = tests
@@ -112,7 +112,7 @@ fn blank(code: &mut String, range: Range<usize>) {
     code.replace_range(range, &blanks);
 }
 
-/// The imports of a module.
+/// Returns the paths that a module's `use` declarations import through `crate` or `super`.
 fn uses(code: &str, own: &[String]) -> Vec<Use> {
     let mut found = Vec::new();
     for at in words(code, "use") {
@@ -153,7 +153,7 @@ fn expand(tree: &str, prefix: &mut Vec<String>, each: &mut impl FnMut(&[String],
     prefix.truncate(length);
 }
 
-/// The paths in the code that begin with `crate` or `super`, outside `use` declarations.
+/// Returns the paths in the code that begin with `crate` or `super`, outside `use` declarations.
 fn inline(code: &str, own: &[String]) -> Vec<Use> {
     let mut code = code.to_owned();
     let declarations: Vec<usize> = words(&code, "use").collect();
@@ -175,7 +175,8 @@ fn inline(code: &str, own: &[String]) -> Vec<Use> {
     found
 }
 
-/// A path from the root; nothing for one that begins with neither `crate` nor `super`.
+/// Converts a path in the module `own` to one from the crate's root. Returns `None` if it begins with neither
+/// `crate` nor `super`.
 fn absolute(path: &[String], own: &[String]) -> Option<Path> {
     let supers = path.iter().take_while(|name| *name == "super").count();
     match path.first()?.as_str() {
