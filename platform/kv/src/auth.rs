@@ -13,8 +13,9 @@
 //!
 //! Invariants:
 //! 1. While authentication is on, the user `root` exists and has the role `root`.
-//! 2. Every role of a user exists. Only `root` needs no entry: it allows everything.
-//! 3. The key sets of a user are those that its roles grant.
+//! 2. Every role of a user exists. The exception is the role `root`, which allows everything and
+//!    need not be created.
+//! 3. A user's cached sets of readable and writable keys are exactly those that its roles grant.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -95,7 +96,8 @@ pub struct User {
 }
 
 impl User {
-    /// Creates a user whose key sets are yet to be filled.
+    /// Creates a user. Its sets of readable and writable keys stay empty until [`Auth`] derives
+    /// them from its roles.
     pub fn new(password: Option<Secret>, password_revision: u64, roles: BTreeSet<Arc<str>>) -> Self {
         User { password, password_revision, roles, ..User::default() }
     }

@@ -30,7 +30,7 @@ pub enum SortTarget {
     /// The key, as unsigned bytes.
     #[default]
     Key,
-    /// Puts since the key was created.
+    /// The number of puts since the key was created.
     Version,
     /// The revision that created the key.
     Create,
@@ -115,7 +115,7 @@ pub enum CompareResult {
 /// empty. The decoder applies that rule, so they are one value here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
-    /// Puts since creation; 0 for a missing key.
+    /// The number of puts since the key was created; 0 for a missing key.
     Version(i64),
     /// The revision that created the key; 0 for a missing key.
     Create(i64),
@@ -179,13 +179,13 @@ pub enum MemberChange {
         is_learner: bool,
         /// The maximum number of learners including this one; ignored for voters.
         max_learners: u32,
-        /// Refuse a voter if no quorum would have started.
+        /// Refuse to add a voter if the voters that have started would then not form a quorum.
         strict: bool,
     },
     /// Removes a member permanently.
     Remove {
         id: u64,
-        /// Refuse if no quorum of the remaining voters has started.
+        /// Refuse if the remaining voters that have started would not form a quorum.
         strict: bool,
     },
     Update {
@@ -195,7 +195,7 @@ pub enum MemberChange {
     /// Makes a learner a voter. The leader checks before the proposal that it has caught up.
     Promote {
         id: u64,
-        /// Refuse if no quorum of the voters, including this member, has started.
+        /// Refuse if the voters that have started, including this member, would not form a quorum.
         strict: bool,
     },
     /// Replaces a member that lost its disk: the old id is removed, and the new one is a learner with the

@@ -71,7 +71,8 @@ pub enum Error {
     LastReplica,
     /// A snapshot can only be loaded into a store that has never been written.
     NotEmpty,
-    /// These are not the next records of the load: another one has begun, or the snapshot is malformed.
+    /// The records do not continue the snapshot that is being loaded: another load has begun, or the
+    /// snapshot is malformed.
     LoadInterrupted,
 }
 

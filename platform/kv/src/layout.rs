@@ -76,7 +76,7 @@ fn decode_nested<T: Decode>(input: &mut Reader) -> Result<T, Malformed> {
     input.nested(MAX_TXN_DEPTH - 1, Malformed("transaction: nested more than 64 deep"))
 }
 
-// The results of a transaction, which a keyspace remembers.
+// The results of a transaction. They have a layout because a keyspace stores them.
 
 layout!(struct TxnOutcome { succeeded, responses });
 layout!(struct OpOutcome { revision, outcome });
@@ -152,8 +152,8 @@ layout!(enum AuthChange "users and roles: unknown change" {
     12 => Authenticate { name, token, revision },
 });
 
-// The content of a snapshot. A checkpoint lays out records and users differently, so these are not the types'
-// own layouts.
+// The content of a snapshot. A checkpoint lays out records and users differently, so they are encoded by the
+// modules below, not by `Encode` impls of their own.
 
 layout!(struct Revision { main, sub });
 layout!(enum Load "load: unknown kind" { 1 => Records { after, records in loaded_records }, 2 => Finish(loaded) });

@@ -4,8 +4,8 @@
 //! [`Storage`] for the records. It has no clock, threads or randomness, so members that apply the same log
 //! have identical states.
 //!
-//! [`Hub`] distributes changes to watchers. It is a separate value, so that this does not delay the
-//! application of commands.
+//! [`Hub`] distributes changes to watchers. It is a separate value, so that serving watchers does not delay
+//! the application of commands.
 //!
 //! Requests and responses are etcd's without the wire format; `quorate-api` translates them.
 //!

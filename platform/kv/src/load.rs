@@ -30,7 +30,8 @@ pub struct Loaded {
     pub revision: i64,
     /// The revision of the last compaction; -1 for none, here and in the next field.
     pub compact_revision: i64,
-    /// The last compaction whose superseded records are not among the loaded ones.
+    /// The last compaction that was physically complete in the snapshot: its superseded records are not
+    /// among the loaded ones.
     pub finished_compaction: i64,
     /// The leases with their granted time to live in seconds, ascending by id.
     pub leases: Vec<(LeaseId, i64)>,

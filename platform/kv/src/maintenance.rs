@@ -1,4 +1,4 @@
-//! Declarations of operators and members about the whole cluster: alarms, and a downgrade in progress.
+//! Cluster-wide maintenance state, which operators and members set: alarms, and a downgrade in progress.
 //!
 //! This state is replicated, so that every member reports the same. It changes nothing in this state machine:
 //! hosts refuse the requests that an alarm forbids before they propose them.

@@ -1,8 +1,8 @@
 //! The members table in the replicated state.
 //!
 //! etcd stores the members beside the keys and changes them through the log; so does this store. The table
-//! gives the *intended* voters and learners. The configuration in force is the log's own: the leader's host
-//! compares the two and requests changes until they agree.
+//! gives the *intended* voters and learners. The configuration in force is that of the consensus protocol:
+//! the leader's host compares the two and requests configuration changes until they agree.
 //!
 //! Source: etcd's `membership.RaftCluster`, its `ValidateConfigurationChange` and `IsReadyTo…` functions, and
 //! `docs/etcd/reference.md`, Members. The order of checks is etcd's: it decides which of several errors a
@@ -64,8 +64,8 @@ impl Members {
         Members { list, removed: BTreeSet::new() }
     }
 
-    /// Builds a table from these members, in ascending order, and these removed ids. Returns `None` if that
-    /// violates the first invariant.
+    /// Builds a table from these members, in ascending order, and these removed ids. Returns `None` if the
+    /// ids do not ascend strictly, or if one is 0 or also among the removed.
     pub fn from_parts(list: Vec<Member>, removed: BTreeSet<u64>) -> Option<Self> {
         let ascending = list.windows(2).all(|pair| pair[0].id < pair[1].id);
         let sound = list.iter().all(|member| member.id != 0 && !removed.contains(&member.id));
@@ -116,7 +116,8 @@ impl Members {
 
     /// Returns the position of a member.
     fn present(&self, id: u64) -> Result<usize, Error> {
-        // etcd distinguishes removed members from unknown ones, but not towards clients.
+        // etcd distinguishes removed members from unknown ones internally, but clients get the
+        // same error for both.
         self.place(id).map_err(|_| Error::MemberNotFound)
     }
 
@@ -174,7 +175,7 @@ impl Members {
         Ok(())
     }
 
-    /// Returns the position for a new member.
+    /// Returns the position in the list for a new member. Fails if `id` is 0, in use, or was removed.
     fn vacancy(&self, id: u64) -> Result<usize, Error> {
         if self.removed.contains(&id) {
             return Err(Error::MemberNotFound);
@@ -210,7 +211,7 @@ impl Members {
         let is_returning = !is_learner || is_returning;
         let member =
             Member { id: new, name, peer_urls, client_urls: Vec::new(), is_learner: true, is_returning };
-        // The old member's position is free again.
+        // Search again: removing the old member may have shifted the position.
         let at = self.place(new).unwrap_or_else(|at| at);
         self.list.insert(at, member);
         Ok(())
@@ -222,8 +223,8 @@ impl Members {
         (voters().count(), voters().filter(|member| member.is_started()).count())
     }
 
-    /// Returns true if a quorum would have started after adding a voter that has not started. Always true for
-    /// growth from one to two voters.
+    /// Returns true if the started voters still form a quorum after adding a voter that has not started.
+    /// Always true for growth from one to two voters.
     fn may_add_voter(&self) -> bool {
         let (voters, started) = self.count(None);
         (voters, started) == (1, 1) || started > voters.div_ceil(2)
@@ -235,7 +236,7 @@ impl Members {
         voters > 0 && started > voters / 2
     }
 
-    /// Returns true if a quorum would have started after promoting a learner that has started.
+    /// Returns true if the started voters form a quorum after promoting a learner, which counts as started.
     fn may_promote(&self) -> bool {
         let (voters, started) = self.count(None);
         started + 1 > voters.div_ceil(2)

@@ -19,11 +19,11 @@ pub struct Revision {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
     pub key: Bytes,
-    /// The main revision that created this generation of the key.
+    /// The main revision at which the key was last created.
     pub create_revision: i64,
     /// The main revision of this change.
     pub mod_revision: i64,
-    /// The number of puts in this generation, from 1.
+    /// The number of puts since the key was last created, from 1.
     pub version: i64,
     pub value: Bytes,
     /// The attached lease, 0 for none.

@@ -16,11 +16,11 @@
 //! 4. A refused command changes only the applied index and ballot: all checks come before the first change,
 //!    permissions first.
 //! 5. The progress of a compaction's physical removal is invisible to reads, digests and hashes.
-//! 6. Records of an unfinished load are in the storage only while the store is otherwise empty. No read finds
-//!    them.
+//! 6. Records of an unfinished [load](crate::Load) of a snapshot are in the storage only while the store is
+//!    otherwise empty. No read finds them.
 //!
-//! Caveats. Commands should have passed [`crate::validate`]; others are executed as well, without a panic. A
-//! storage that loses a record is fatal, see [`Storage`].
+//! Caveats. Commands should have passed [`crate::validate`]; those that have not are executed anyway, without
+//! a panic. A storage that loses a record is fatal, see [`Storage`].
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -254,7 +254,8 @@ impl<S: Storage> State<S> {
         Ok(Outcome::Keyspace)
     }
 
-    /// Starts the generations of keyspaces at 1: from level 5 on, every keyspace counts its moves.
+    /// From cluster level 5 on, every directory entry counts the moves of its replicas in its `generation`.
+    /// This sets the counters that are still 0 to 1, which enables them.
     fn begin_generations(&mut self) {
         if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
             Arc::make_mut(directory)

@@ -48,8 +48,8 @@ pub struct Meta {
     /// This store's part in transactions across keyspaces, encoded, as of the last checkpoint; empty if it
     /// never had any. It is opaque here.
     pub transactions: Bytes,
-    /// The cluster's level, once it was raised; otherwise 0. The host interprets it; this crate only starts
-    /// the generations of keyspaces at level 5.
+    /// The cluster's level, once it was raised; otherwise 0. The host interprets it; this crate only uses it
+    /// to start counting the moves of directory entries, from level 5 on.
     pub level: u32,
 }
 

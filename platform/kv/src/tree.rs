@@ -35,7 +35,7 @@ pub struct Weight {
 }
 
 impl Weight {
-    /// Replaces one summand.
+    /// Updates this sum after one of its summands has changed from `before` to `after`.
     fn shift(&mut self, before: Weight, after: Weight) {
         self.live = self.live + after.live - before.live;
         self.stale = self.stale + after.stale - before.stale;
@@ -365,7 +365,7 @@ impl<V: Weigh> Leaf<V> {
             self.put(at, key, value);
             return None;
         }
-        // The split comes first: one more entry would double the leaf's memory.
+        // Split before inserting: one more entry would make the full vectors double their capacity.
         let middle = if at == FANOUT { at } else { FANOUT / 2 };
         let mut right = self.split_off(middle);
         match at.checked_sub(middle) {
@@ -380,8 +380,8 @@ impl<V: Weigh> Leaf<V> {
         self.values.insert(at, value);
     }
 
-    /// Splits off the entries from `at` on. Their memory is freed: where keys ascend under a prefix, the left
-    /// half gets no more entries.
+    /// Splits off the entries from `at` on. The left half is shrunk to fit, because it gets no more entries
+    /// when keys are inserted in ascending order under a prefix.
     fn split_off(&mut self, at: usize) -> Leaf<V> {
         let right = Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) };
         self.keys.shrink_to_fit();
@@ -401,7 +401,8 @@ impl<V: Weigh> Inner<V> {
         self.bounds.partition_point(|bound| **bound <= *key)
     }
 
-    /// Inserts the right half of the child at `at`; its weight is still included in the left half's.
+    /// Inserts the right half of the child at `at`, which has split, and moves its weight over from the left
+    /// half. Returns this node's own split if it overflows.
     fn adopt(&mut self, at: usize, split: Split<V>) -> Option<Split<V>> {
         let weight = split.right.weight();
         self.weights[at].shift(weight, Weight::default());

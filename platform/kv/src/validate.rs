@@ -79,7 +79,7 @@ pub fn validate_put(put: &Put) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks a removal.
+/// Checks a deletion.
 ///
 /// # Errors
 /// [`Error::EmptyKey`].
@@ -124,7 +124,8 @@ fn check_txn(txn: &Txn, most: usize, depth: usize) -> Result<(), Error> {
     Ok(())
 }
 
-/// The keys that a list of operations may change, for the duplicate rule.
+/// The keys that a list of operations may change, for etcd's rule against changing a key
+/// twice in a transaction.
 #[derive(Default)]
 struct Footprint<'a> {
     puts: BTreeSet<&'a [u8]>,
@@ -159,8 +160,8 @@ impl<'a> Deletes<'a> {
                 self.keys.insert(span.start);
             }
             End::Before(end) => self.add_interval(span.start, end),
-            // This rule treats "every key from here" as an interval that ends at the key `\0`, which is
-            // empty.
+            // etcd's check for duplicate keys takes the open end `\0` literally, as a key. That interval is
+            // empty, so an open-ended deletion conflicts with nothing.
             End::Open => {}
         }
     }

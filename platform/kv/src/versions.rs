@@ -4,9 +4,9 @@
 //! behind a pointer: 48 bytes for a key with one version. The newest version has all fields but the value, so
 //! a put does not read the previous record, and a listing of keys reads none.
 //!
-//! Source: `docs/etcd/reference.md`, Revisions. A *generation* of a key runs from the put that created it
-//! to its tombstone; `create` and `version` belong to the newest generation and mean nothing behind a
-//! tombstone.
+//! Source: `docs/etcd/reference.md`, Revisions. A *generation* of a key runs from the put that created it to
+//! its tombstone; `create` and `version` belong to the newest generation and are meaningless if the newest
+//! version is a tombstone.
 //!
 //! Invariant: versions ascend strictly by revision, over `older` and then `last`.
 

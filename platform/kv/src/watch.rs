@@ -7,8 +7,8 @@
 //!
 //! Terms. A *stream* carries many *watchers*. A watcher is *synced* when every relevant change up to the
 //! hub's published revision is in the outbox, and *lagging* otherwise: it started in the past, or its stream
-//! was full at a change. A lagging watcher's `next` is the first revision it has not received; it is read
-//! from history, batch by batch, until the watcher is synced again.
+//! was full at a change. A lagging watcher's `next` is the first revision it has not received. Its changes
+//! from there on are read from history, batch by batch, until the watcher is synced again.
 //!
 //! Guarantees for each watcher:
 //! 1. *ordered*: changes arrive by ascending revision;
@@ -27,8 +27,9 @@
 //! otherwise a client could create a watch after its own write and still see the write. And it announces a
 //! state that was replaced by a snapshot with [`Hub::jump`].
 //!
-//! The state passed to the hub may be ahead of the published revision; nothing beyond that revision is sent.
-//! Compactions need no announcement: a watcher that needs a compacted revision is cancelled when it is read.
+//! The state passed to the hub may be ahead of the published revision; nothing beyond that revision is
+//! sent. Compactions need no announcement: a watcher that needs a compacted revision is cancelled when
+//! its history is read.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -53,9 +54,9 @@ use interest::Interests;
 use stream::{Status, Stream, Watcher};
 
 /// Distributes changes to watchers. Invariants, see [`Hub::check`]:
-/// 1. Exactly the watchers that are not dead are in `interests`, under their ranges.
-/// 2. `queue` has exactly the tickets of queued watchers, and each stream's `blocked` exactly its blocked
-///    ones.
+/// 1. `interests` has every watcher under its range, except those that a compaction has cancelled (*dead*).
+/// 2. A lagging watcher is either in `queue`, under its ticket (its position there), or waits for space in
+///    its stream's `blocked`. Neither contains any other watcher.
 /// 3. A synced watcher has been sent every relevant change up to `published`; a lagging one those below its
 ///    `next`, and `next <= published`.
 #[derive(Clone, Debug)]
@@ -215,9 +216,9 @@ impl Hub {
         );
     }
 
-    /// Handles a progress request. It is answered only if all watchers of the stream are synced and none
-    /// starts so far in the future that a client which resumes from the response would receive too much.
-    /// Otherwise the client repeats the request.
+    /// Handles a progress request. It is answered only if all watchers of the stream are synced, and none
+    /// starts after the next revision: a client that resumed such a watcher from the response would receive
+    /// changes from before its start. Otherwise there is no answer, and the client repeats the request.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(on) = self.streams.get(&stream) else { return };
         let reached = |watcher: &Watcher| watcher.is_dead() || watcher.has_reached(self.published);
@@ -345,7 +346,8 @@ impl Hub {
         }
     }
 
-    /// Makes a watcher lag: it waits for its turn, or for space in its stream.
+    /// Marks a watcher as lagging: puts it at the end of the catch-up queue or, if its stream is full, among
+    /// the stream's blocked watchers.
     fn lag(&mut self, who: WatcherKey) {
         let ticket = self.tickets + 1;
         let Some(stream) = self.streams.get_mut(&who.stream) else { return };

@@ -85,8 +85,8 @@ pub struct Facts<'a> {
     pub consent: Consent,
     /// The data directory's copy of the label.
     pub remembered: Option<Label>,
-    /// The folder's label. `None` means that it has none; for a folder that cannot be read,
-    /// `judge` is not called.
+    /// The folder's label. `None` if it is missing or damaged. After an I/O error, `judge`
+    /// is not called at all.
     pub label: Option<Label>,
     pub has_packs: bool,
     /// The id of the object store, as far as the member knows.

@@ -41,7 +41,8 @@ impl Access<'_> {
     const ALL: Access<'static> = Access { user: None };
 
     /// # Errors
-    /// [`Error::PermissionDenied`]; likewise below.
+    /// [`Error::PermissionDenied`] if the range may not be read. The other checks of `Access`
+    /// fail in the same way.
     pub fn read(&self, range: &KeyRange) -> Result<(), Error> {
         allow(self.user.is_none_or(|user| user.read.covers(Span::from(range))))
     }
@@ -125,12 +126,12 @@ impl Auth {
         }
     }
 
-    /// Checks that a principal may administer the cluster. Unlike the rights to keys, this one survives other
-    /// changes of users and roles.
+    /// Checks that a principal may administer the cluster. Unlike [`Auth::access`], it accepts a principal
+    /// that was identified at an older auth revision.
     ///
     /// # Errors
     /// [`Error::UserNameEmpty`], [`Error::UserNotFound`], [`Error::PermissionDenied`];
-    /// [`Error::AuthRevisionOld`] if the user's password has changed since.
+    /// [`Error::AuthRevisionOld`] if the user's password has changed since the user was identified.
     pub fn check_root(&self, principal: &Principal) -> Result<(), Error> {
         match principal {
             _ if !self.enabled => Ok(()),

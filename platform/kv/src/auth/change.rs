@@ -1,8 +1,8 @@
 //! The commands that change users and roles.
 //!
-//! The checks and their order are etcd's (`server/auth/store.go` of release 3.7). Each change that is carried
-//! out takes a revision, apart from turning authentication on, and from granting a role that the user has
-//! already.
+//! The checks and their order are etcd's (`server/auth/store.go` of release 3.7). Each successful
+//! change raises the auth revision, except for turning authentication on, and for granting a role that
+//! the user has already.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -48,7 +48,7 @@ pub enum AuthChange {
     RoleDelete {
         name: String,
     },
-    /// Replaces the role's permission on the same range.
+    /// Grants a permission to a role. It replaces any permission of that role on the same range.
     RoleGrantPermission {
         role: String,
         permission: Permission,
@@ -97,7 +97,7 @@ impl Auth {
                 self.grant_permission(role, permission)?
             }
             AuthChange::RoleRevokePermission { role, range } => self.revoke_permission(role, range)?,
-            // See `Auth::authenticate`: it changes nothing.
+            // `Auth::authenticate` handles this command, which changes no state.
             AuthChange::Authenticate { .. } => return Ok(()),
         }
         self.revision += 1;
@@ -177,7 +177,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Returns false if the user has the role already.
+    /// Grants a role to a user. Returns false if the user has the role already.
     fn grant_role(&mut self, user: &str, role: &str) -> Result<bool, Error> {
         if !self.users.contains_key(user) {
             return Err(Error::UserNotFound);

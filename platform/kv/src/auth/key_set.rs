@@ -77,7 +77,8 @@ impl KeySet {
         }
     }
 
-    /// Returns true if all these keys are in the set. Visits the gaps of the set, not the keys.
+    /// Returns true if all these keys are in the set. It checks that no key falls between two intervals, so
+    /// the cost grows with the number of intervals, not of keys.
     pub fn contains_all(&self, keys: &BTreeSet<Box<[u8]>>) -> bool {
         let has_none =
             |from: Bound<&[u8]>, to: Bound<&[u8]>| keys.range::<[u8], _>((from, to)).next().is_none();
@@ -124,7 +125,7 @@ mod tests {
         assert!(!covers(&[], "a", "") && !covers(&[("b", "c")], "a", ""));
     }
 
-    /// The shortcut over gaps agrees with checking each key.
+    /// `contains_all`, which looks only between the intervals, agrees with checking each key.
     #[test]
     fn a_set_of_keys_is_compared_gap_by_gap() {
         let sets =

@@ -1,7 +1,8 @@
 //! Permissions of commands and reads (`docs/etcd/reference.md`, Users and roles).
 //!
-//! A command is checked when it is applied. A read is checked together with the state that it reads, so no
-//! change of permissions comes between the two. While authentication is off, either costs one comparison.
+//! A command is checked when it is applied. A read is checked together with the state that it
+//! reads, so no change of permissions comes between the two. While authentication is off, either
+//! check costs one comparison.
 
 use super::State;
 use crate::Error;
@@ -15,7 +16,7 @@ impl<S: Storage> State<S> {
     /// Executes [`State::range`] on behalf of a principal.
     ///
     /// # Errors
-    /// The principal may not read the range; those of [`State::range`].
+    /// The principal may not read the range, or [`State::range`] fails.
     pub fn range_by(&self, principal: &Principal, query: &Range) -> Result<RangeOutcome, Error> {
         self.meta.auth.access(principal)?.read(&query.range)?;
         self.range(query)
@@ -24,8 +25,7 @@ impl<S: Storage> State<S> {
     /// Executes [`State::txn_read`] on behalf of a principal.
     ///
     /// # Errors
-    /// The principal may not do everything that the transaction has, in either branch; those of
-    /// [`State::txn_read`].
+    /// The principal lacks a permission that either branch needs, or [`State::txn_read`] fails.
     pub fn txn_read_by(&self, principal: &Principal, txn: &Txn) -> Result<TxnOutcome, Error> {
         self.meta.auth.access(principal)?.txn(txn)?;
         self.txn_read(txn)

@@ -5,10 +5,10 @@
 //! host drives it in small steps, so members are at different points of it. No read, watch or hash may show
 //! the difference: they skip records that have yet to be removed ([`State::survives`]).
 //!
-//! A pass visits the keys with records to remove, in key order, with a cursor. A compaction during a pass
-//! does not restart it (frequent ones would starve the last keys); its revision applies from there on, and
-//! another pass follows. After a restart a new pass begins: a key's records are removed oldest first, so any
-//! partial removal leaves a valid state.
+//! A pass visits the keys with records to remove, in key order, with a cursor. A new compaction does not
+//! restart a running pass, or frequent compactions would starve the last keys. The pass applies the new
+//! revision to the remaining keys, and another pass follows. After a restart a new pass begins: a key's
+//! records are removed oldest first, so any partial removal leaves a valid state.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    /// Returns the pass required by `meta`, from its start.
+    /// Returns a new pass if `meta` has a compaction whose records are not all removed yet.
     pub fn pending(meta: &Meta) -> Option<Self> {
         let target = meta.compact_revision;
         (meta.finished_compaction < target).then(|| Compaction { target, cursor: Box::default() })

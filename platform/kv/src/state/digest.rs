@@ -55,7 +55,7 @@ impl<S: Storage> State<S> {
     /// Begins the checksum of [`hash_kv`](Self::hash_kv).
     ///
     /// # Errors
-    /// The same as those of `hash_kv`.
+    /// The same as for `hash_kv`.
     pub fn begin_hash_kv(&self, revision: i64) -> Result<HashingKv, Error> {
         let compact_revision = self.meta.compact_revision;
         let hash_revision = if revision == 0 { self.meta.revision } else { revision };
@@ -74,7 +74,7 @@ impl<S: Storage> State<S> {
     /// Adds up to `max_records` records to a checksum. Returns the checksum once it covers all records.
     ///
     /// # Errors
-    /// [`Error::Compacted`]: there was a compaction since it was begun.
+    /// [`Error::Compacted`]: there was a compaction since the checksum was begun.
     pub fn continue_hash_kv(
         &self,
         hashing: &mut HashingKv,

@@ -1,9 +1,9 @@
 //! Loading a snapshot into a store that has never been written.
 //!
 //! Until a load is finished, its records are in the storage and in an index of their own, where no read looks
-//! for them. That needs no mark in the storage: an empty store is at revision 1 and has no records, so
-//! records of a store at revision 1 are those of an unfinished load. Any other write to the store ends the
-//! load, and the load's records are discarded.
+//! for them. The storage needs no flag for an unfinished load: an empty store is at revision 1 and has no
+//! records, so records of a store at revision 1 are those of an unfinished load. Any other write to the store
+//! ends the load, and the load's records are discarded.
 
 use alloc::vec::Vec;
 

@@ -13,7 +13,7 @@ use crate::tree::Only;
 /// A range with at most this many keys is read through the index instead of scanning history.
 const NARROW: usize = 64;
 
-/// A section of history.
+/// The changes of a range of revisions, as [`State::history`] returns them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The changes, in order.
@@ -39,9 +39,9 @@ pub struct RevisionRange {
 impl<S: Storage> State<S> {
     /// Returns the changes to the keys of `range` in the revisions from `from` to `to`, inclusive, in order.
     ///
-    /// Revisions are complete. At least one and at most `max_revisions` revisions with changes are read.
-    /// `next` is where to continue; it is `to + 1` (or one after the newest revision, if that is less) after
-    /// everything was read.
+    /// A revision's changes are never split between two calls. At least one and at most `max_revisions`
+    /// revisions with changes are read. `next` is where to continue; it is `to + 1` (or one after the newest
+    /// revision, if that is less) after everything was read.
     ///
     /// # Errors
     /// [`Error::Compacted`] if `from` is below the last compaction.
@@ -73,7 +73,8 @@ impl<S: Storage> State<S> {
         Ok(History { events, next })
     }
 
-    /// Reads every change of a section, in order, except compacted ones. Returns the first unread revision.
+    /// Passes every change in the revisions of `stretch` to `read`, in order, except compacted ones. Returns
+    /// the first unread revision.
     pub(crate) fn walk(&self, stretch: RevisionRange, read: &mut Reader<'_>) -> i64 {
         let mut steps = Steps::new(stretch);
         self.storage.scan(Revision { main: stretch.from, sub: 0 }, &mut |revision, record| {
@@ -89,7 +90,7 @@ impl<S: Storage> State<S> {
     }
 
     /// Like [`State::walk`], but reads only the changes of a range with few keys, through the index. Returns
-    /// `None` if the range has many keys, or the section is so short that scanning it is cheaper.
+    /// `None` if the range has many keys, or `stretch` is so short that scanning it is cheaper.
     pub(crate) fn walk_narrow(
         &self,
         span: Span<'_>,
@@ -110,8 +111,8 @@ impl<S: Storage> State<S> {
         Some(steps.next())
     }
 
-    /// Returns the revisions of changes in a range with few keys, ascending. Each key contributes at most
-    /// `max_revisions + 1` main revisions.
+    /// Returns the revisions at which the keys of `span` changed, ascending, or `None` if it has too many
+    /// keys. Each key contributes at most `max_revisions + 1` main revisions.
     fn places(&self, span: Span<'_>, stretch: RevisionRange) -> Option<Vec<Revision>> {
         let mut places = Vec::new();
         let mut keys = 0;

@@ -21,7 +21,7 @@ use crate::storage::Storage;
 use crate::tree::{Only, Visit};
 use crate::versions::{Head, LATEST, Versions};
 
-/// The number of keys that can be visited in the time of reading one record.
+/// Reading one record from the storage costs about as much as visiting this many keys in the index.
 const WALK_COST: usize = 8;
 
 /// A record found by a range: its revision, and the fields known so far.
@@ -107,9 +107,9 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Returns the number of live keys in a range at revision `at`. Clients page through a range at the
-    /// revision of their first page, which soon is slightly old. The count is then derived from the present
-    /// one and the changes since.
+    /// Returns the number of live keys in a range at revision `at`. If `at` is recent, the count is derived
+    /// from the present count and the changes since. That is common: clients page through a range at the
+    /// revision of their first page.
     fn count_at(&self, span: Span<'_>, at: i64) -> usize {
         let live = self.count_live(span);
         let behind = usize::try_from(self.meta.revision - at).unwrap_or(usize::MAX);
@@ -144,8 +144,9 @@ impl<S: Storage> State<S> {
     fn find<'a>(&'a self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit<'a>> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
-        // Without an order and with another target than the key, etcd applies the limit before it sorts; the
-        // page then has the first keys, not the smallest targets. Clients may notice, so this is kept.
+        // With a sort target other than the key but no sort order, etcd applies the limit before it sorts.
+        // The page then has the first keys, not those with the smallest values of the target. Clients may
+        // notice, so this behaviour is kept.
         let early = by_key || (query.sort_order == SortOrder::None && !filters.any());
         let most = match usize::try_from(query.limit) {
             Ok(limit) if limit > 0 && early => limit.saturating_add(1),

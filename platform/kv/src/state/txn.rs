@@ -8,8 +8,8 @@
 //! 3. *run*: execute the operations in order; each sees the changes before it.
 //!
 //! There is one more check than in etcd: a put that keeps the value of a key which the same transaction has
-//! deleted. The duplicate rule prevents this except for deletions up to `\0`, where etcd panics. Here it is
-//! refused like any put that keeps the value of a missing key.
+//! deleted. Validation refuses that as a duplicate key, except if the deletion's range is open (its end is
+//! `\0`), and then etcd panics. Here it is refused like any put that keeps the value of a missing key.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -99,7 +99,7 @@ impl<S: Storage> State<S> {
                     OpResult::DeleteRange { deleted, prev_kvs }
                 }
                 Op::Txn(nested) => OpResult::Txn(self.execute(nested, path, change)),
-                // The check has refused this already.
+                // `check_puts` has refused such a transaction already.
                 Op::Empty => continue,
             };
             responses.push(OpOutcome { revision: change.seen(), outcome });
@@ -113,9 +113,9 @@ impl<S: Storage> State<S> {
         self.read(range, if newest { LATEST } else { range.revision })
     }
 
-    /// Checks the revision of a range in a transaction. Unlike in a separate range, a negative revision is
-    /// compared with the compact revision, which is initially -1. So -1 is the newest revision until the
-    /// first compaction, and lower ones are always compacted.
+    /// Checks the revision of a range in a transaction. Unlike outside a transaction, a negative revision is
+    /// compared with the compact revision, which is initially -1. So -1 reads the newest revision until the
+    /// first compaction, and anything below -1 always fails as compacted.
     fn check_range(&self, range: &Range) -> Result<(), Error> {
         match range.revision {
             0 => Ok(()),

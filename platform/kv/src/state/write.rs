@@ -31,7 +31,8 @@ impl Change {
         Revision { main: self.main, sub: self.events.len() as i64 }
     }
 
-    /// Returns the store's main revision as this command sees it.
+    /// Returns the store's main revision as this command sees it: the old one until its first change, and the
+    /// new one after that.
     pub fn seen(&self) -> i64 {
         if self.events.is_empty() { self.main - 1 } else { self.main }
     }

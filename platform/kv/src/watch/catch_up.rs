@@ -1,8 +1,9 @@
 //! Reads history for lagging watchers.
 //!
-//! They are served in turn, one batch each. A watcher of few keys is served alone, through the index. For any
-//! other, a section of history is read, and every other queued watcher that needs a part of it is served as
-//! well: after a reconnect, hundreds of watchers need about the same section, and it is read once.
+//! Lagging watchers are served in turn, one batch each. A watcher of few keys is served alone, through the
+//! index. For any other watcher, a range of revisions is scanned, and the scan also serves every other queued
+//! watcher that needs a part of it. After a reconnect, hundreds of watchers need about the same revisions,
+//! and these are then read once.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -22,7 +23,7 @@ struct Batch {
     closed: Option<i64>,
 }
 
-/// The batches from a section of history being read.
+/// One scan of history, with the batches that it fills for the watchers.
 struct Round<'h, S> {
     hub: &'h Hub,
     state: &'h State<S>,
@@ -73,9 +74,9 @@ impl Hub {
         Some(read)
     }
 
-    /// Reads a section of history for the first watcher in the queue, and for others that need it if that
-    /// requires reading all of it. Returns the first unread revision, the batches, and the number of records
-    /// read.
+    /// Reads the revisions of `stretch` for the first watcher in the queue. If that takes a full scan rather
+    /// than index lookups, the scan serves other queued watchers too. Returns the first unread revision, the
+    /// batches, and the number of records read.
     fn gather<S: Storage>(
         &self,
         first: WatcherKey,
@@ -95,8 +96,8 @@ impl Hub {
         (next, round.batches, round.read)
     }
 
-    /// Returns the first watcher in the queue, and the watchers that are no further behind and whose streams
-    /// have space.
+    /// Returns the first watcher in the queue, and the queued watchers that can share its scan from revision
+    /// `from`: those that are no further behind and whose streams have space.
     fn fellows(&self, first: WatcherKey, from: i64) -> Vec<WatcherKey> {
         let mut fellows = Vec::new();
         let mut room: BTreeMap<StreamId, usize> = BTreeMap::new();
@@ -113,7 +114,8 @@ impl Hub {
         fellows
     }
 
-    /// Sends a watcher's batch from a section that was read up to `next`, exclusive.
+    /// Sends a watcher its batch from a scan that ended before revision `next`, and marks the watcher as
+    /// synced if it has caught up.
     fn finish(&mut self, who: WatcherKey, batch: Batch, next: i64, first: bool) {
         let published = self.published;
         let Some(watcher) = self.watcher_mut(who) else { return };

@@ -1,10 +1,10 @@
 //! Finds the watchers of a key without checking each watcher.
 //!
 //! Watchers of single keys are in a map. Watchers of ranges are in a treap ordered by the start of the range,
-//! whose nodes store the furthest end below them, so that the ranges around a key are found in logarithmic
-//! time plus a little for each. (A treap is a search tree that is also a heap by random priorities, which
-//! balance it; see Seidel and Aragon, 1996. The priorities come from a counter, so that runs are
-//! reproducible.) Equal ranges share a node.
+//! whose nodes store the furthest end below them, so that the ranges that contain a key are found in
+//! logarithmic time plus a small cost per match. (A treap is a search tree that is also a heap by random
+//! priorities, which balance it; see Seidel and Aragon, 1996. The priorities come from a counter, so that
+//! runs are reproducible.) Equal ranges share a node.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

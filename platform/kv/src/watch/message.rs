@@ -17,7 +17,7 @@ pub struct WatcherKey {
     pub id: i64,
 }
 
-/// The watch id of responses without a watcher: refused creates and manual progress.
+/// The watch id of responses without a watcher: refused create requests, and answers to progress requests.
 pub const NO_WATCHER: i64 = -1;
 
 /// A change, with the previous record if requested and present.
@@ -80,7 +80,7 @@ pub struct HubOptions {
     pub stream_bytes: usize,
     /// The maximum number of revisions in a batch of history.
     pub batch_revisions: usize,
-    /// A watcher's batch of history ends with the revision that reaches this size.
+    /// A watcher's batch of history is closed at the end of the revision in which it reaches this many bytes.
     pub batch_bytes: usize,
 }
 

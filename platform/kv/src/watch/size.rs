@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::WatchEvent;
 use crate::record::{KeyValue, Record};
 
-/// The size of the rest of a message: header, ids and flags.
+/// The size of a watch message without its events: header, ids and flags.
 pub const MESSAGE_OVERHEAD: usize = 64;
 
 /// Returns the encoded size of an event.
@@ -72,7 +72,7 @@ mod tests {
         }
     }
 
-    /// The expected sizes are counted by hand from the field list of `mvccpb`.
+    /// The expected sizes are worked out from the field list of `mvccpb`.
     #[test]
     fn events() {
         let key = Bytes::from_static(b"key");

@@ -141,8 +141,8 @@ impl Stream {
         if open { self.capacity.saturating_sub(self.outstanding.len()) } else { 0 }
     }
 
-    /// Returns true if enough has been received for the blocked watchers to continue. One free slot is not
-    /// enough: they would queue up again for each single message.
+    /// Returns true if the stream is at most half full, so its blocked watchers may continue. Waking them for
+    /// one free slot would block and requeue them for every single message.
     pub fn has_room_again(&self) -> bool {
         self.outstanding.len() <= self.capacity / 2 && self.outstanding_bytes <= self.capacity_bytes / 2
     }

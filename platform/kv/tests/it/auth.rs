@@ -209,7 +209,7 @@ fn authentication_needs_a_root_and_keeps_it() {
     assert_eq!(world.auth(AuthChange::Enable), Err(Error::RootUserMissing));
     world.auth(AuthChange::UserAdd { name: name(), password: None }).unwrap();
     assert_eq!(world.auth(AuthChange::Enable), Err(Error::RootRoleMissing));
-    // The role needs no entry.
+    // The role `root` can be granted without having been created.
     world.auth(AuthChange::UserGrantRole { user: name(), role: name() }).unwrap();
     let revision = world.state.auth().revision();
     assert!(world.auth(AuthChange::Enable).is_ok());

@@ -34,7 +34,7 @@ fn versions_superseded_within_one_revision() {
     assert_ne!(store.state.digest(), digest);
     let digest = store.state.digest();
     for done in [false, true] {
-        // Short enough to be read from the storage, and long enough to be found through the index.
+        // The short range of revisions is read by a scan of the storage, the long one through the index.
         for to in [4, 100] {
             assert_eq!(seen(&store, &everything, 4, to), [at(1), at(2)], "b's deletion and a's put, {done}");
             assert_eq!(seen(&store, &keys("a", ""), 4, to), [at(2)], "{done}");
@@ -50,7 +50,7 @@ fn versions_superseded_within_one_revision() {
     assert_eq!(store.state.index_len(), 2);
 }
 
-/// A compaction that comes while a pass is under way is not finished with that pass.
+/// A compaction that arrives during a pass of physical removal needs another pass to finish.
 #[test]
 fn a_second_compaction_during_a_pass() {
     let mut store = Store::new();

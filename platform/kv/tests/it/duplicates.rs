@@ -1,4 +1,4 @@
-//! The validation of transactions compared with checks of all pairs.
+//! The check for duplicate keys in transactions, compared with a naive check of all pairs of operations.
 
 use crate::common::random;
 use proptest::prelude::*;
@@ -13,7 +13,7 @@ struct Changes<'a> {
 
 impl<'a> Changes<'a> {
     fn put(&mut self, key: &'a [u8]) -> Option<()> {
-        // For this rule an open end is the key of one zero byte.
+        // As in etcd's check for duplicates, the open end `\0` is taken literally, as a key.
         let deleted = |range: &&KeyRange| match &*range.end {
             [] => range.key == key,
             end => &*range.key <= key && key < end,

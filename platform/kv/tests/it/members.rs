@@ -84,8 +84,7 @@ fn duplicate_ids_and_urls_are_refused() {
     drop(with(members, &[add(40, "c")]));
 }
 
-/// A removed id does not return, and its member is as unknown as one that never was: etcd's clients see one
-/// text.
+/// A removed id cannot be used again. As in etcd, clients get the same error as for an id that never existed.
 #[test]
 fn a_removed_id_never_returns() {
     let members = with(three(), &[remove(30)]);
@@ -148,7 +147,7 @@ fn a_quorum_of_started_voters_remains() {
     drop(with(none, &[MemberChange::Promote { id: 40, strict: false }]));
 }
 
-/// After a lost disk, the member returns as a learner with another id, in its old position, and the old id
+/// After a lost disk, the member returns as a learner with a new id and its old name and URLs, and the old id
 /// cannot return. It does not count towards the maximum number of learners.
 #[test]
 fn a_lost_member_is_replaced_in_one_step() {

@@ -156,8 +156,8 @@ proptest! {
             members.step(step);
         }
         members.compare(&probe, &reads);
-        // Finishing the physical removal changes nothing visible, and afterwards both members have done the
-        // same work.
+        // Finishing the physical removal changes nothing visible, and afterwards both members
+        // have identical storage.
         while members.brisk.compact_step(2) {}
         members.compare(&probe, &reads);
         while members.idle.compact_step(1000) {}

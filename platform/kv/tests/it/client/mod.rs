@@ -79,8 +79,8 @@ impl Client {
         assert!(changes.count() <= self.capacity, "more changes queued than agreed");
     }
 
-    /// Checks a message as soon as it is put on the stream. When the client takes it later, it is only
-    /// counted.
+    /// Checks a message as soon as it is put on the stream. Taking it from the inbox later
+    /// involves no further check.
     pub fn receives(&mut self, message: WatchMessage, truth: &Truth<'_>) {
         self.inbox.push_back(message.clone());
         if let Some(parts) = &self.parts {
@@ -171,7 +171,7 @@ impl Client {
     }
 
     /// Checks the guarantees ordered, unique, reliable and atomic at once: a response with header revision H
-    /// holds exactly the changes after what is covered and up to H.
+    /// holds exactly the changes after the watcher's `covered` revision and up to H.
     fn sees_whole(&mut self, message: &WatchMessage, truth: &Truth<'_>) {
         let watched = self.watched.get_mut(&message.watch_id).expect("checked");
         assert!(message.revision <= truth.published);

@@ -24,7 +24,7 @@ impl Roster {
         all
     }
 
-    /// Returns etcd's `nmembers` and `nstarted`, counted on from the given values, and whether the started
+    /// Returns etcd's `nmembers` and `nstarted`, added to the given initial values, and whether the started
     /// ones form a quorum.
     fn quorum(&self, mut members: usize, mut started: usize, but: u64) -> (usize, usize, bool) {
         for member in self.members.iter().filter(|member| !member.is_learner && member.id != but) {

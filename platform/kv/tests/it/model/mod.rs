@@ -297,7 +297,7 @@ impl Model {
     }
 
     /// Returns the changes that compactions leave: at or below the compact revision only the newest of a key,
-    /// and that only if it is a put, or a deletion exactly there.
+    /// and that only if it is a put, or a deletion at exactly the compact revision.
     pub fn kept(&self) -> Vec<Event> {
         let newest: BTreeMap<&Bytes, Revision> = self
             .changes
