@@ -218,7 +218,7 @@ impl Hub {
 
     /// Handles a progress request. It is answered only if all watchers of the stream are synced, and none
     /// starts after the next revision: a client that resumed such a watcher from the response would receive
-    /// changes from before its start. Otherwise there is no answer, and the client repeats the request.
+    /// changes from before its start. Otherwise nothing is sent, and the client repeats the request.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(on) = self.streams.get(&stream) else { return };
         let reached = |watcher: &Watcher| watcher.is_dead() || watcher.has_reached(self.published);

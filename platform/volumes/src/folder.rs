@@ -8,13 +8,13 @@
 //!
 //! | field | what it detects |
 //! |---|---|
-//! | `folder` | a folder that is missing or exchanged. This needs no other member, and works at every cluster level |
+//! | `folder` | a missing or exchanged folder. This needs no other member, and works at every cluster level |
 //! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
-//! | `store`, `member` | for a member without a copy of the label: whether the folder belonged to a former member of the same store |
+//! | `store`, `member` | without a copy of the label: whether the folder was a former member's in this store |
 //!
 //! The copy is written before the label, so the label's generation is never the greater one. Only a folder's
-//! first label is written before the copy; it has generation 0, and is ignored as long as there is no copy.
-//! Release 0.3 wrote no labels, and ignores them.
+//! first label is written before the copy; it has generation 0, and is ignored until a copy exists. Release
+//! 0.3 wrote no labels, and ignores them.
 
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -6,7 +6,9 @@
 //! | block | a section of a blob: the unit that is sent, stored and repaired |
 //! | volume | an entry of the directory that says which members keep a blob's blocks. It is placed and moved like a group |
 //! | owner | a consensus group that lists the blobs which it needs: see [`Owner`] |
-//! | epoch | a counter that an owner raises at intervals. An upload that is two epochs old is *fenced*: it can no longer commit. So no clock decides what is garbage |
+//! | epoch | a counter that an owner raises at intervals, so that no clock decides what is garbage |
+//!
+//! An upload that began two epochs ago is *fenced*: it can no longer commit, unless its owner lists the blob.
 //!
 //! [`Volumes`] is written as futures which reach clock, disk and network only through a [`Host`]: the server
 //! polls them with threads, the simulator in an order that its seed decides.

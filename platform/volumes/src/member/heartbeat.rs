@@ -5,7 +5,7 @@
 //!
 //! | a member is | if | and then |
 //! |---|---|---|
-//! | slow | it has not stored a block within a second of the majority, or says that its disk stalls or fails | uploads leave it out while others suffice |
+//! | slow | it lags a second on a block, or its disk stalls or fails | uploads skip it while others suffice |
 //! | suspected | a heartbeat has had no answer for a second | it is slow; reads and commands go to it last |
 //! | hung | a heartbeat has had no answer for five seconds | moves and operator commands treat it as dead |
 //!
