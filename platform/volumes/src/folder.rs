@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `folder` | a missing or exchanged folder. This needs no other member, and works at every cluster level |
 //! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
-//! | `store`, `member` | without a copy of the label: whether the folder was a former member's in this store |
+//! | `store`, `member` | without a copy of the label: whether a former member of this store had the folder |
 //!
 //! The copy is written before the label, so the label's generation is never the greater one. Only a folder's
 //! first label is written before the copy; it has generation 0, and is ignored until a copy exists. Release
