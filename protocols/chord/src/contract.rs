@@ -121,8 +121,9 @@ pub enum Effect {
     },
     Joined,
     JoinFailed(Refusal),
-    /// This node is now responsible for the keys after `from`, up to and including `upto`. After a join they
-    /// are still at `at`, if known; if their previous node died, replicas have them.
+    /// This node is now responsible for the keys after `from`, up to and including `upto`. `at` is the node
+    /// that still has their data, after a join or a departure. If it is `None`, their previous owner is
+    /// unknown or dead, and the data must come from replicas.
     Gained {
         from: Id,
         upto: Id,

@@ -32,9 +32,9 @@ pub struct View {
     pub alone: bool,
     pub predecessor: Option<Peer>,
     pub successors: Vec<Peer>,
-    /// The exchange in progress: its reason, the node queried, and its token.
+    /// The pending query for another node's pointers: its reason, the node queried, and its token.
     pub asking: Option<(Reason, Peer, Token)>,
-    /// The node that notified this one during the exchange.
+    /// A node whose `Notify` arrived during that query; it is handled afterwards.
     pub notified: Option<Peer>,
     /// A neighbour that has announced its departure: late messages from it are ignored.
     pub departed: Option<Peer>,
@@ -90,8 +90,8 @@ impl<R: Rules> Chord<R> {
         chord
     }
 
-    /// Creates the first and only member of a ring. Failures are tolerated only once there are r + 1 other
-    /// permanent members.
+    /// Creates the first and only member of a ring. The ring tolerates failures only once it has r + 1 other
+    /// permanent members, where r is [`Config::successors`].
     pub fn alone(config: Config, seed: u64) -> Self {
         Chord { phase: Phase::Member, alone: true, ..Chord::new(config, seed) }
     }
@@ -165,8 +165,8 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Schedules another stabilisation soon, because the queried node was busy, but at a different time than
-    /// other nodes.
+    /// Schedules another stabilisation soon, because the queried node was busy. The delay is random, so that
+    /// nodes do not collide again.
     pub(crate) fn retry_soon(&mut self) {
         let wait = self.random.between(1, 2 + u64::from(self.config.timeout_ticks));
         self.stabilise_at = self.stabilise_at.min(self.now + wait);
@@ -209,8 +209,8 @@ impl<R: Rules> Chord<R> {
 
     /// Returns the answer to a query for this node's pointers.
     ///
-    /// A node that receives its own query has mistaken an earlier incarnation of itself for another node.
-    /// That incarnation is gone.
+    /// A node can receive its own query if it has a pointer to itself from before a restart. It answers
+    /// `Absent`, because that incarnation is gone.
     fn pointers(&self, from: NodeId, token: Token) -> Message {
         if self.phase != Phase::Member || from == self.config.own.node {
             return Message::Absent { token };

@@ -15,8 +15,8 @@ pub(crate) const FINGERS: u8 = 64;
 /// Invariant: each leads to a node other than this one. `fix_finger` keeps them correct.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fingers {
-    /// Runs of equal fingers: the number of the first, and its node. With N nodes there are about log₂ N
-    /// runs.
+    /// Runs of consecutive fingers that point to the same node: the number of the run's first finger, and
+    /// that node. With N nodes there are about log₂ N runs.
     runs: Vec<(u8, Option<Peer>)>,
     /// The finger to fix next.
     next: u8,
@@ -69,7 +69,7 @@ impl Fingers {
         number
     }
 
-    /// Sets a finger, and all later ones that begin before the node it leads to.
+    /// Points finger `number` to `peer`, and also every later finger whose start is at or before `peer`.
     pub fn set(&mut self, own: Id, number: u8, peer: Peer) {
         let reaches = |other: u8| other >= number && start(own, other).within(own, peer.id);
         let peer_is_other = peer.id != own;

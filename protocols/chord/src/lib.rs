@@ -43,8 +43,8 @@
 //!    entries.
 //! 2. A node becomes first successor or predecessor only after it has answered.
 //! 3. While it waits for an answer that may change its pointers, it does not reveal them: queries are
-//!    answered with [`Message::Busy`]. So every change takes effect, for all observers, when the answer to it
-//!    was sent.
+//!    answered with [`Message::Busy`]. So, to all observers, a change appears to happen at the moment when
+//!    the answer that caused it was sent.
 //!
 //! # Caveats
 //!

@@ -61,7 +61,8 @@ impl<R: Rules> Chord<R> {
     pub(crate) fn fix_finger(&mut self, effects: &mut Effects) {
         let own = self.config.own.id;
         let Some(head) = self.successors.first().copied() else { return };
-        // Fingers that begin before the first successor lead to it, and need no lookup.
+        // Fingers whose start is at or before the first successor point to that successor, and need no
+        // lookup.
         let first = (0..FINGERS).find(|number| !start(own, *number).within(own, head.id)).unwrap_or(FINGERS);
         if first > 0 {
             self.fingers.set(own, 0, head);
@@ -90,7 +91,7 @@ impl<R: Rules> Chord<R> {
         self.start_here(Lookup::new(Purpose::Finger(finger), key, Manner::Iterative), effects);
     }
 
-    /// Starts joining, with a lookup of this node's own identifier, through a node whose identifier is
+    /// Starts joining: looks up this node's own identifier through the member `through`, whose identifier is
     /// unknown.
     pub(crate) fn join(&mut self, through: NodeId, effects: &mut Effects) {
         if self.phase != Phase::Outside {
@@ -99,7 +100,7 @@ impl<R: Rules> Chord<R> {
         self.phase = Phase::Joining;
         let key = self.config.own.id;
         let mut lookup = Lookup::new(Purpose::Join, key, Manner::Iterative);
-        // Place the contact node at the greatest possible distance, so that every node it names is nearer.
+        // Give the contact node the identifier furthest from the key, so that every node it names is nearer.
         lookup.add_candidates([Peer { id: Id(key.0.wrapping_add(1)), node: through }]);
         let token = self.token();
         self.ask_next(token, lookup, effects);
@@ -140,7 +141,8 @@ impl<R: Rules> Chord<R> {
         u64::from(self.config.timeout_ticks) * u64::from(self.config.tries.max(1))
     }
 
-    /// Returns the node responsible for keys after `predecessor`.
+    /// Returns the owner of the keys after `predecessor`: its successor, or `predecessor` itself if it is
+    /// alone.
     fn owner_after(&self, predecessor: Peer, successor: Option<Peer>) -> Peer {
         successor.filter(|_| R::owner_is_successor()).unwrap_or(predecessor)
     }
@@ -219,7 +221,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Considers the receiver dead, and queries the next candidate.
+    /// Handles a lookup request without an answer: drops the silent node from the fingers, and tries another.
     fn unanswered(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
         lookup.timeouts += 1;
         if !R::tries_others() {

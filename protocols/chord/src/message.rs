@@ -20,7 +20,7 @@ pub struct Token(pub u64);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
-    /// A query for the receiver's pointers, in order to change one's own.
+    /// Asks for the receiver's predecessor and successors, so that the sender can update its own.
     Query {
         token: Token,
     },
@@ -30,7 +30,7 @@ pub enum Message {
         predecessor: Option<Peer>,
         successors: Vec<Peer>,
     },
-    /// The sender is in an exchange itself, and its pointers may be about to change. Retry later.
+    /// The sender awaits the answer to a query of its own, which may change its pointers. Retry later.
     Busy {
         token: Token,
     },

@@ -1,4 +1,4 @@
-//! Requests that wait for an answer: the exchange that may change a pointer, and lookups.
+//! Requests that wait for an answer: the one query that may change a pointer (the *exchange*), and lookups.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -18,7 +18,8 @@ pub enum Reason {
     Successor,
     /// Stabilisation: the first successor named the receiver as its predecessor.
     Nearer,
-    /// Rectification: the given peer sent a notification, and the receiver is the current predecessor.
+    /// Rectification: the given peer claims to be this node's predecessor, and the query checks whether the
+    /// current predecessor is alive.
     Rectify(Peer),
     /// The receiver sent a notification after announcing its departure: check whether it is back or the
     /// notification was late.

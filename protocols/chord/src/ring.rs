@@ -1,19 +1,20 @@
 //! The operations that change the ring: join, stabilise, rectify, leave.
 //!
-//! Source: Zave, figures 4 to 6. A node changes a pointer only after an answer from the node it will lead to,
-//! in one *exchange* at a time; during an exchange it does not reveal its pointers. So the change might as
-//! well have happened when the answer was sent. Zave's proof requires this, since there both happen at once.
+//! Source: Zave, figures 4 to 6. A node changes a pointer only after an answer from the node it will point
+//! to. Such a query and its answer are an *exchange*. A node has one exchange at a time, and does not reveal
+//! its pointers meanwhile. So the change might as well have happened when the answer was sent. Zave's proof
+//! requires this, since in her model the query and the change are one atomic step.
 //!
 //! | operation | queries | then |
 //! |---|---|---|
-//! | join | the member that would be its predecessor | copies its successor list, if it is |
+//! | join | the member that would be its predecessor | copies its successor list, if it is the predecessor |
 //! | stabilise | the first successor | copies its list; continues with its predecessor if that is nearer |
 //! | | that predecessor | copies its list |
 //! | | no answer | the next node in the list becomes the first |
 //! | rectify, when notified | the predecessor, unless the notifying node is nearer | adopts the notifying node, if there is no answer |
 //!
-//! A list may be short for a while after its first node has died, where Zave fills it with an unused
-//! position. Neither adds a live successor.
+//! After its first node has died, a successor list stays short until it is next copied. Zave pads it with an
+//! unused identifier instead, which adds no live successor either.
 
 use alloc::vec::Vec;
 
@@ -59,7 +60,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Ends an exchange, and handles a notification that arrived meanwhile.
+    /// Once no query is pending any more, handles a `Notify` that was deferred during the query.
     fn finish_exchange(&mut self, effects: &mut Effects) {
         if self.exchange.is_none()
             && self.phase == Phase::Member
@@ -137,7 +138,7 @@ impl<R: Rules> Chord<R> {
         self.alone = false;
     }
 
-    /// Handles the answer that the queried node is alive, but in an exchange itself.
+    /// Handles `Busy`: the queried node is alive, but awaits the answer to a query of its own.
     pub(crate) fn on_busy(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
         let Some(exchange) = self.take_exchange(from, token) else { return };
         match exchange.reason {
@@ -243,8 +244,8 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Continues a join with the answer of the queried member, which is this node's predecessor or refers to
-    /// a nearer one.
+    /// Continues a join with the successor list of `member`: joins right after `member`, or queries a node of
+    /// that list that is nearer to this node.
     fn on_join_state(&mut self, member: Peer, list: Vec<Peer>, effects: &mut Effects) {
         let own = self.config.own;
         let head = list.first().map_or(member, |head| *head);
@@ -268,7 +269,7 @@ impl<R: Rules> Chord<R> {
     fn become_member(&mut self, effects: &mut Effects) {
         self.phase = Phase::Member;
         effects.push(Effect::Joined);
-        // No node refers to this one yet. Its successor should learn of it before the next round.
+        // No node points to this one yet. Stabilise at once, so that its successor learns of it.
         self.stabilise(effects);
     }
 
@@ -295,8 +296,8 @@ impl<R: Rules> Chord<R> {
         effects.push(Effect::Left);
     }
 
-    /// Handles the departure of a neighbour. Its message has its state at departure, as if it had answered a
-    /// query and died at once.
+    /// Handles the departure of a neighbour. `list` is its successor list when it left, and is treated as if
+    /// it had answered a query and then died.
     pub(crate) fn on_leaving(&mut self, peer: Peer, list: &[Peer], effects: &mut Effects) {
         if self.phase != Phase::Member {
             return;
@@ -310,7 +311,7 @@ impl<R: Rules> Chord<R> {
         }
         self.successors.retain(|other| *other != peer);
         if self.successors.is_empty() {
-            // This node is its only successor, so no other node is left.
+            // If the departing node had no successor but this node, this node is now the only member.
             let only = list.iter().all(|other| other.id == self.config.own.id);
             if only && !self.alone {
                 if self.predecessor.is_some() {

@@ -7,8 +7,8 @@
 /// The provided methods are Zave's and TON's rules; overriding one makes a known-bad variant, or the
 /// original.
 pub trait Rules {
-    /// A node adopts a pointer only after an answer from the node it leads to, never on another node's word:
-    /// in a ring that changes, that node may have died (Zave: StabilizeFromPredecessor queries first).
+    /// A node points to another only after that node has answered it, not when a third node names it: the
+    /// named node may have died meanwhile (Zave: StabilizeFromPredecessor queries first).
     fn hears_first() -> bool {
         true
     }

@@ -1,8 +1,8 @@
 //! Events in, effects out.
 //!
 //! A [`Site`](crate::Site) is a value with one mutation, [`Site::step`](crate::Site::step). Each replica of a
-//! site holds one; the group's leader *drives*, the others do not. A site that consists of one process drives
-//! whenever it runs.
+//! site holds one. Only the group's leader *drives*: it sends messages and proposes records. A site that
+//! consists of one process drives whenever it runs.
 //!
 //! # What is durable
 //!
@@ -14,8 +14,8 @@
 //! later: a host may send at once.
 //!
 //! The driver's other state (timers, votes, transactions waiting for locks) is volatile. A host sends
-//! [`Event::Drive`] once a leader has applied everything its predecessors committed. Safety does not depend
-//! on it, but before that the driver lacks information.
+//! [`Event::Drive`] once a leader has applied everything its predecessors committed. Sending it earlier is
+//! safe, but the driver would then not know all the transactions that it must take over.
 //!
 //! # Time
 //!
@@ -40,14 +40,16 @@ use crate::work::Work;
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub own: SiteId,
-    /// Ticks a coordinator waits for votes before it aborts, and for the later answers in three phases.
+    /// Ticks a coordinator waits for votes before it aborts. In three-phase commit, also the ticks that it
+    /// waits for acknowledgements of the pre-commit.
     pub vote_ticks: u64,
     /// Ticks until an unanswered message is sent again, or a record that the log refused is proposed again;
     /// up to four times that after several failures.
     pub retry_ticks: u64,
     /// Ticks after its Yes until a participant enquires about the decision.
     pub doubt_ticks: u64,
-    /// Ticks between two proposals to advance the closed timestamp. 0: only when a read waits for it.
+    /// Ticks between two proposals to advance the closed timestamp, at or before which no further transaction
+    /// commits. 0: only when a read waits for it.
     pub close_ticks: u64,
     /// How far the closed timestamp stays behind the clock, in the clock's units.
     pub close_lag: u64,
@@ -55,8 +57,8 @@ pub struct Config {
     pub read_ticks: u64,
     /// The maximum number of transactions that this site coordinates at a time.
     pub max_coordinating: usize,
-    /// The maximum number of transactions waiting for locks, and likewise of those with records to be
-    /// applied.
+    /// The maximum number of transactions waiting for locks. It also enters the limit on records that are not
+    /// applied yet.
     pub max_waiting: usize,
     /// The maximum number of records proposed and not yet applied; others wait. At least 1.
     pub max_proposed: usize,
@@ -116,24 +118,26 @@ pub enum Event {
     Applied(Record),
     /// The log has refused this record, which was proposed here, for example because of overload.
     Lost(Record),
-    /// Raise the floor: transactions of earlier epochs may be forgotten, and are refused from then on.
+    /// Raise the floor, the oldest epoch still accepted: transactions of earlier epochs may be forgotten, and
+    /// are refused from then on.
     Floor(u64),
 }
 
 /// Why a request was refused. Nothing was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// This replica does not drive: send the request to the one that does.
+    /// This replica is not the site's driver: send the request to the group's leader.
     NotDriving,
     /// Another site coordinates the transaction.
     NotCoordinator,
-    /// The transaction's epoch is below the floor: its outcome may be forgotten.
+    /// The transaction's epoch is below the floor, the oldest epoch still accepted: its outcome may be
+    /// forgotten.
     Stale,
     /// The transaction has no participants, too many, or one twice; or too many operations.
     Malformed,
     /// Too many requests are in progress. Retry later.
     Overloaded,
-    /// The timestamp was not closed in time.
+    /// The read timed out: transactions could still commit at or before its timestamp.
     NotClosed,
 }
 
@@ -149,8 +153,8 @@ pub enum Outcome {
     },
     Aborted(Reason),
     Refused(Refusal),
-    /// This replica no longer drives, and does not know the outcome. Repeat the request, under the same id,
-    /// at the one that does.
+    /// This replica is no longer the site's driver, and does not know the outcome. Repeat the request, under
+    /// the same id, at the new driver.
     Unknown,
 }
 
@@ -203,7 +207,7 @@ pub struct InDoubt {
     pub protocol: Protocol,
     pub participants: Vec<SiteId>,
     pub ts: Timestamp,
-    /// The decision that this site has pre-committed or pre-aborted, in three phases.
+    /// The decision that this site has pre-committed or pre-aborted, in three-phase commit.
     pub accepted: Option<Decision>,
     /// The number of enquiries sent. Only the driver counts them.
     pub asked: u64,

@@ -1,9 +1,9 @@
 //! The coordinator: collects votes, decides, and notifies the participants until all have acknowledged.
 //!
 //! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. Before the decision nothing
-//! is durable: the next driver does not know the transaction, and answers enquiries with Abort once that is
-//! durable. Three phases have one more step, `Ready`. It is durable, since from then on others may commit
-//! without the coordinator.
+//! is durable: the next driver does not know the transaction, so on an enquiry it records an abort and then
+//! answers Abort. Three-phase commit has one more step, `Ready`. It is durable, since from then on the
+//! participants may commit without the coordinator.
 //!
 //! An abort needs no acknowledgement (presumed abort): a participant that has not received it will enquire.
 
@@ -185,7 +185,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Decide { txn, decision, reason, learnt, participants, answers }, effects);
     }
 
-    /// Proposes the decision that the site was ready for (three phases).
+    /// Three-phase commit: proposes the decision in the `Ready` record, after the pre-commit has timed out.
     fn decide_ready(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(ready) = self.state.ready.get(&txn) else { return };
         let decision = if R::third_round_commits() { ready.decision } else { Decision::Abort };
@@ -194,7 +194,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Decide { txn, decision, reason, learnt, participants, answers }, effects);
     }
 
-    /// Acts on the state that results from an applied record about the decision.
+    /// Acts on an applied `Ready`, `Decide` or `Local` record: begins the next phase, or tells the
+    /// participants and the client. `made` has the decision and the result if a `Local` record was carried
+    /// out.
     pub(crate) fn on_decision_applied(
         &mut self,
         txn: TxnId,
@@ -239,7 +241,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Handles a transaction that can no longer commit, because the floor has passed its epoch meanwhile.
+    /// Aborts a transaction whose record was rejected when applied, because its epoch had fallen below the
+    /// floor.
     pub(crate) fn on_stale_record(&mut self, txn: TxnId, effects: &mut Effects) {
         if !self.driving || self.state.ready.contains_key(&txn) {
             return;
@@ -273,8 +276,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Handles a participant's report of a decision that the participants reached among themselves (three
-    /// phases).
+    /// Handles a participant's report of a decision that was reached without the coordinator. Ignored in
+    /// plain two-phase commit, where only the coordinator decides.
     pub(crate) fn learn_decision(
         &mut self,
         from: SiteId,
@@ -296,7 +299,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Decide { txn, decision, reason, learnt, participants, answers }, effects);
     }
 
-    /// Acts on undecided transactions that are due.
+    /// Resends messages for the undecided transactions whose retry timer is due, and handles their timeouts.
     pub(crate) fn tick_coordinator(&mut self, effects: &mut Effects) {
         let (ticks, own) = (self.ticks, self.config.own);
         let mut due = Vec::new();
@@ -333,7 +336,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Sends `PreCommit` to all participants that have not acknowledged it (three phases).
+    /// Three-phase commit: sends `PreCommit` to all participants that have not acknowledged it.
     fn pre_commit(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(ready) = self.state.ready.get(&txn).filter(|ready| ready.protocol.has_three()) else {
             return;
@@ -350,8 +353,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Takes over transactions that an earlier driver was ready to commit, including from its records that
-    /// are applied only now.
+    /// Takes over coordinating every transaction that has a `Ready` record. Called when this replica begins
+    /// to drive, and when such a record is applied, which an earlier driver may have proposed.
     pub(crate) fn resume_ready(&mut self) {
         for (txn, ready) in &self.state.ready {
             let asked = Coordination {
@@ -372,7 +375,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Handles a participant's acknowledgement of the coordinator's pre-commit (three phases).
+    /// Three-phase commit: handles a participant's acknowledgement of the coordinator's pre-commit.
     pub(crate) fn on_coordinator_pre_ack(&mut self, from: SiteId, txn: TxnId, effects: &mut Effects) {
         let Some(ready) = self.state.ready.get(&txn) else { return };
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };
@@ -406,7 +409,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Continues an earlier driver's notifications.
+    /// Takes over notifying the participants of committed transactions that not all of them have
+    /// acknowledged.
     pub(crate) fn resume_notifying(&mut self) {
         for txn in &self.state.open {
             let participants = self.state.verdicts.get(txn).map(|verdict| verdict.participants.clone());

@@ -35,8 +35,10 @@ impl<R: Rules> Driver<R> {
         Driver { config, driving: false, volatile, reads, ticks: 0, now, rules: PhantomData }
     }
 
+    /// Handles an event, which only reads `state`.
+    ///
     /// # Panics
-    /// The event is [`Event::Applied`], for which there is [`Driver::apply`].
+    /// If the event is [`Event::Applied`]: use [`Driver::apply`] for that.
     pub fn step<S: Resource>(&mut self, state: &State<S>, event: Event, effects: &mut Effects) {
         match event {
             Event::Tick { now } => (self.ticks, self.now) = (self.ticks + 1, now),
@@ -60,7 +62,7 @@ impl<R: Rules> Driver<R> {
         Step { config, state, driving, driver: &mut self.volatile, reads: &mut self.reads, ticks, now, rules }
     }
 
-    /// Takes a reading of the clock between ticks. Timeouts do not advance.
+    /// Updates the clock reading between ticks. Timeouts do not advance.
     pub fn set_clock(&mut self, now: Timestamp) {
         self.now = now;
     }

@@ -24,12 +24,12 @@ impl<S: Resource> State<S> {
         !self.prepared.is_empty()
     }
 
-    /// Returns true if a prepared transaction has locked any of this work.
+    /// Returns true if a lock of a prepared transaction conflicts with this work.
     pub fn conflicts(&self, work: &Work) -> bool {
         self.has_locks() && !self.locks.conflicts(TxnId::default(), work).is_empty()
     }
 
-    /// Returns one of the prepared transactions that have locked any of this work.
+    /// Returns the oldest prepared transaction whose locks conflict with this work, if any.
     pub fn holder(&self, work: &Work) -> Option<TxnId> {
         self.locks.conflicts(TxnId::default(), work).first().map(|(_, txn)| *txn)
     }
@@ -39,7 +39,7 @@ impl<S: Resource> State<S> {
         self.locks.holds(txn)
     }
 
-    /// Returns true if nothing would be lost with this site: no record was ever applied.
+    /// Returns true if the site has no transaction state, so that nothing would be lost by dropping it.
     pub fn is_blank(&self) -> bool {
         let State { prepared, finished, ready, verdicts, floor, high, .. } = self;
         prepared.is_empty()

@@ -13,8 +13,8 @@ pub struct SiteId(pub u64);
 /// decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
-    /// The coarse time of the transaction's start. Decisions are remembered until the epoch is below a site's
-    /// floor; from then on no transaction of that epoch may start there.
+    /// The coarse time of the transaction's start. A site remembers the decision until this is below its
+    /// *floor*, the oldest epoch that it accepts; from then on no transaction of this epoch may start there.
     pub epoch: u64,
     pub coordinator: SiteId,
     /// A number that is unique at the coordinator within the epoch.
@@ -50,8 +50,8 @@ impl Timestamp {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// An attempt to terminate a transaction of three phases (Keidar and Dolev: "elected"). The smallest is the
-/// coordinator's.
+/// Identifies an attempt to decide a three-phase transaction, like a Paxos ballot (Keidar and Dolev:
+/// "elected"). The smallest ballot is the coordinator's; participants use greater ones when it is silent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ballot {
     /// The number of the attempt; 0 is the coordinator's only.

@@ -1,5 +1,8 @@
 //! Atomic commit as a pure value: all sites of a transaction carry it out, or none does.
 //!
+//! A *site* is a replicated group, or one process with a disk. Its *driver* is the replica that sends its
+//! messages and proposes its records: the group's leader.
+//!
 //! Sources: Gray, "Notes on Data Base Operating Systems" (1978); Rosenkrantz, Stearns and Lewis, "System
 //! Level Concurrency Control for Distributed Database Systems" (1978), wait-die; Skeen, "Nonblocking Commit
 //! Protocols" (1981), three phases; Mohan, Lindsay and Obermarck, "Transaction Management in the R*
@@ -46,8 +49,8 @@
 //! # Caveats
 //!
 //! * A parallel commit cannot be aborted while the site of a participant that may have voted is down.
-//! * Two phases block while the coordinator's site is down and no participant knows the decision. If sites
-//!   are groups, that is while a majority of one is down.
+//! * Two-phase commit blocks while the coordinator's site is down and no participant knows the decision. A
+//!   site that is a group is down while a majority of its replicas is.
 
 #![no_std]
 #![forbid(unsafe_code)]

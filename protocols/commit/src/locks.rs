@@ -47,7 +47,7 @@ impl Locks {
         self.held.insert(txn, (seniority, spans));
     }
 
-    /// Releases all locks of a transaction. Returns true if it had an entry.
+    /// Releases all locks of a transaction. Returns true if [`holds`](Self::holds) was true for it.
     pub fn release(&mut self, txn: TxnId) -> bool {
         let Some((_, spans)) = self.held.remove(&txn) else { return false };
         for span in spans {
@@ -86,12 +86,12 @@ impl Locks {
         found
     }
 
-    /// Returns the transactions with an entry, even one without locks.
+    /// Returns the transactions registered by [`hold`](Self::hold), even if their work needed no locks.
     pub fn holders(&self) -> impl Iterator<Item = TxnId> {
         self.held.keys().copied()
     }
 
-    /// Returns true if the transaction has an entry.
+    /// Returns true if the transaction was registered by [`hold`](Self::hold), and not released since.
     pub fn holds(&self, txn: TxnId) -> bool {
         self.held.contains_key(&txn)
     }

@@ -1,7 +1,7 @@
 //! The messages between sites, and their encoding.
 //!
-//! `docs/learn/commit.md` has a table of senders and receivers. A message refers to state that is applied at
-//! its sender, and so stays true. Decoding never panics.
+//! `docs/learn/commit.md` has a table of senders and receivers. A message reports only state that its sender
+//! has applied, so a crash cannot make it untrue. Decoding never panics.
 
 use alloc::vec::Vec;
 
@@ -53,7 +53,7 @@ pub enum Body {
     Enquiry,
     /// Coordinator to a participant that enquires: not decided yet, and in progress.
     Wait,
-    /// Leader of an attempt to participants: pre-commit, or pre-abort.
+    /// Leader of an attempt ([`Ballot`]) to participants: pre-commit, or pre-abort.
     PreCommit {
         ballot: Ballot,
         decision: Decision,
@@ -62,11 +62,12 @@ pub enum Body {
     PreAck {
         ballot: Ballot,
     },
-    /// Leader of an attempt to participants: join, and report your state.
+    /// Leader of an attempt to participants: join this ballot, and report your state. In a parallel commit,
+    /// the coordinator's request for a missing vote.
     Query {
         ballot: Ballot,
     },
-    /// Participant to the leader of an attempt: prepared, and the decision is unknown.
+    /// Answers `Query`: the participant is prepared, and does not know the decision.
     State {
         ballot: Ballot,
         /// The latest attempt in which the participant pre-committed or pre-aborted, and which of the two.

@@ -1,16 +1,17 @@
-//! Parallel commit, a form of two phases with one consensus round less before the client is told.
+//! Parallel commit: a form of two-phase commit that answers the client one consensus round earlier.
 //!
-//! Two phases make two things durable one after the other: the votes, then the decision. Here a record that
-//! marks the transaction as staged and lists its participants ([`Record::Ready`]) becomes durable *while* the
-//! votes are collected. Once that record and all votes are durable, the transaction is committed: each of
-//! them is written once, so every observer comes to the same result. The driver tells the client at once, and
-//! records the decision afterwards. CockroachDB calls this parallel commits; Gray and Lamport's Paxos Commit
-//! (2006) saves the same round, with a consensus instance for each vote.
+//! Two-phase commit makes two things durable one after the other: the votes, then the decision. Here a record
+//! that marks the transaction as staged and lists its participants ([`Record::Ready`]) becomes durable
+//! *while* the votes are collected. Once that record and a Yes of every participant are durable, the
+//! transaction is committed: each of them is written once, so every observer comes to the same result. The
+//! driver tells the client at once, and records the decision afterwards. CockroachDB calls this parallel
+//! commits; Gray and Lamport's Paxos Commit (2006) saves the same round, with a consensus instance for each
+//! vote.
 //!
 //! The price: the coordinator can no longer abort on its own. After the timeout, or when it takes over from
-//! an earlier driver, it queries all participants for their votes. A participant that has not voted first
-//! refuses permanently; only a No aborts the transaction. The coordinator waits while the site of a
-//! participant that may have voted is down.
+//! an earlier driver, it queries all participants for their votes. A participant that has not voted yet then
+//! records a No; only a No aborts the transaction. The coordinator waits while the site of a participant that
+//! may have voted is down.
 
 use crate::contract::{Effects, send};
 use crate::ids::{Ballot, Timestamp, TxnId};
@@ -22,7 +23,7 @@ use crate::volatile::Stage;
 use crate::work::Resource;
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Records that the transaction is staged. Its commit timestamp follows from the votes.
+    /// Proposes the staging record. The decision in it is a placeholder: the real one follows from the votes.
     pub(crate) fn stage(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(asked) = self.driver.coordinating.get(&txn) else { return };
         let (protocol, decision) = (asked.protocol, Decision::Commit { ts: Timestamp(0), first: true });
@@ -39,7 +40,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return;
         }
         if asked.stage == Stage::Deciding {
-            // The coordinator's proposal to abort came after the staging record, so the votes decide.
+            // The coordinator proposed to abort, but the staging record was applied first, so the abort had
+            // no effect. The votes decide.
             asked.stage = Stage::Asking;
         }
         if asked.votes.len() == asked.works.len() {
@@ -47,7 +49,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Queries the participants whose votes are missing. One that has not voted will refuse.
+    /// Queries the participants whose votes are missing. A participant that has not voted yet then votes No.
     pub(crate) fn ask_for_votes(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };
         asked.stage = Stage::Asking;

@@ -1,9 +1,9 @@
 //! The participant: locks, votes, and transactions in doubt.
 //!
-//! `Idle → VotedNo | Prepared → Committed | Aborted`. Each vote is a record, also a No, so a vote once sent
-//! never changes. After Yes the participant enquires at the coordinator, then also at the other participants.
-//! A participant that has not voted first makes sure that it never votes Yes, and then answers that the
-//! transaction is aborted.
+//! `Idle → VotedNo | Prepared → Committed | Aborted`. Each vote is a record, even a No, so a vote once sent
+//! never changes. If no decision follows its Yes, the participant enquires at the coordinator, then also at
+//! the other participants. A participant that is asked before it has voted records a No, and then answers
+//! that the transaction is aborted.
 
 use alloc::vec::Vec;
 
@@ -71,7 +71,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         self.driver.doubts.remove(&txn);
         let Some(finished) = self.state.finished.get(&txn) else {
-            // The transaction committed just now, and its epoch is already below the floor.
+            // The transaction was resolved just now and forgotten at once, because its epoch is already below
+            // the floor. The coordinator may still wait for an acknowledgement.
             if self.state.is_stale::<R>(txn) && !refused {
                 send(effects, txn.coordinator, txn, Body::Ack { result: Bytes::new() });
             }
@@ -94,9 +95,10 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Returns the wait in ticks before the first enquiry or attempt. In three phases an attempt may abort a
-    /// transaction that is making progress. So a participant waits at least as long as the coordinator waits
-    /// for others, and participants try in the order of their ids.
+    /// Returns the ticks that a prepared participant waits for the decision before it enquires, or tries to
+    /// terminate the transaction. In three-phase commit such an attempt may abort a transaction that is
+    /// making progress. So a participant waits longer than the coordinator's timeout, and participants try in
+    /// the order of their ids.
     pub(crate) fn termination_delay(&self, protocol: Protocol, participants: &[SiteId]) -> u64 {
         let before = participants.iter().filter(|site| **site < self.config.own).count() as u64;
         match protocol {
@@ -157,7 +159,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Makes sure that this site never votes Yes, then answers.
+    /// Proposes a No, so that this site can never vote Yes, and answers `from` once that record is applied.
     pub(crate) fn fence(&mut self, from: SiteId, txn: TxnId, effects: &mut Effects) {
         self.leave_queue_of_waiting(txn);
         self.propose_for(from, Record::Refuse { txn, reason: Reason::Fenced }, effects);

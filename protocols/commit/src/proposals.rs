@@ -19,7 +19,8 @@ use crate::contract::{Config, Effect, Effects, backoff};
 use crate::ids::SiteId;
 use crate::record::{Record, Subject};
 
-/// The maximum number of sites to notify of one decision; others will enquire again.
+/// The maximum number of sites that wait to be answered when one record is applied; others will enquire
+/// again.
 const ASKERS: usize = 64;
 
 /// A record that is not applied yet.
@@ -44,7 +45,7 @@ enum Standing {
     },
 }
 
-/// The sort key of proposals: whether the record starts a transaction, then its number.
+/// The order of waiting proposals: records that start a transaction (`true`) go last, then by arrival.
 type Turn = (bool, u64);
 
 #[derive(Clone, Debug, Default)]
@@ -65,7 +66,8 @@ impl Proposals {
         Some(&self.all.get(&subject)?.record)
     }
 
-    /// Proposes a record when the window has space, unless there is one with the same subject.
+    /// Queues a record, to be proposed once fewer than `max_proposed` are in flight. Does nothing if a record
+    /// with the same subject is pending.
     pub(crate) fn add(&mut self, record: Record, config: &Config, effects: &mut Effects) {
         let subject = record.subject();
         if self.all.contains_key(&subject) {
@@ -96,7 +98,7 @@ impl Proposals {
         Some(proposal)
     }
 
-    /// Proposes waiting records while the window has space.
+    /// Proposes waiting records while fewer than `max_proposed` are in flight.
     pub(crate) fn fill(&mut self, config: &Config, effects: &mut Effects) {
         while self.all.len() - self.waiting.len() < config.max_proposed.max(1) {
             let Some((_, subject)) = self.waiting.pop_first() else { return };

@@ -1,13 +1,13 @@
 //! Waiting for locks: wait-die.
 //!
-//! Rosenkrantz, Stearns and Lewis (1978): an older transaction waits for a younger one, a younger one dies.
-//! So no transaction ever waits for an older one, at any site, and there are no deadlocks, although no site
-//! knows the waits at others. A transaction that dies is retried with its original age, and eventually is the
-//! oldest.
+//! Rosenkrantz, Stearns and Lewis (1978): an older transaction waits for a younger one, a younger one dies
+//! (is aborted). So no transaction ever waits for an older one, at any site, and there are no deadlocks,
+//! although no site knows the waits at others. A transaction that dies is retried with its original age, and
+//! eventually is the oldest.
 //!
-//! A transaction is blocked by prepared ones, by those with proposed records, and by older ones that wait.
-//! The latter prevent an old transaction from being overtaken for ever by young ones that share a lock which
-//! it needs exclusively.
+//! A transaction is blocked by conflicting transactions that are prepared, that have a proposed record, or
+//! that are older and wait. Without the last rule, young transactions that share a lock could starve an old
+//! one that needs it exclusively.
 //!
 //! Invariant: no waiting transaction is blocked by an older one.
 
@@ -76,8 +76,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(refusal, effects);
     }
 
-    /// Checks the waiting transactions after a change of locks, the oldest first. Proposes those whose locks
-    /// are free, and aborts those blocked by an older one.
+    /// Checks the waiting transactions after a change of locks, the oldest first. Proposes the record of each
+    /// whose locks are free, and aborts each that is blocked by an older transaction.
     pub(crate) fn retry_waiting(&mut self, effects: &mut Effects) {
         let waiting: Vec<Seniority> = self.driver.waiting.keys().copied().collect();
         for seniority in waiting {
@@ -94,8 +94,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.locks_changed = false;
     }
 
-    /// Handles a record that conflicted with a lock when it was applied. A record of the previous driver took
-    /// that lock, so the proposer did not know of it.
+    /// Tries again to acquire the locks for a record that conflicted with a lock when it was applied. A
+    /// record of the previous driver took that lock, so the proposer did not know of it.
     pub(crate) fn on_lock_conflict(
         &mut self,
         txn: TxnId,
@@ -110,14 +110,15 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Removes a transaction from the queue, and releases the locks of its proposed record.
+    /// Removes a transaction from the lock queue, and releases the locks reserved for its proposed record.
     pub(crate) fn leave_queue(&mut self, txn: TxnId) {
         self.driver.locks_changed = true;
         self.driver.intents.release(txn);
         self.leave_queue_of_waiting(txn);
     }
 
-    /// Removes a transaction from the queue if it waits; a proposed record will still be applied.
+    /// Removes a transaction from the lock queue if it waits there. If its record is already proposed, the
+    /// locks stay reserved, because the record will still be applied.
     pub(crate) fn leave_queue_of_waiting(&mut self, txn: TxnId) {
         if self.driver.wanted.release(txn) {
             self.driver.locks_changed = true;
@@ -127,7 +128,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
 }
 
 impl Volatile {
-    /// Returns the transactions with conflicting locks.
+    /// Returns the transactions that block `work`: prepared, proposed, or older and waiting, with conflicting
+    /// locks.
     fn blockers<S, R: Rules>(
         &self,
         state: &State<S>,

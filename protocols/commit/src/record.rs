@@ -13,10 +13,10 @@
 //! site's driver can be replaced at any moment, and for a while two may drive:
 //!
 //! * *Abort*: a commit of the former driver may still be on its way into the log, and a client that asks
-//!   again must be told the same. As in the literature, nobody needs to acknowledge an abort.
+//!   again must get the same answer. As in the literature, nobody needs to acknowledge an abort.
 //! * *No*: a prepare that arrives twice must not be answered No and then Yes.
-//! * *Ready*, in three phases: from then on others can commit without the coordinator, so its own abort
-//!   competes for the same register.
+//! * *Ready*, in three-phase commit, is durable too: from then on the participants can commit without the
+//!   coordinator, so a later abort by the coordinator must have no effect.
 //!
 //! A participant evaluates its work when the record is applied, not when it is proposed. So all replicas
 //! evaluate the same state, and the locks that a former driver took are seen.
@@ -30,7 +30,7 @@ use quorate_protocol::layout;
 use crate::ids::{Age, Ballot, SiteId, Timestamp, TxnId};
 use crate::work::{PARTICIPANTS, Work};
 
-/// How participants terminate three phases when the coordinator does not answer.
+/// How participants terminate a three-phase commit when the coordinator does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Termination {
     /// Termination by timeouts alone: an uncertain participant aborts, a pre-committed one commits (Skeen
@@ -48,10 +48,10 @@ pub enum Termination {
 /// The commit protocol of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
-    /// Two phases with presumed abort.
+    /// Two-phase commit with presumed abort.
     TwoPhase,
-    /// Two phases, committed as soon as all votes and the staging record are durable, without waiting for the
-    /// record of the decision.
+    /// Two-phase commit that counts as committed as soon as all Yes votes and the staging record
+    /// ([`Record::Ready`]) are durable, without waiting for the record of the decision.
     Parallel,
     ThreePhase(Termination),
 }
@@ -68,7 +68,8 @@ impl Protocol {
 pub enum Decision {
     Commit {
         ts: Timestamp,
-        /// The first branch is taken, not the second.
+        /// True if all comparisons held, so that the first branch (etcd's `success`) is applied, not the
+        /// second.
         first: bool,
     },
     Abort,
@@ -77,16 +78,16 @@ pub enum Decision {
 /// Why a transaction is aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// The transaction conflicts with an older transaction, or one that came before. Retry with a new id and
-    /// the same age.
+    /// The transaction lost a lock conflict with an older transaction (wait-die). Retry with a new id and the
+    /// same age.
     Conflict,
     /// Too many transactions wait at a participant. Retry later.
     Overloaded,
-    /// The transaction's epoch is below a participant's floor.
+    /// The transaction's epoch is below a participant's floor, the oldest epoch that it accepts.
     Stale,
     /// Not all participants voted in time.
     Timeout,
-    /// An enquiry came before the transaction was decided or voted on, which rules out a commit.
+    /// A site was asked about the transaction before it had decided or voted, and so recorded an abort.
     Fenced,
     Decided,
 }
@@ -106,7 +107,7 @@ pub enum Record {
     },
     /// A participant votes No, possibly before it is asked to prepare.
     Refuse { txn: TxnId, reason: Reason },
-    /// A participant joins an attempt, and will not join an earlier one.
+    /// Three-phase commit: a participant joins the attempt `ballot`, and will not join an earlier one.
     Promise { txn: TxnId, ballot: Ballot },
     /// A participant pre-commits, or pre-aborts.
     Accept { txn: TxnId, ballot: Ballot, decision: Decision },
@@ -117,8 +118,9 @@ pub enum Record {
         /// The decision came from the coordinator, which therefore knows it.
         known: bool,
     },
-    /// Three phases: the coordinator has all votes, and will not abort on its own. Parallel commit: it has
-    /// requested the votes, and will abort only if a participant reports that it can no longer vote Yes.
+    /// In three-phase commit: the coordinator has all votes, and will not abort on its own. In parallel
+    /// commit, the staging record: the coordinator has requested the votes, and will abort only if a
+    /// participant reports that it can no longer vote Yes.
     Ready {
         txn: TxnId,
         protocol: Protocol,
@@ -132,15 +134,15 @@ pub enum Record {
         decision: Decision,
         /// The reason for an abort.
         reason: Reason,
-        /// The participants have reported this decision: it counts even if this site was ready for another.
+        /// The decision came from the participants. Only such an abort takes effect after a `Ready` record.
         learnt: bool,
         /// The participants to notify.
         participants: Vec<SiteId>,
         /// The results of reads, for a client that asks again.
         answers: Vec<(SiteId, Bytes)>,
     },
-    /// All participants know of the commit or, at a participant, the coordinator does: the transaction may be
-    /// forgotten once it is below the floor.
+    /// The transaction may be forgotten once its epoch is below the floor. A coordinator records this when
+    /// all participants know of the commit; a participant, when the coordinator knows of it.
     Forget { txn: TxnId },
     /// A transaction of this site alone, decided and carried out if no lock conflicts.
     Local { txn: TxnId, age: Age, work: Work, ts: Timestamp },
@@ -150,7 +152,7 @@ pub enum Record {
     Floor { epoch: u64 },
 }
 
-/// The subject of a record: one record per subject is proposed at a time.
+/// The kind of a record and its transaction. Only one record per subject is proposed at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Subject(u8, TxnId);
 
@@ -177,7 +179,8 @@ impl Record {
         }
     }
 
-    /// Returns true if the record starts a transaction. All others end one, or let other sites end it.
+    /// Returns true if the record is not urgent: it starts a transaction, or is `Close` or `Floor`. All
+    /// others end a transaction, or let other sites end it, and are proposed first.
     pub(crate) fn begins(&self) -> bool {
         matches!(
             self,
@@ -194,7 +197,7 @@ impl Record {
     }
 }
 
-// The first byte is that of the record's subject.
+// Each tag equals the kind in the record's `Subject`.
 layout!(enum Record "commit record" {
     1 => Prepare { txn, age, protocol, participants <- decode_sites, work, ts },
     2 => Refuse { txn, reason },

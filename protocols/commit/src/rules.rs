@@ -7,7 +7,7 @@
 /// The provided methods follow the sources.
 pub trait Rules {
     /// "A participant must record its Yes before it sends it" (Bernstein, Hadzilacos and Goodman §7.4, DT log
-    /// rule 2). Otherwise it forgets in a failure that it may no longer decide alone.
+    /// rule 2). Otherwise a crash could make it forget that it may no longer decide alone.
     fn records_its_yes() -> bool {
         true
     }
@@ -30,8 +30,8 @@ pub trait Rules {
         true
     }
 
-    /// "A process cannot reverse its decision after it has reached one" (BHG §7.3, AC2): what is applied
-    /// first stays.
+    /// "A process cannot reverse its decision after it has reached one" (BHG §7.3, AC2): the first decision
+    /// that is applied stays.
     fn decision_is_final() -> bool {
         true
     }
@@ -74,20 +74,20 @@ pub trait Rules {
     }
 
     /// Parallel commit: the client is told only once the staging record is durable, not only the votes;
-    /// otherwise a driver that does not know of the transaction may fence it.
+    /// otherwise a new driver that does not know of the transaction may abort it on an enquiry.
     fn tells_once_staged() -> bool {
         true
     }
 
-    /// Parallel commit: once staged, a transaction is aborted only if a participant has refused permanently.
-    /// Late votes may still be durable.
+    /// Parallel commit: once staged, a transaction is aborted only if a participant has recorded a No. A
+    /// timeout is not enough: the missing votes may be durable Yes votes, and then the transaction is
+    /// committed.
     fn staged_waits_for_a_no() -> bool {
         true
     }
 
-    /// Three phases: the third round is *commit*. A coordinator that has sent pre-commits does commit, also
-    /// when some participants do not answer (Skeen 1981 §5: they will learn it). Textbooks have a rollback
-    /// there.
+    /// Three-phase commit: a coordinator that has sent pre-commits commits, even if some participants do not
+    /// acknowledge them (Skeen 1981 §5: they will learn the decision). Some textbooks roll back in that case.
     fn third_round_commits() -> bool {
         true
     }
@@ -98,8 +98,8 @@ pub trait Rules {
         true
     }
 
-    /// Quorum termination: an attempt adopts the aim of the latest attempt that it learns of, and aborts only
-    /// if there is none (Keidar and Dolev §4, the decision rule).
+    /// Quorum termination: an attempt adopts the decision that was accepted in the latest attempt it learns
+    /// of, and aborts if there is none (Keidar and Dolev §4, the decision rule).
     fn takes_up_latest_attempt() -> bool {
         true
     }

@@ -24,7 +24,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
         Site::with(config, State::new(resource))
     }
 
-    /// Restores a site from an image of its durable state. It does not drive.
+    /// Restores a site from an image, the output of [`encode`](Self::encode). The site does not drive yet.
     ///
     /// # Errors
     /// The bytes are not such an image.
@@ -60,7 +60,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
             Event::Applied(record) => self.driver.apply(&mut self.state, record, effects),
             event => self.driver.step(&self.state, event, effects),
         }
-        // With this rule broken, a Yes takes effect without having been in the log.
+        // Only if a test breaks `records_its_yes`: apply each Yes at once, without writing it to the log.
         let is_yes = |effect: &mut Effect| matches!(effect, Effect::Propose(Record::Prepare { .. }));
         while !R::records_its_yes() {
             let Some(Effect::Propose(record)) = effects.extract_if(before.., is_yes).next() else { break };
@@ -138,8 +138,8 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.driver.in_doubt(&self.state)
     }
 
-    /// Returns the number of committed transactions that not all participants have acknowledged, and of those
-    /// that are ready and not decided.
+    /// Returns the number of transactions coordinated here that are committed but not acknowledged by all
+    /// participants, or that have a `Ready` record but no decision.
     pub fn unfinished(&self) -> usize {
         self.state.unfinished()
     }

@@ -46,12 +46,12 @@ pub struct Resolution {
     pub reason: Reason,
     /// The resource's result.
     pub result: Bytes,
-    /// The transaction committed in three phases, possibly among the participants alone, so this entry is
-    /// kept until the coordinator has confirmed that it knows.
+    /// A three-phase commit that this site did not learn from the coordinator. The entry is kept, even below
+    /// the floor, until the coordinator has confirmed that it knows of the commit.
     pub held: bool,
 }
 
-/// A transaction of three phases whose coordinator has all votes.
+/// A transaction with a [`Record::Ready`] and no decision yet, at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ready {
     pub protocol: Protocol,
@@ -80,13 +80,13 @@ pub(crate) enum Change {
     Clash(TxnId),
     /// The participant knows the decision. The result is included if the decision is new.
     Resolved(TxnId, Option<(Decision, Bytes)>),
-    /// The attempts that the participant has joined changed.
+    /// A `Promise` or `Accept` record of three-phase termination was applied.
     Joined(TxnId),
     /// The coordinator has decided, or is ready. The participant's result is included if this site is both.
     Decided(TxnId, Option<(Decision, Bytes)>),
-    /// Nothing changed, because the epoch is refused.
+    /// Nothing changed, because the transaction's epoch is below the floor.
     Stale(TxnId),
-    /// The pending notifications changed.
+    /// A `Forget` record was applied: no site needs to be notified of the transaction any more.
     Forgot(TxnId),
     /// The closed timestamp or the floor moved.
     Moved,
@@ -135,7 +135,7 @@ impl<S: Resource> State<S> {
         }
     }
 
-    /// Returns true if the transaction's epoch is refused.
+    /// Returns true if the transaction's epoch is below the floor, so that it is refused.
     pub(crate) fn is_stale<R: Rules>(&self, txn: TxnId) -> bool {
         R::refuses_below_floor() && txn.epoch < self.floor
     }
@@ -242,7 +242,8 @@ impl<S: Resource> State<S> {
         Change::Voted(txn)
     }
 
-    /// Returns a timestamp after everything closed or committed here, and not before `ts`.
+    /// Assigns a prepare or commit timestamp: at least `ts`, and after every timestamp that was closed,
+    /// assigned or committed here.
     fn moment<R: Rules>(&mut self, ts: Timestamp) -> Timestamp {
         let ts =
             if R::prepares_above_closed() { ts.max(self.closed.next()).max(self.high.next()) } else { ts };

@@ -86,7 +86,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Starts driving from the durable state, or stops.
+    /// Discards the volatile state, and tells waiting clients that their outcome is unknown. If this replica
+    /// now drives, it takes over the unfinished transactions from the durable state.
     fn restart(&mut self, effects: &mut Effects) {
         let before = core::mem::take(self.driver);
         for (txn, coordinating) in before.coordinating {
@@ -101,8 +102,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Acts on an applied record. `refused` means that it is a No, and `own` that this driver has proposed no
-    /// other record on the subject.
+    /// Acts on an applied record. `refused` is true if the record is a No. `own` is false if this driver has
+    /// a different record with the same subject pending.
     pub(crate) fn on_applied(
         &mut self,
         subject: Subject,
@@ -162,7 +163,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.proposals.get(subject).is_some()
     }
 
-    /// Proposes a record, and sends the decision to `asker` afterwards.
+    /// Proposes a record, and sends the decision to `asker` once the record is applied.
     pub(crate) fn propose_for(&mut self, asker: SiteId, record: Record, effects: &mut Effects) {
         let subject = record.subject();
         if !self.is_full() {

@@ -1,4 +1,4 @@
-//! Three phases: how participants terminate a transaction without the coordinator.
+//! Three-phase commit: how participants terminate a transaction without the coordinator.
 //!
 //! | [`Termination`] | an uncertain participant | a pre-committed one | assumption |
 //! |---|---|---|---|
@@ -8,11 +8,11 @@
 //!
 //! The first two are correct only under their assumptions, and exist to show how they fail without them.
 //!
-//! Quorum is Keidar and Dolev's E3PC. Its attempts are safe for the same reasons as in Paxos: a participant
-//! that joins an attempt joins no earlier one any more; an attempt adopts the aim of the latest attempt that
-//! it learns of; and two majorities have a member in common. The coordinator's own attempt is the earliest,
-//! and always for Commit. A participant that has not voted refuses when queried, so that no commit is
-//! possible.
+//! Quorum is Keidar and Dolev's E3PC. An *attempt* is one participant's try to reach a decision, under a
+//! ballot. Attempts are safe for the same reasons as in Paxos: a participant that joins an attempt joins no
+//! earlier one any more; an attempt adopts the decision accepted in the latest attempt that it learns of; and
+//! two majorities have a member in common. The coordinator's own attempt is the earliest, and always for
+//! Commit. A participant that has not voted votes No when queried, so that no commit is possible.
 //!
 //! In Skeen's protocol, a participant that has failed since it voted says so, and counts only if all have
 //! answered (BHG §7.5, recovery and total failure).
@@ -70,7 +70,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         doubt.attempt = Some(Attempt { ballot, told, goal: None, acks: BTreeSet::new() });
         peers.iter().for_each(|to| send(effects, *to, txn, Body::Query { ballot }));
-        // The coordinator may know the decision, or make sure that it never was ready.
+        // Also ask the coordinator: it may know the decision, or record an abort if it has no `Ready` record.
         send(effects, txn.coordinator, txn, Body::Enquiry);
     }
 
@@ -83,8 +83,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             if !self.state.is_stale::<R>(txn) {
                 self.fence(from, txn, effects);
             } else if ballot.round == 0 && from == txn.coordinator {
-                // The coordinator queries, so it has not decided; a participant that has forgotten the
-                // transaction was told Abort, or never voted.
+                // This site may have forgotten the transaction, but it cannot have committed: the coordinator
+                // still queries, so it has not decided. This site was told Abort, or never voted.
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
             return;
@@ -123,7 +123,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, ballot.site, txn, Body::State { ballot, accepted, recovered });
     }
 
-    /// Acts on an applied record of joining an attempt, or of accepting its aim.
+    /// Answers the leader of an attempt once this site's `Promise` or `Accept` record is applied.
     pub(crate) fn on_attempt_applied(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(prepared) = self.state.prepared.get(&txn) else { return };
         if !self.driving {
@@ -151,8 +151,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return send(effects, from, txn, Body::Decision(finished.decision));
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
-            // This site must have voted, but has forgotten the transaction. It would remember a commit until
-            // the coordinator knows of it.
+            // A pre-commit implies that this site voted Yes, so it has since forgotten the transaction. That
+            // means an abort: it would have kept a commit until the coordinator knew of it.
             if self.state.is_stale::<R>(txn) && from == txn.coordinator {
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
@@ -165,8 +165,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         if prepared.accepted == Some((ballot, decision)) {
             send(effects, from, txn, Body::PreAck { ballot });
         } else if ballot >= prepared.promised || !R::joins_later_attempts_only() {
-            // Only a new request gives the leader more time: a leader that repeats itself may not receive the
-            // answers.
+            // Postpone this site's own attempt, but only for a new request. A leader that repeats its request
+            // may not be receiving the answers, and must not hold this site off for ever.
             let wait = self.ticks + self.termination_delay(prepared.protocol, &prepared.participants);
             if let Some(doubt) = self.driver.doubts.get_mut(&txn)
                 && from != self.config.own
@@ -212,8 +212,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Applies Skeen's rule: if any participant has pre-committed, commit after all have; if all are
-    /// uncertain, abort.
+    /// Applies Skeen's rule to the reported states: if any participant has pre-committed, sends `PreCommit`
+    /// to all and commits afterwards; if all are uncertain, aborts.
     fn decide_by_answers(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
         let steady = doubt.steady;
@@ -235,7 +235,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         peers.iter().for_each(|to| send(effects, *to, txn, body.clone()));
     }
 
-    /// Ends a complete attempt: its aim becomes the decision.
+    /// Ends an attempt: sends its `goal` as the decision to all participants and the coordinator.
     fn conclude(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
         let Some(goal) = doubt.attempt.as_ref().and_then(|attempt| attempt.goal) else { return };

@@ -39,15 +39,15 @@ impl Volatile {
     }
 }
 
-/// A Yes: its timestamp, whether the comparisons hold, and the results of reads.
+/// A Yes vote: its prepare timestamp, whether the comparisons hold, and the results of reads.
 pub(crate) type Yes = (Timestamp, bool, Bytes);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Preparing,
-    /// The record of the decision is proposed or, in three phases, the record that the coordinator is ready.
+    /// The record of the decision is proposed or, in three-phase commit, the `Ready` record.
     Deciding,
-    /// Three phases: the coordinator is ready, and acknowledgements of the pre-commit are missing.
+    /// Three-phase commit: the coordinator is ready, and acknowledgements of the pre-commit are missing.
     PreCommitting,
     /// Parallel commit: the coordinator queries participants whose votes are missing.
     Asking,
@@ -97,12 +97,13 @@ pub(crate) struct Doubt {
     pub(crate) at: u64,
     /// The number of enquiries and attempts.
     pub(crate) asked: u64,
-    /// This replica has driven since the transaction prepared, so the site has not failed meanwhile.
+    /// This replica has been the driver since the transaction prepared, so the site has not failed meanwhile.
     pub(crate) steady: bool,
     pub(crate) attempt: Option<Attempt>,
 }
 
-/// A participant's state: its latest attempt, and whether it has failed since it voted.
+/// The state that a participant reported: the latest ballot and decision that it accepted, and whether it has
+/// failed since it voted.
 pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
 
 /// An attempt to terminate a transaction, led by this site.

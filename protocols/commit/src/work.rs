@@ -99,13 +99,13 @@ pub trait Resource: Sized {
     /// Reads the state committed at or before a timestamp. The payload is the caller's.
     fn read(&self, at: Timestamp, payload: &Bytes) -> Bytes;
 
-    /// Encodes the whole state, for an image.
+    /// Encodes the whole state, for a snapshot of the site.
     fn encode(&self, out: &mut Writer);
 
-    /// Decodes the state from an image.
+    /// Decodes what [`encode`](Self::encode) wrote.
     ///
     /// # Errors
-    /// The bytes are not such an image.
+    /// The bytes are not such an encoding.
     fn decode(input: &mut Reader) -> Result<Self, Malformed>;
 }
 

@@ -38,7 +38,8 @@ impl<R: Rules> Paxos<R> {
             return;
         }
         self.take_commit(commit, out);
-        // Entries beyond the window were not taken, and a message may have had holes.
+        // Acknowledge only the consecutive slots from `first` on that are now held: entries too far ahead
+        // (`slots::WINDOW`) were dropped, and the message may have had holes.
         let held = |index| index <= self.node.commit || self.slots.ballot(index) == Some(ballot);
         let taken = (first.0..=last.0).take_while(|index| held(Index(*index))).last();
         let (first, upto) = taken.map_or((Index(0), Index(0)), |upto| (first, Index(upto)));

@@ -7,16 +7,16 @@
 //! Paxos needs more, because its slots are filled in any order and keep what was accepted in them for ever:
 //!
 //! * **A membership is proposed only when everything before it is chosen** ([`Rules::may_change`]); proposals
-//!   that arrive meanwhile are held back, for one round trip. Were it proposed among slots in flight, it
-//!   might be accepted somewhere, forgotten when a new leader found nothing there, and come back many changes
-//!   later, when the log has grown to that slot: an obsolete membership, whose quorums intersect none of the
-//!   present ones. This way a slot that holds a membership proves that all earlier ones were chosen when it
-//!   was proposed, so the memberships found in a log, chosen or not, are always successive ones. (Lamport,
-//!   Malkhi and Zhou, "Reconfiguring a State Machine", 2010, §4, bounds the slots in flight after a change;
-//!   here none are in flight before it.)
+//!   that arrive meanwhile are held back, for one round trip. Otherwise one acceptor might accept a
+//!   membership far ahead in the log, and a new leader might not find it in phase 1. Many changes later, when
+//!   the log has grown to that slot, it could reappear: an obsolete membership, whose quorums intersect none
+//!   of the present ones. With the rule, a slot that holds a membership proves that all earlier slots were
+//!   chosen when it was proposed, so the memberships found in a log, chosen or not, are always successive
+//!   ones. (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010, §4, bounds the slots in flight
+//!   after a change; here none are in flight before it.)
 //! * **A joint membership is left only when enough of the incoming voters have every slot up to it**, not
-//!   only that one: after it the outgoing ones are not asked any more, and the new ones must be able to
-//!   report everything. (Raft gets this from its consistency check.)
+//!   only the slot that holds it. Afterwards phase 1 no longer asks the outgoing voters, so the incoming
+//!   voters must be able to report every slot. (Raft gets this from its consistency check.)
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -61,7 +61,8 @@ impl<R: Rules> Paxos<R> {
         self.put_own(entries, out);
     }
 
-    /// Returns the held-back proposals of the leader's own host to that host, when the leadership ends.
+    /// Drops the held-back proposals when the leadership ends. The ones that came from this node's own host
+    /// are handed back to it as [`Effect::Dropped`].
     pub(crate) fn drop_held_back(&mut self, out: Out) {
         let RoleState::Leader(leader) = &mut self.state else { return };
         let own = core::mem::take(&mut leader.held_back).into_iter().filter(|(is_own, _)| *is_own);
@@ -98,7 +99,7 @@ impl<R: Rules> Paxos<R> {
             self.send(id, Body::Heartbeat { commit, round }, self.node.meta_seq, out);
         }
         match remains {
-            // A read may have waited for a member that has left.
+            // Pending reads may have been waiting only for a removed member, so check the quorum again.
             true => self.confirm_read_round(out),
             false => self.follow(None, out),
         }

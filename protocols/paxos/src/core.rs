@@ -22,7 +22,7 @@ use crate::slots::{Slots, same_value};
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum RoleState {
     Follower,
-    /// Asks whether this ballot would be promised, without having begun it.
+    /// In PreVote: the node asks whether `ballot` would be promised, without having begun it.
     PreCandidate {
         ballot: Ballot,
         granted: BTreeSet<NodeId>,
@@ -217,7 +217,7 @@ impl<R: Rules> Paxos<R> {
         self.lost != LogId::default()
     }
 
-    /// Returns false if the disk has lost entries, which forbids promises, also to oneself.
+    /// Returns false if the disk has lost entries. The node then promises no ballot, not even its own.
     pub(crate) fn has_complete_log(&self) -> bool {
         !self.has_lost_entries() || !R::counts_lost_entries()
     }
@@ -289,16 +289,16 @@ impl<R: Rules> Paxos<R> {
 
 /// Returns the last slot that must be purged before the replica starts, if any.
 ///
-/// The state may have been made durable before the slots that led to it, which then hold older accepted
-/// values, or nothing. An entry is applied when it is accepted under the ballot then promised. So an entry
-/// that is held under the ballot of the last applied entry, or a greater one, was proposed by a leader that
-/// knew the chosen value, and it is that value. The other slots may hold anything.
+/// The state machine may have been checkpointed before the slots that it applied were durable. After a crash
+/// those slots may be empty, or hold older accepted values that were not chosen. A slot is reliable if its
+/// ballot is at least that of the last applied entry: the leader of such a ballot knew the chosen value, and
+/// proposed no other. The last applied slot that fails this test is purged, with all slots before it.
 fn unreliable_prefix(slots: &Slots, applied: LogId) -> Option<LogId> {
     let mut at = applied.index;
     while at > slots.base().index && slots.ballot(at).is_some_and(|ballot| ballot >= applied.ballot) {
         at = at.prev();
     }
-    // The whole prefix was known to be chosen under the ballot of the last applied entry.
+    // The new base gets the ballot of the last applied entry, by which all slots up to it were chosen.
     (at > slots.base().index).then_some(LogId { index: at, ..applied })
 }
 

@@ -2,9 +2,9 @@
 //!
 //! A follower that has not heard a leader for its timeout first asks whether it would be promised a ballot,
 //! without beginning it (PreVote); it begins the ballot only when enough acceptors grant that. An acceptor
-//! that heard its leader within the shortest timeout refuses both, unless they come from that leader: any
-//! number of proposers is safe, but each new ballot interrupts the proposals in progress. (This is the
-//! election of a distinguished proposer, which "Paxos Made Simple" §2.4 leaves open.)
+//! that heard its leader within the shortest timeout refuses PreVotes and prepares, unless they come from
+//! that leader. Competing proposers are safe, but each new ballot interrupts the proposals in progress. (This
+//! is the election of a distinguished proposer, which "Paxos Made Simple" §2.4 leaves open.)
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -57,14 +57,13 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Returns true if this node may begin a ballot: it has everything it ever accepted, and its promise
-    /// counts.
+    /// Returns true if this node may begin a ballot: it is a voter, and its disk has lost no entries.
     pub(crate) fn may_campaign(&self) -> bool {
         self.has_vote() && self.has_complete_log()
     }
 
-    /// Returns true if this node's promise counts, or did in a membership that may still be in force
-    /// elsewhere.
+    /// Returns true if this node is a voter in the last chosen membership or a later one: other nodes may
+    /// still be using any of these.
     pub(crate) fn has_vote(&self) -> bool {
         self.members.has_voter_since(self.node.commit, self.node.id())
     }
@@ -75,7 +74,7 @@ impl<R: Rules> Paxos<R> {
         Some(Ballot { round, node: self.node.id() })
     }
 
-    /// Asks whether a ballot would be promised.
+    /// Begins a PreVote: asks the voters whether they would promise this node's next ballot.
     fn pre_campaign(&mut self, out: Out) {
         self.follow(None, out);
         let Some(ballot) = self.next_ballot().filter(|_| self.may_campaign()) else { return };
@@ -90,9 +89,9 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Answers a PreVote. An acceptor refuses if it has compacted entries that the candidate would need,
-    /// because a node that knows more must lead. It reports the compaction, unless its disk has lost entries,
-    /// in which case it cannot lead either.
+    /// Answers a PreVote. An acceptor refuses if it has compacted slots that the candidate would need in
+    /// phase 1, because it could not report them. It then also sends `Compacted`, so that the candidate can
+    /// ask it to lead instead, unless its disk has lost entries and it cannot lead either.
     pub(crate) fn pre_vote(&mut self, from: NodeId, ballot: Ballot, commit: Index, out: Out) {
         if self.node.rejects_campaign(from) {
             return;
@@ -102,7 +101,7 @@ impl<R: Rules> Paxos<R> {
             self.send(from, Body::Compacted { base: self.slots.base() }, self.node.meta_seq, out);
         }
         let granted = able && !behind && R::may_promise(self.promised, ballot);
-        // A grant names the ballot asked about, a refusal the one promised.
+        // A grant carries the ballot that the candidate asked about; a refusal carries the promised ballot.
         let ballot = if granted { ballot } else { self.promised };
         let message = Message { ballot, body: Body::PreVoteReply { granted } };
         out.push(Effect::Send { to: from, message, after: self.node.meta_seq });
@@ -154,7 +153,8 @@ impl<R: Rules> Paxos<R> {
             self.enter(ballot, None, out);
         }
         if self.node.leader.is_none() {
-            // A long report takes time, so each part restarts the election timer.
+            // The candidate fetches a long report in parts. Each restarts the election timer, so that this
+            // node does not campaign meanwhile.
             self.node.elapsed = 0;
             self.report(from, start, out);
         }

@@ -1,8 +1,8 @@
 //! The dispatch of incoming messages: a message's ballot is checked before its content.
 //!
 //! A leader's message is taken unless a greater ballot was promised, and raises the promise if its ballot is
-//! greater. A prepare is checked by the code that gives promises. Answers count only if they are about the
-//! ballot that is sought or held now. A message that its sender cannot have sent is dropped.
+//! greater. The ballot of a prepare is checked in module `election`. Answers count only if they are about the
+//! ballot that this node campaigns or leads with. A message whose ballot does not fit its sender is dropped.
 
 use quorate_protocol::{Ballot, ClientMessage, NodeId};
 
@@ -88,14 +88,14 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Answers a message of a lesser ballot. Its sender must learn of the greater one, or a leader cut off
-    /// from the promises would send for ever.
+    /// Answers a message whose ballot is less than the promised one. The sender must learn of the greater
+    /// ballot, or a deposed leader that missed the election would keep sending for ever.
     pub(crate) fn answer_stale(&mut self, to: NodeId, out: Out) {
         self.send(to, Body::Stale, self.node.meta_seq, out);
     }
 
-    /// Handles the news that another node has promised a greater ballot than the one this node seeks or
-    /// holds.
+    /// Steps down as leader or candidate if `ballot`, which another node has promised, is greater than this
+    /// node's own.
     pub(crate) fn preempted(&mut self, ballot: Ballot, out: Out) {
         if ballot > self.promised && matches!(self.state, RoleState::Leader(_) | RoleState::Preparing(_)) {
             self.follow(None, out);

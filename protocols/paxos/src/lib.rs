@@ -29,11 +29,11 @@
 //!
 //! 1. The promised ballot never decreases; no slot is accepted under a lesser ballot than was promised.
 //! 2. Under one ballot a slot is proposed one value, and by the ballot's node.
-//! 3. Slots up to `commit` are held and hold what is chosen, each under a ballot no less than that under
-//!    which any slot up to it was first chosen: so the ballot of the last applied or compacted slot vouches
-//!    for all before it.
+//! 3. Slots up to `commit` are held and hold the chosen values. The ballot of each is at least the ballot
+//!    under which it, and every earlier slot, was first chosen. So any proposal for such a slot under the
+//!    ballot of the last applied or compacted slot, or a greater one, has the chosen value.
 //! 4. Every slot up to `matched` holds what the leader of the promised ballot proposes there.
-//! 5. A leader's slots are filled without a hole, those after `commit` under its own ballot.
+//! 5. A leader's slots have no holes, and its slots after `commit` are accepted under its own ballot.
 //! 6. Nothing is acknowledged before everything written so far is durable.
 #![no_std]
 #![forbid(unsafe_code)]

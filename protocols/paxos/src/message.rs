@@ -1,8 +1,8 @@
 //! The messages and their encoding.
 //!
-//! One variant per message with exactly its own fields. Every message carries a ballot: that of the
-//! leadership, sought or held, which it is about, or, in a refusal, the one its sender has promised.
-//! `docs/learn/paxos.md` has a table of all messages.
+//! One variant per message with exactly its own fields. Every message carries a ballot: that of the campaign
+//! or leadership which it is about, or, in a refusal, the one its sender has promised. `docs/learn/paxos.md`
+//! has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, layout};
@@ -57,7 +57,7 @@ pub enum Body {
         matched: Index,
     },
     Heartbeat {
-        /// The commit index, as far as the follower has matched.
+        /// The leader's commit index, capped at the follower's match index.
         commit: Index,
         /// The leader's latest round of reads.
         round: u64,
@@ -67,8 +67,8 @@ pub enum Body {
         round: u64,
         /// Every slot up to here holds what this ballot's leader proposes there.
         matched: Index,
-        /// The follower cannot confirm what it had acknowledged: it has restarted and no longer knows it to
-        /// be chosen, or its disk has lost it.
+        /// The follower's earlier acknowledgements may no longer hold: it has restarted and cannot commit up
+        /// to the heartbeat's commit index, or its disk has lost entries.
         unsure: bool,
         /// The follower's disk has lost entries up to this index; 0 for none.
         lost_upto: Index,
@@ -88,14 +88,14 @@ pub enum Body {
     /// The slots that a candidate asks for are compacted up to `base`, and cannot be reported. All of them
     /// are chosen.
     Compacted {
-        /// The last compacted slot, with a ballot under which all were known to be chosen.
+        /// The last compacted slot. All slots up to it were chosen under its ballot or a lesser one.
         base: LogId,
     },
-    /// Asks an acceptor to begin a ballot greater than this, because it has compacted slots that the sender
-    /// would need to lead.
+    /// Asks an acceptor to campaign with a ballot greater than the message's, because that acceptor has
+    /// compacted slots that the sender would need in order to lead.
     CampaignInstead {
-        /// The slot that brought the membership in which the acceptor is a voter; 0 if the sender has
-        /// compacted it.
+        /// The slot of the membership in which the sender found the acceptor to be a voter; 0 if the sender
+        /// has compacted that slot.
         since: Index,
     },
 }

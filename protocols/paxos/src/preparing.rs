@@ -7,14 +7,14 @@
 //! chosen; of the rest it keeps, for each slot, the value of the greatest ballot.
 //!
 //! An acceptor that has compacted slots which the candidate needs does not promise, because its report would
-//! lack chosen values. It answers [`Body::Compacted`], and the candidate may find that it holds all of that
-//! itself. If not, and if only the promises of such acceptors are missing, the candidate asks the one of them
-//! that has compacted most to campaign instead ([`Body::CampaignInstead`]). That acceptor knows everything
-//! that any of them has compacted, so they can report whatever it asks for; it may not even have learned yet
-//! that it is a voter.
+//! lack chosen values. It answers [`Body::Compacted`], and the candidate may find that it holds those values
+//! itself. If not, and if only the promises of such acceptors are missing, the candidate asks the one that
+//! has compacted most to campaign instead ([`Body::CampaignInstead`]). That acceptor needs no slot that any
+//! of the others has compacted, so they can all promise to it. It must be asked, because it may not have
+//! learned yet that it is a voter.
 //!
-//! Which promises suffice depends on the membership, and the values reported may bring a later one. So this
-//! is checked again with each promise, and new voters of a later membership are asked too.
+//! Which promises form a quorum depends on the membership, and a reported value may be a later membership. So
+//! the quorum is checked again with each promise, and new voters of a later membership are asked too.
 //!
 //! # Invariants
 //!
@@ -69,7 +69,7 @@ impl<R: Rules> Paxos<R> {
         self.ask_for_promises(others, out);
     }
 
-    /// Asks the nodes that were not asked before.
+    /// Sends a prepare to each of `nodes` that has not been asked yet.
     fn ask_for_promises(&mut self, nodes: Vec<NodeId>, out: Out) {
         let next = self.node.commit.next();
         let RoleState::Preparing(preparing) = &mut self.state else { return };
@@ -131,8 +131,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Adopts the entries that an acceptor knows to be chosen, and keeps the other entries that it has
-    /// accepted.
+    /// Processes the entries of a promise. Commits the ones up to `chosen`, the acceptor's commit index. Of
+    /// the others, keeps for each slot the value of the greatest ballot, to propose it after phase 1.
     fn learn(&mut self, entries: Vec<Entry>, chosen: Index, out: Out) {
         let mut learned = Vec::new();
         let mut upto = self.node.commit;
@@ -163,11 +163,11 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles the reply that another node has compacted everything up to `base`. An entry that this node
-    /// holds there under the ballot of `base`, or a greater one, was proposed by a leader that knew the
-    /// chosen value (as in recovery, see `unreliable_prefix`), so it is now known to be chosen. Without this,
-    /// a restarted node could hold the entries that the others have compacted and never learn that they are
-    /// chosen, if no other node can lead.
+    /// Handles the reply that `from` has compacted all slots up to `base`, which are therefore chosen. If
+    /// this node holds such a slot under the ballot of `base` or a greater one, the value came from a leader
+    /// that knew the chosen value, so it is committed here (recovery argues likewise, see
+    /// `unreliable_prefix`). Without this, if no other node can lead, a restarted node could hold the entries
+    /// that the others have compacted and never learn that they are chosen.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
         while upto < base.index && self.slots.ballot(upto.next()).is_some_and(|ballot| ballot >= base.ballot)
@@ -200,13 +200,12 @@ impl<R: Rules> Paxos<R> {
         self.delegate_campaign(out);
     }
 
-    /// If only acceptors that have compacted slots prevent this node's election, asks the one that has
-    /// compacted most to campaign instead. It knows at least as much to be chosen as any of them has
-    /// compacted, so all can report what it asks for.
+    /// Asks the acceptor that has compacted most to campaign instead, if this node would be elected but for
+    /// acceptors that refuse because they have compacted slots it needs. That acceptor needs no slot that any
+    /// of the others has compacted, so they can all promise to it.
     ///
-    /// Not all of them are asked, because each new ballot interrupts the others. And that acceptor is asked
-    /// rather than left to find out, because it may not have learned that it is a voter: it may lack the very
-    /// slot that says so.
+    /// Only one acceptor is asked, because each new ballot interrupts the others. It might never campaign on
+    /// its own timeout: it may lack the slot that makes it a voter.
     pub(crate) fn delegate_campaign(&self, out: Out) {
         let own = self.node.id();
         let (ballot, elected, since, most) = match &self.state {
@@ -234,14 +233,14 @@ impl<R: Rules> Paxos<R> {
     }
 
     /// Campaigns in place of `from`, which cannot lead under this ballot because this node has compacted
-    /// slots that it needs. `from` is asked for a promise too, though this node may not have learned that it
-    /// is a voter.
+    /// slots that it needs. `from` is asked for a promise too, even if it is not a voter in the membership
+    /// known here.
     ///
-    /// This node declines if it knows that it was removed: everything up to `since`, where `from` read that
-    /// it votes, is chosen, and since then it has no vote. A removed server is needed only "until the C_new
-    /// entry is committed" (Ongaro's dissertation §4.2.2). After that enough of the others hold the
-    /// membership without it, and campaign by themselves; they may refuse this node, so that its ballots
-    /// would only preempt theirs.
+    /// This node declines if it knows that it was removed: `since`, the slot of the membership in which
+    /// `from` found it to be a voter, is committed here, and the memberships from the commit index on give it
+    /// no vote. A removed server is needed only "until the C_new entry is committed" (Ongaro's dissertation
+    /// §4.2.2). After that enough other nodes hold the new membership, and campaign by themselves. They may
+    /// refuse this node, so that its ballots would only preempt theirs.
     pub(crate) fn campaign_instead(&mut self, from: NodeId, ballot: Ballot, since: Index, out: Out) {
         if ballot < self.promised {
             return self.answer_stale(from, out);
@@ -257,8 +256,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Becomes leader if an election quorum has promised, counted in the membership that their reports bring.
-    /// The node's own promise counts once it is on disk, like any other.
+    /// Becomes leader if an election quorum has promised, in the latest membership among its own slots and
+    /// the reported values. The node's own promise counts once it is on disk, like any other.
     pub(crate) fn lead_if_elected(&mut self, out: Out) {
         let RoleState::Preparing(preparing) = &self.state else { return };
         if !self.node.is_meta_durable() {
@@ -294,8 +293,8 @@ impl<R: Rules> Paxos<R> {
         self.put_own(entries, out);
     }
 
-    /// Returns the values that phase 1 found, slot by slot, under this node's ballot. `None` if there are
-    /// more holes than possible.
+    /// Returns the entries to propose after phase 1, under this node's ballot: the value found for each slot,
+    /// or a no-op. Returns `None` if there are more than [`WINDOW`] holes, which no correct acceptor leaves.
     fn to_propose(&self, values: &BTreeMap<Index, Entry>) -> Option<Vec<Entry>> {
         let last = values.last_key_value().map_or(Index(0), |(index, _)| *index).max(self.slots.last().index);
         let held = self.slots.range(self.node.commit.next(), last).count() as u64 + values.len() as u64;

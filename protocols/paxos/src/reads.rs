@@ -2,13 +2,13 @@
 //! Made Live", §5.2: master leases). The mechanisms are shared with the other protocols:
 //! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. Here:
 //!
-//! * A round is confirmed by a write quorum. Each of its acceptors had promised nothing to anybody else when
-//!   it answered, and every later leader needs a promise of one of them: so nothing was chosen elsewhere
-//!   before the round began.
+//! * A round of heartbeats is confirmed by a write quorum. None of its acceptors had promised a greater
+//!   ballot when it answered, and every later leader needs a promise from one of them. So no later leader had
+//!   chosen anything before the round began.
 //! * An acceptor that answers a heartbeat refuses every other candidate for an election timeout.
-//!   [`Rules::lease_ticks`] allows for the part of a tick that neither side sees and for clocks that differ
-//!   within the configured bound. Only a campaign that the leader itself requested is not refused, and that
-//!   leader has revoked its lease.
+//!   [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant,
+//!   and by the configured bound on clock drift. Only a campaign that the leader itself requested is not
+//!   refused, and that leader has revoked its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 

@@ -25,8 +25,8 @@ use crate::rules::Rules;
 /// count as not accepted.
 const MAX_AHEAD: usize = 64;
 
-/// The maximum number of no-ops proposed at a time for a peer whose disk has lost slots in which this leader
-/// has proposed nothing.
+/// The maximum number of no-ops proposed at a time to refill slots that a peer's disk has lost, and that lie
+/// beyond the end of the leader's log.
 const MAX_FILLED: u64 = 1024;
 
 #[derive(Clone, Debug, Hash)]
@@ -37,7 +37,7 @@ pub(crate) struct Leader {
     pub caught_up: Index,
     /// A membership to be proposed once everything before it is chosen.
     pub change: Option<Membership>,
-    /// Proposals that arrive meanwhile, and whether they are from the leader's own host.
+    /// Proposals that wait until `change` is proposed, each with true if it came from the leader's own host.
     pub held_back: Vec<(bool, Bytes)>,
 }
 
@@ -54,7 +54,7 @@ impl DerefMut for Leader {
     }
 }
 
-/// Paxos's own state of a peer.
+/// What a Paxos leader tracks for each peer, in addition to the shared [`Peer`].
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Acceptor {
     /// The peer's disk has lost slots, and it promises nothing until it has accepted them anew.
@@ -110,11 +110,11 @@ impl Leader {
         Leader { base, caught_up, change: None, held_back: Vec::new() }
     }
 
-    /// Returns the end of the prefix of slots that are each accepted by a write quorum. `commit` is known to
-    /// be in that prefix.
+    /// Returns the new commit index: the last slot, between `commit` and `last`, up to which every slot is
+    /// accepted by a write quorum.
     fn chosen(&self, membership: &Membership, own: NodeId, commit: Index, last: Index) -> Index {
-        // Usually each acceptor has accepted a prefix: take the greatest that a write quorum has. No acceptor
-        // can have accepted more than was sent.
+        // Usually each acceptor has accepted a prefix of the log: take the longest that a write quorum has.
+        // Then extend it slot by slot, counting the slots that were accepted out of order.
         let ends = self.peers.keys().chain([&own]).map(|id| self.durable_at(own, *id));
         let enough = |index: &Index| membership.has_write_quorum(|id| self.durable_at(own, id) >= *index);
         let mut chosen = ends.filter(|end| *end > commit).filter(enough).max().unwrap_or(commit);
@@ -160,7 +160,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Gives commands the next slots, or holds them back where a change of membership must go first.
+    /// Proposes the commands in the next slots, or holds them back while a membership change is pending.
+    /// `is_own` is true if they came from this node's own host.
     pub(crate) fn admit(&mut self, proposals: Vec<Bytes>, is_own: bool, out: Out) {
         let RoleState::Leader(leader) = &mut self.state else { return };
         let Some(proposals) = leader.admit(proposals, &self.node.config, out) else { return };
@@ -171,7 +172,7 @@ impl<R: Rules> Paxos<R> {
         self.put_own(Entry::after(last, self.promised, EntryKind::Command, proposals), out);
     }
 
-    /// Accepts its own proposals, and sends them to all peers.
+    /// Accepts the leader's own proposals locally, and sends them to all peers.
     pub(crate) fn put_own(&mut self, entries: Vec<Entry>, out: Out) {
         let Some(last) = entries.last().map(|entry| entry.id.index) else { return };
         self.put(entries, out);
@@ -196,14 +197,14 @@ impl<R: Rules> Paxos<R> {
         if matched > last || upto > last || first > upto {
             return;
         }
-        // Only an acceptance of the probed slots answers a probe, not one of later slots that were sent
-        // before it. An old answer, or that of a restarted peer that does not yet know what it had
-        // acknowledged, does not decide what to send.
+        // Two kinds of reply must not move the peer's progress. One accepts later slots that were sent before
+        // the pending probe, so it does not answer the probe. The other has a lower `matched` than the leader
+        // knows: it is old, or from a restarted peer that has forgotten what it acknowledged.
         let probing = peer.is_probing();
         let elsewhere = peer.state == ProgressState::Probe { paused: true } && first > peer.next;
         let answers = matched > peer.matched || matched == peer.matched && !elsewhere;
         let advanced = answers && (peer.acknowledged(matched) || probing);
-        // Missing slots were lost, or are still in flight; links usually keep messages in order.
+        // Links usually keep messages in order, so a gap suggests that slots were lost: probe for them.
         let gap = peer.extra.add(peer.matched, first, upto);
         if gap && peer.state == ProgressState::Replicate && peer.next > peer.matched.next() {
             peer.probe();
@@ -251,8 +252,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles the reply to a heartbeat. With `unsure` the peer no longer has what it had acknowledged. Its
-    /// disk has lost slots up to `lost_upto`.
+    /// Handles the reply to a heartbeat. With `unsure` the peer's earlier acknowledgements beyond `matched`
+    /// no longer count. `lost_upto` is the last slot that the peer's disk has lost; 0 for none.
     pub(crate) fn heartbeat_reply(
         &mut self,
         from: NodeId,

@@ -9,8 +9,8 @@
 
 use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId, Random};
 
-/// The maximum number of rounds that a proposer skips: more than other nodes begin within an election
-/// timeout, and far too few to ever use up all rounds.
+/// The maximum number of rounds that [`Rules::next_round`] skips: more than other nodes begin within an
+/// election timeout, and far too few to ever exhaust the round numbers.
 const MAX_ROUNDS_LEFT_OUT: u64 = 64;
 
 /// The provided methods are the papers' rules; overriding one makes a known-bad variant.
@@ -34,13 +34,13 @@ pub trait Rules {
     }
 
     /// Of the values reported for a slot, "the value of the highest-numbered proposal among the responses" is
-    /// proposed (PMS §2.2, phase 2a). Returns true if that of `other` replaces `known`.
+    /// proposed (PMS §2.2, phase 2a). Returns true if the value of `other` replaces that of `known`.
     fn outranks(other: &Entry, known: &Entry) -> bool {
         other.id.ballot > known.id.ballot
     }
 
-    /// A slot for which no acceptor reports anything is filled with a no-op (PMS §3), not by moving up later
-    /// slots, which may be chosen where they are.
+    /// Returns whether a new leader closes a gap in the log by moving later values down. It must not, because
+    /// they may be chosen in their slots. A slot without a reported value gets a no-op instead (PMS §3).
     fn closes_gaps() -> bool {
         false
     }
@@ -50,16 +50,16 @@ pub trait Rules {
     /// §2.5). `promised` is on disk, and so is every ballot begun, because its proposer promises it to itself
     /// first; `seen` is only in memory.
     ///
-    /// A node that has seen many rounds which it was not asked to promise skips some. The proposer of those
-    /// rounds may begin more before this node asks again, and would otherwise always be ahead of it.
+    /// If `seen` is far ahead of `promised`, some more rounds are skipped. Another proposer is then beginning
+    /// rounds that this node is not asked to promise. It may begin more before this node campaigns, and would
+    /// otherwise always be ahead.
     fn next_round(promised: Ballot, seen: u64) -> Option<u64> {
         let missed = seen.saturating_sub(promised.round);
         promised.round.max(seen).checked_add(1 + (missed / 4).min(MAX_ROUNDS_LEFT_OUT))
     }
 
-    /// Returns whether the promises of the nodes for which `promised` holds elect a leader: they must
-    /// intersect every quorum that can have chosen anything (PMS §2.1; Howard and others, "Flexible Paxos",
-    /// 2016).
+    /// Returns whether the nodes for which `promised` is true can elect a leader: they must intersect every
+    /// quorum that can have chosen anything (PMS §2.1; Howard and others, "Flexible Paxos", 2016).
     fn has_election_quorum(membership: &Membership, promised: impl Fn(NodeId) -> bool) -> bool {
         membership.has_election_quorum(promised)
     }
@@ -71,16 +71,16 @@ pub trait Rules {
         commit.min(matched)
     }
 
-    /// Returns whether entries that the disk has lost count: until all of them are chosen or accepted anew
-    /// their acceptor promises nothing, because a promise reports what was accepted, and that is not known
-    /// any more ("Paxos Made Live", 2007, §5.1: such a replica "participates in Paxos as a non-voting member"
+    /// Returns whether an acceptor whose disk has lost entries refuses to promise until all of them are
+    /// chosen or accepted anew. A promise must report what was accepted, and the acceptor no longer knows
+    /// that ("Paxos Made Live", 2007, §5.1: such a replica "participates in Paxos as a non-voting member"
     /// until then).
     fn counts_lost_entries() -> bool {
         true
     }
 
-    /// A new leader knows everything that is chosen once all that it found in phase 1 is chosen anew, and
-    /// with it the no-op that follows at `caught_up`.
+    /// Returns whether a new leader may serve reads. It knows all chosen values once the values that it found
+    /// in phase 1, and its own no-op after them at `caught_up`, are chosen under its ballot.
     fn may_read(commit: Index, caught_up: Index) -> bool {
         commit >= caught_up
     }
@@ -91,16 +91,16 @@ pub trait Rules {
         true
     }
 
-    /// Returns the first token for reads. It is `drawn` anew in each incarnation; otherwise an answer to a
-    /// request of an earlier incarnation could match a later request (etcd issue 20418).
+    /// Returns the first token for read requests: the random number `drawn` at each start. With a fixed first
+    /// token, a reply to a request from before a restart could match a new request (etcd issue 20418).
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }
 
-    /// Returns how many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out.
-    /// Acceptors that answered promise nothing to others for an election timeout of their own ticks, of which
-    /// the first may be nearly over, and their clocks may be faster ("Paxos Made Live", §5.2; Ongaro's
-    /// dissertation §6.4.1).
+    /// Returns the length of a lease in the leader's ticks, counted from when it sent the heartbeat. An
+    /// acceptor that answered refuses other candidates for `election_ticks` of its own ticks. The lease is
+    /// shorter, because the first of those ticks may be nearly over, and the acceptor's clock may be faster
+    /// ("Paxos Made Live", §5.2; Ongaro's dissertation §6.4.1).
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
@@ -124,9 +124,8 @@ pub trait Rules {
     }
 
     /// A membership is proposed only when everything before it is chosen: `last` is the last slot proposed,
-    /// `caught_up` the leader's own no-op. So a membership in a slot proves that every earlier slot was
-    /// chosen when it was proposed, and no forgotten proposal from far up the log can bring an old membership
-    /// back (module `change`).
+    /// `caught_up` the leader's own no-op. Otherwise a membership that was accepted far ahead in the log, but
+    /// not chosen, could reappear after later changes (see module `change`).
     fn may_change(commit: Index, last: Index, caught_up: Index) -> bool {
         commit == last && commit >= caught_up
     }

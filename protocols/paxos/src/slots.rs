@@ -7,14 +7,15 @@
 //! # Invariants
 //!
 //! 1. The entry at position i of the run has index `base.index + 1 + i`.
-//! 2. Everything beyond comes after at least one hole, and no further than [`WINDOW`] after the run.
+//! 2. Every entry in `beyond` comes after at least one hole, and no further than [`WINDOW`] after the run.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use quorate_protocol::{Ballot, Entry, Index, LogId, Run};
 
-/// How far beyond its run an acceptor takes entries. Entries further off count as lost, and are sent again.
+/// How many slots past its first hole an acceptor stores entries. It drops entries further ahead, and the
+/// leader sends them again later.
 pub(crate) const WINDOW: u64 = 1 << 20;
 
 /// The accepted entries after a base.
@@ -62,7 +63,8 @@ impl Slots {
         self.get(index).map(|entry| entry.id.ballot)
     }
 
-    /// Returns true if an entry at `index` would be taken.
+    /// Returns true if `index` is after the base and at most [`WINDOW`] after the run, so that it can be
+    /// filled.
     pub fn within(&self, index: Index) -> bool {
         index > self.base.index && index.0 - self.base.index.0 <= self.run.entries().len() as u64 + WINDOW
     }

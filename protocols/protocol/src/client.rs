@@ -27,9 +27,9 @@ pub enum ClientMessage {
     },
     /// Acknowledges forwarded proposals, or says what became of them.
     ForwardReply {
-        /// The last message of the stream that the leader has taken; number 0 if it has taken none.
+        /// The last message of the stream that the leader has accepted; its number is 0 if there is none.
         upto: ForwardId,
-        /// The leadership has ended, so no more messages will be taken.
+        /// The leadership has ended, so no more messages will be accepted.
         is_over: bool,
     },
 }
@@ -49,13 +49,13 @@ impl ClientMessage {
         }
     }
 
-    /// Returns true for messages about forwarded proposals. They name the leadership that they are about, and
-    /// are valid under any other.
+    /// Returns true for messages about forwarded proposals. Their [`ForwardId`] names the round that they are
+    /// about, so a core handles them whatever its current term, ballot or epoch.
     pub fn is_forwarding(&self) -> bool {
         matches!(self, ClientMessage::Forward { .. } | ClientMessage::ForwardReply { .. })
     }
 
-    /// Reads back what [`Encode`] wrote after `tag`.
+    /// Decodes the fields that [`Encode`] wrote, for the message with this [`tag`](Self::tag).
     pub fn decode(tag: u8, input: &mut Reader) -> Result<Self, Malformed> {
         Ok(match tag {
             0 => ClientMessage::Forward { id: ForwardId::decode(input)?, proposals: input.list()? },

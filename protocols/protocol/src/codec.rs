@@ -2,13 +2,13 @@
 //!
 //! One writer and one reader serve every core, so that framing (`wire`) and the log (`wal`) are independent
 //! of the protocol. A core encodes its own messages: otherwise `wire` would depend on every core, or all
-//! messages would have to fit one shape. The writer gathers: a large value is taken by reference and ends up
-//! as a segment of its own for a vectored write, a small one is copied into the running tail. The reader
-//! slices: a decoded value shares the buffer it came in.
+//! messages would have to fit one shape. The writer does not copy a large value: it becomes a segment of its
+//! own for a vectored write. Small values are copied into the last segment. The reader does not copy either:
+//! a decoded value is a slice of the input buffer.
 //!
 //! Nothing here can panic on bad input: every read is checked and returns [`Malformed`].
 //!
-//! Most layouts are a table, from which [`layout!`](crate::layout) makes both directions.
+//! Most layouts are declared with [`layout!`](crate::layout), which generates both encoder and decoder.
 
 use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};

@@ -4,7 +4,7 @@
 //! socket, no disk, no thread, and its only randomness is a seed. The host carries the effects out,
 //! **in the order they were emitted**, and reports back with events.
 //!
-//! # Durability is data
+//! # Durability
 //!
 //! The core numbers its writes ([`Seq`]) and every [`Effect::Send`] carries the number of the write it must
 //! wait for; 0 means none. A host may sync as many writes together as it likes and must report completion in
@@ -48,12 +48,12 @@ pub struct Config {
     pub max_inflight: usize,
     /// The maximum bytes of entries that are proposed but not committed. Further proposals are dropped.
     pub max_uncommitted_bytes: usize,
-    /// A leader transfers its leadership to a voter of higher priority once that one has caught up. 0 for no
-    /// preference.
+    /// A leader transfers its leadership to a voter of higher priority once that voter has caught up. 0 for
+    /// no preference.
     pub priority: u8,
-    /// Enables reads by lease, provided that the ticks of any two replicas differ by at most this percentage.
-    /// Must be the same in the whole group. The host must then deliver every tick that is due before any
-    /// other event, also after it was suspended for a while.
+    /// Enables reads by lease, provided that the tick rates of any two replicas differ by at most this
+    /// percentage. Must be the same in the whole group. The host must then deliver every tick that is due
+    /// before any other event, also after it was suspended for a while.
     pub lease_drift_percent: Option<u8>,
 }
 
@@ -116,9 +116,9 @@ pub enum Event<M> {
     },
     /// The state machine's checkpoint covers the log up to here, which may be dropped.
     Compact(Index),
-    /// Requests this membership, which must not be joint. A leader begins the change if it can: if no other
-    /// is under way and an entry of its own is committed. Other replicas ignore it, and there is no answer:
-    /// the host repeats it until [`Status::membership`] is the requested one.
+    /// Requests this membership, which must not be joint. A leader begins the change if no other change is
+    /// under way and it has committed an entry of its own. Other replicas ignore the request. There is no
+    /// answer: the host repeats the request until [`Status::membership`] is the requested one.
     Change(Membership),
     /// Requests a leadership transfer to this voter. Ignored unless this replica leads. The leader takes no
     /// proposals meanwhile, and aborts the transfer after an election timeout.
@@ -144,7 +144,7 @@ pub enum Role {
 
 #[derive(Clone, Debug)]
 pub enum Effect<M> {
-    /// Make these durable, in order, then report [`Event::Durable`].
+    /// Make these operations durable, in order, then report [`Event::Durable`].
     Write { seq: Seq, ops: Vec<WriteOp> },
     /// Send a message once the write `after` is durable. May be lost, delayed, repeated.
     Send {
@@ -208,8 +208,8 @@ pub struct Status {
     pub commit: Index,
     /// The membership in force, committed or not.
     pub membership: Membership,
-    /// The last entry that the replica is known to have held. It is after `last` while entries at the end of
-    /// the log are lost.
+    /// The last entry that the replica is known to have held. It is after `last` if the disk has lost entries
+    /// at the end of the log, until they are restored.
     pub held: LogId,
     /// The replica's disk has lost entries, and it does not campaign until they are restored.
     pub repairing: bool,
@@ -233,7 +233,7 @@ impl Violation {
     }
 }
 
-/// Differences between protocols that matter to observers, not to hosts.
+/// Differences between protocols that checkers and other observers must know about. Hosts can ignore them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caps {
     /// Slots may be filled out of order and an entry's ballot is rewritten in place (Paxos). Then logs have
@@ -269,8 +269,8 @@ pub trait Consensus: Sized {
     /// Returns the settings that the replica was started with.
     fn config(&self) -> &Config;
 
-    /// Returns the violation of the protocol that a step has detected, if any. This is cheap: a host checks
-    /// it after every step, and stops the replica if there is one.
+    /// Returns the violation of the protocol that a step has detected, if any. The call is cheap: a host
+    /// makes it after every step, and stops the replica on a violation.
     fn broken(&self) -> Option<Violation>;
 
     /// Checks all invariants of the replica. Tests and the simulator call it after every step.

@@ -4,8 +4,8 @@
 //! that replaces an entry discards all entries after it, because its leader's log does not have them
 //! ([`WriteOp::Append`]). An acceptor in Paxos keeps what it has accepted in a slot until it accepts
 //! something else in that slot ([`WriteOp::Put`]): if rewriting slot 7 dropped slot 8, a chosen value could
-//! be forgotten. For the same reason a snapshot resets the former log ([`WriteOp::Reset`]) and only purges
-//! the latter ([`WriteOp::Purge`]).
+//! be forgotten. For the same reason a snapshot drops the whole log in Raft and Zab ([`WriteOp::Reset`]), but
+//! in Paxos only the slots that it covers ([`WriteOp::Purge`]).
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -74,7 +74,8 @@ pub enum WriteOp {
         /// The promise. Raft: (term, vote), node 0 when no vote was given in that term. Paxos: the greatest
         /// ballot promised. Zab: acceptedEpoch.
         promised: Ballot,
-        /// Zab: currentEpoch, that of the leader with which the log was last synchronised. Unused elsewhere.
+        /// Zab's currentEpoch: the epoch of the leader with which the log was last synchronised. Raft and
+        /// Paxos do not use it.
         joined: Ballot,
     },
     /// Append these entries, which are dense and ascending. They replace everything that the log holds from
@@ -115,15 +116,15 @@ pub struct Recovered {
     pub applied: LogId,
     /// The membership at `applied`; empty before any was recorded, and then the configured one is in force.
     pub membership: Membership,
-    /// The last entry the log is known to have held durably, by (round, index). Where that is after the last
-    /// of `entries`, the entries between are damaged: they must come from the peers, and until then the
-    /// replica does not campaign and compares candidates with this entry, because others may rely on its
-    /// copy.
+    /// The last entry the log is known to have held durably, ordered by (round, index). If it is after the
+    /// last of `entries`, the entries in between are damaged and must be restored by the peers. Until then
+    /// the replica does not campaign, and it votes as if its log ended with this entry, because a quorum that
+    /// committed those entries may have included this replica.
     ///
-    /// In a log written by [`WriteOp::Put`] it is 0, unless damage was once found in the log. Then it has the
-    /// greatest ballot and, independently, the greatest index that the log had held by then. Until every slot
-    /// up to that index is chosen or accepted anew at that ballot or a later one, the replica promises
-    /// nothing.
+    /// In a log written by [`WriteOp::Put`] this is zero, unless damage was once found in the log. Then it
+    /// has the greatest ballot and, independently, the greatest index that the log had held by then. Until
+    /// every slot up to that index is chosen or accepted anew at that ballot or a later one, the replica
+    /// promises nothing.
     pub held: LogId,
 }
 

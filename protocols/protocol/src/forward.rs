@@ -6,18 +6,18 @@
 //! * The sender numbers its messages to one leadership from 1, and keeps each until it is acknowledged. It
 //!   sends them again when the connection was lost, or when no acknowledgement comes for some heartbeat
 //!   intervals.
-//! * The leader takes the messages of a stream in order and without gaps, so each of them once, and
-//!   acknowledges them together, once in a heartbeat interval.
-//! * A node leads a round at most once. When its leadership has ended, it still knows how far it took each
-//!   stream, and can take no more. The sender asks by sending the first message again, and forwards the
-//!   proposals that were not taken to the next leader.
-//! * A former leader that has restarted no longer knows how far it took a stream. The proposals that it may
+//! * The leader takes (that is, proposes) the messages of a stream in order and without gaps, so each of them
+//!   once. It acknowledges them together, once per heartbeat interval.
+//! * A node leads a round at most once. When its leadership has ended, it still knows the last message that
+//!   it took from each stream, and can take no more. The sender finds out by resending its oldest
+//!   unacknowledged message, and forwards the proposals that were not taken to the next leader.
+//! * A former leader that has restarted no longer knows which messages it took. The proposals that it may
 //!   have taken are not proposed again: they may have been committed, and only the client can decide what to
 //!   do.
 //!
-//! A table of requests in the replicated state, by which any leader would recognise a repetition, would
-//! survive restarts too. But it would cost every write a record, and add to the state what etcd's snapshots
-//! do not have.
+//! A table of requests in the replicated state, by which any leader would recognise a duplicate, would
+//! survive restarts too. But it would cost a record for every write, and etcd's snapshot format has no place
+//! for such a table.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -31,11 +31,11 @@ use crate::ids::NodeId;
 /// Heartbeat intervals without an acknowledgement after which messages are sent again.
 const RETRY_HEARTBEATS: u32 = 3;
 
-/// After that timeout, at most this many messages of the largest size are resent. After a lost connection all
-/// messages are resent.
+/// When no acknowledgement comes for [`RETRY_HEARTBEATS`], at most this many times `max_message_bytes` are
+/// resent. After a lost connection all messages are resent.
 const RETRY_MESSAGES: usize = 8;
 
-/// Election timeouts after which a message is no longer sent: its client has given up.
+/// Election timeouts after which the proposals of a message are no longer resent: the client has given up.
 const MAX_AGE_ELECTIONS: u32 = 6;
 
 /// Identifies a forwarded message.
@@ -43,8 +43,8 @@ const MAX_AGE_ELECTIONS: u32 = 6;
 pub struct ForwardId {
     /// The round of the leadership that the message is addressed to.
     pub round: u64,
-    /// Identifies the stream. It differs between the incarnations of a sender, and between the leaderships
-    /// that it forwards to.
+    /// Identifies the stream: the messages from one sender to one leadership. A sender that has restarted, or
+    /// forwards to another leadership, uses a new id.
     pub stream: u64,
     /// Counts the messages of the stream, from 1.
     pub number: u64,
@@ -72,18 +72,18 @@ struct Stream {
     leader: NodeId,
     /// The id of the last message.
     last: ForwardId,
-    /// The last messages, which are not acknowledged, with the tick in which each was first sent.
+    /// The unacknowledged messages, oldest first, each with the tick in which it was first sent.
     pending: VecDeque<(Vec<Bytes>, u32)>,
     /// Ticks since the last retransmission or acknowledgement.
     waited: u32,
-    /// The sender followed this leader in the last tick.
+    /// As of the last tick, this leadership is the sender's current one.
     is_present: bool,
     /// The leader takes no more messages of this stream.
     is_over: bool,
 }
 
 impl Stream {
-    /// Returns the unacknowledged messages, oldest first, up to a total size.
+    /// Returns the unacknowledged messages, oldest first, up to `max_bytes` in total, but at least one.
     fn messages(&self, max_bytes: usize) -> impl Iterator<Item = (NodeId, ClientMessage)> {
         let first = self.last.number + 1 - self.pending.len() as u64;
         let mut bytes = 0;
@@ -148,8 +148,9 @@ impl Forwards {
         self.streams.back_mut().expect("there is at least this one")
     }
 
-    /// Handles the reply of a current or former leader, which has taken everything up to `upto`, and if
-    /// `is_over`, will take no more. Returns the proposals that it has not taken and never will.
+    /// Handles the reply of a current or former leader: it has proposed all messages up to `upto`, and if
+    /// `is_over`, will accept no more. Returns the proposals that this leader has not proposed and never
+    /// will.
     pub fn answered(&mut self, leader: NodeId, upto: ForwardId, is_over: bool) -> Vec<Bytes> {
         let is_meant = |stream: &&mut Stream| {
             (stream.leader, stream.last.round, stream.last.stream) == (leader, upto.round, upto.stream)
@@ -189,12 +190,12 @@ impl Forwards {
             let was_present = stream.is_present;
             stream.is_present = present == (Some(stream.leader), stream.last.round);
             stream.waited += 1;
-            // A former leader is asked more often. It cannot answer while it transfers its leadership, and
-            // may stop soon after.
+            // Resend to a former leader more often. It cannot answer while it transfers its leadership, and
+            // it may shut down soon after the transfer.
             let heartbeats = if stream.is_present { RETRY_HEARTBEATS } else { 1 };
             if was_present != stream.is_present || stream.waited >= heartbeats * config.heartbeat_ticks {
                 stream.waited = 0;
-                // A former leader gets only one message, which asks how far it took the stream.
+                // A former leader gets only one message: its reply says which messages it has proposed.
                 let max_bytes = if stream.is_present { RETRY_MESSAGES * config.max_message_bytes } else { 0 };
                 again.extend(stream.messages(max_bytes));
             }
@@ -202,7 +203,8 @@ impl Forwards {
         again
     }
 
-    /// Empties old messages. Their numbers remain, since a stream has no gaps.
+    /// Drops the proposals of messages that are at least `max_age` ticks old. The empty messages are still
+    /// sent, because the leader accepts no gap in the numbers of a stream.
     fn expire_old(&mut self, max_age: u32) {
         let now = self.now;
         for stream in &mut self.streams {
@@ -219,7 +221,7 @@ impl Forwards {
     }
 }
 
-/// Hashes the unacknowledged messages. Ids and times are left out, because they only count past events.
+/// Hashes the unacknowledged messages. Ids and the clock are left out, because they only count past events.
 impl Hash for Forwards {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for stream in &self.streams {
@@ -228,7 +230,7 @@ impl Hash for Forwards {
     }
 }
 
-/// The messages that a node has taken from the streams of others, in its last leadership.
+/// Records which forwarded messages this node has taken (proposed) in its current or last leadership.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TakenForwards {
     /// The last round that this node has led in this incarnation; 0 for none.
@@ -255,8 +257,8 @@ impl TakenForwards {
     }
 
     /// Handles proposals that another node has forwarded. `can_take` is `None` if this node does not lead,
-    /// and false if it takes no proposals now. Returns whether they are to be proposed, and the reply, if one
-    /// is due. If neither is the case, the sender will resend them.
+    /// and `Some(false)` if it leads but accepts no proposals now. Returns whether the caller must propose
+    /// them, and the reply to send, if any. After `(false, None)` the sender will resend them.
     pub fn receive(
         &mut self,
         from: NodeId,

@@ -43,7 +43,7 @@ impl LogId {
         (self.ballot.round, self.index)
     }
 
-    /// Returns true if a leader of this round can have a snapshot that ends here.
+    /// Returns true if this id is plausible as the last entry of a snapshot sent by a leader of `round`.
     pub fn can_end_snapshot(self, round: u64) -> bool {
         // No real log reaches such an index.
         self.ballot.round <= round && self.index.0 < u64::MAX / 2

@@ -1,8 +1,8 @@
 //! A leader's state, whatever the protocol: its peers' progress, its own writes under way, the reads and
 //! proposals it has taken, its lease, and the transfer of its leadership.
 //!
-//! It is data with methods. Elections, acceptance and catching up are the protocols' own; so is the decision
-//! which entries commit. A core asks here what is due, and sends its own messages.
+//! The type is passive: a core asks it what is due, and sends its own messages. Elections, accepting entries,
+//! catching up, and the decision which entries commit are left to each protocol.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -176,7 +176,7 @@ impl<X> Leadership<X> {
         self.reads.round()
     }
 
-    /// Begins heartbeats, and returns the commit index and the round to send to each peer.
+    /// Begins a round of heartbeats. Returns each peer with the commit index and round number to send to it.
     pub fn heartbeats(&mut self, node: &Node) -> Vec<(NodeId, Index, u64)> {
         let round = self.begin_heartbeats(&node.lease);
         self.peers.iter_mut().map(|(&to, peer)| (to, peer.heartbeat_commit(node.commit), round)).collect()
@@ -191,9 +191,9 @@ impl<X> Leadership<X> {
         membership.has_write_quorum(confirmed)
     }
 
-    /// Returns true if the leader may serve reads without a round of messages. `lease_ticks` is the
-    /// protocol's rule for how many ticks a lease lasts, given the election timeout and the greatest drift of
-    /// clocks in percent.
+    /// Returns true if the leader holds a lease, and so may serve reads without a round of heartbeats.
+    /// `lease_ticks` is the protocol's rule that computes the length of a lease from the election timeout and
+    /// the maximum clock drift in percent.
     pub fn has_lease(&self, node: &Node, membership: &Membership, lease_ticks: fn(u32, u8) -> u32) -> bool {
         let Some(drift) = node.config.lease_drift_percent else { return false };
         let ticks = lease_ticks(node.config.election_ticks, drift);
@@ -201,16 +201,16 @@ impl<X> Leadership<X> {
         self.lease.is_valid(node.lease.now(), ticks, confirmed)
     }
 
-    /// Queues a read for the next round. If there is no room, the leader's own reads fail and others time
-    /// out.
+    /// Queues a read for the next round of heartbeats. If the queue is full, a read of the leader itself
+    /// fails at once, and a follower's read times out at the follower.
     pub fn queue_read<M>(&mut self, leader: NodeId, read: PendingRead, out: &mut Effects<M>) {
         if !self.reads.queue(read) && read.0 == leader {
             out.push(Effect::ReadFailed(ReadId(read.1)));
         }
     }
 
-    /// Returns the reads of the round in flight and their index, if the round is confirmed or needs no
-    /// confirmation.
+    /// Removes and returns the reads that wait for the heartbeat round in flight, with their read index, once
+    /// a quorum has confirmed that round (or at once, without `needs_quorum`).
     pub fn confirmed_reads(
         &mut self,
         node: &Node,
@@ -227,8 +227,8 @@ impl<X> Leadership<X> {
 
 /// Leadership transfer.
 impl<X> Leadership<X> {
-    /// Begins to transfer the leadership to `to`. If `to` is the leader itself, it keeps the leadership.
-    /// Returns true if `to` must now be brought up to date.
+    /// Begins to transfer the leadership to `to`. If `to` is the leader itself, aborts any transfer instead.
+    /// Returns true if a new transfer has begun: the caller must then bring `to` up to date.
     pub fn begin_transfer(&mut self, to: NodeId, leader: NodeId, membership: &Membership) -> bool {
         if to == leader {
             self.transfer.abort();
@@ -236,9 +236,9 @@ impl<X> Leadership<X> {
         to != leader && membership.is_voter(to) && self.transfer.begin(to)
     }
 
-    /// Returns the target of the transfer, only once, when it has the leader's log up to `last`: it must
-    /// campaign now. With `revoke_lease` the lease ends here, because voters that hear the leader will not
-    /// refuse the target's campaign.
+    /// Returns the target of the transfer once it has the leader's log up to `last`, and only the first time:
+    /// the caller must then ask it to campaign. With `revoke_lease` the leader's lease ends here, because
+    /// voters accept the target's campaign despite their promise to the leader.
     pub fn ready_transfer_target(&mut self, last: Index, revoke_lease: bool) -> Option<NodeId> {
         let peers = &self.peers;
         let is_ready = |id| peers.get(&id).is_some_and(|peer| peer.counts && peer.matched == last);
@@ -249,8 +249,8 @@ impl<X> Leadership<X> {
         Some(to)
     }
 
-    /// Returns the voter of the highest priority above the leader's that could take over at once, if any;
-    /// `is_able` may exclude some.
+    /// Returns the voter to transfer the leadership to, if any: of the voters that have caught up to `last`,
+    /// pass `is_able` and have a higher priority than the leader, the one with the highest priority.
     pub fn successor_by_priority(
         &self,
         config: &Config,
@@ -287,8 +287,8 @@ impl<X> Leadership<X> {
     }
 }
 
-/// Hashes everything except the writes in progress, whose numbers are meaningful only relative to the node's:
-/// see [`Leadership::hash_writing`].
+/// Hashes everything except the writes in progress. Their sequence numbers must be hashed relative to the
+/// node's last durable write, which [`Leadership::hash_writing`] does.
 impl<X: Hash> Hash for Leadership<X> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.peers, self.own, self.uncommitted_bytes, self.heartbeat_elapsed).hash(state);

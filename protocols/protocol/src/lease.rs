@@ -2,10 +2,10 @@
 //!
 //! A voter that answers a heartbeat promises to refuse other candidates for an election timeout. As long as
 //! the promises of a quorum last, no other node can have been elected, and the leader may serve reads at
-//! once. It counts from the tick in which the heartbeat *went out*.
+//! once. The leader counts its lease from the tick in which it *sent* the heartbeat.
 //!
-//! A promise survives the leader's deposition, and the voter's own restart: after that it keeps the promises
-//! it may have given.
+//! A promise stays in force when the leader is deposed, and when the voter restarts: a restarted voter
+//! refuses all candidates for as long as a promise that it may have given can last.
 //!
 //! The protocols decide how many ticks a lease lasts, and what a promise forbids.
 
@@ -41,8 +41,8 @@ impl Lease {
         self.revoked = true;
     }
 
-    /// Returns true if the lease lasts at tick `now`: if a quorum has `confirmed` a round of heartbeats that
-    /// went out less than `ticks` ago.
+    /// Returns true if the lease is valid at tick `now`: it is not revoked, and a quorum has `confirmed` a
+    /// round of heartbeats that was sent less than `ticks` ago.
     pub fn is_valid(&self, now: u64, ticks: u32, confirmed: impl Fn(u64) -> bool) -> bool {
         let mut since = self.sent.iter().rev().take_while(|(_, tick)| now - tick < u64::from(ticks));
         !self.revoked && since.any(|(round, _)| confirmed(*round))
@@ -112,7 +112,7 @@ impl VoterLease {
     }
 }
 
-/// Hashes only the promise. The other fields are configuration, or are equal wherever it matters.
+/// Hashes only the promise. The other fields are configuration, and the clock.
 impl Hash for VoterLease {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.promise.hash(state);

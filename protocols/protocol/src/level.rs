@@ -1,4 +1,4 @@
-//! The level: one number for everything that nodes exchange and store.
+//! The level: one version number for everything that nodes exchange and store.
 //!
 //! Messages, commands, snapshots, the log and the state have no versions of their own. Anything that a
 //! release adds to them belongs to the next level, and a release reads and writes a range of levels: its own,
@@ -6,8 +6,8 @@
 //! level until all of them support the next. Then its leader raises the level by one, with an entry that
 //! earlier releases cannot read, and from then on they cannot be members. The level never falls.
 //!
-//! A new cluster starts at the lowest level, since its founders may run different releases, and rises in the
-//! same steps.
+//! A new cluster starts at the lowest level, since its first members may run different releases. Its level is
+//! then raised in the same way, one at a time.
 //!
 //! An encoding never changes at a level that exists. Each addition gets a tag of its own, so a decoder need
 //! not know the level. An encoder is given the level, and refuses anything above it.

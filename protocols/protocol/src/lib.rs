@@ -6,7 +6,7 @@
 //!
 //! | module | for every core |
 //! |---|---|
-//! | [`node`] | its own node: election timer, numbered writes, pending reads, forwarded proposals |
+//! | [`node`] | the state of the local node: election timer, numbered writes, pending reads, forwards |
 //! | [`forward`] | proposals on their way from a follower to the leader |
 //! | [`leadership`] | a leader's bookkeeping: peers, heartbeats, reads, lease, leadership transfer |
 //! | [`peer`] | a peer's replication progress, and what to send next |

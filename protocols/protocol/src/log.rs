@@ -1,8 +1,8 @@
 //! The part of the log a core holds in memory: everything after the last purged entry, the memberships in
 //! those entries, and which entries the disk has lost.
 //!
-//! Lost entries come back by ordinary replication, with all that follow them. Fetching them one by one would
-//! save bytes, but take messages of its own, and a log with holes.
+//! Lost entries are restored by ordinary replication, which also resends all entries after them. Fetching
+//! only the lost ones would save bytes, but would need extra message types, and a log with holes.
 //!
 //! # Invariants
 //!
@@ -24,9 +24,9 @@ pub struct Log {
     base: LogId,
     run: Run,
     members: Memberships,
-    /// The last entry that this log held before its disk lost entries, until the log is restored that far;
-    /// otherwise zero. (Entries that the log holds now are not counted here, because a leader may
-    /// legitimately truncate them.)
+    /// If the disk has lost entries: the last entry that the log held before the loss, until the log is
+    /// restored that far. Otherwise zero. (It does not track the entries that the log still has, because a
+    /// leader may legitimately truncate those.)
     lost: LogId,
     violation: Option<Violation>,
 }
@@ -40,8 +40,8 @@ impl Log {
         found.entries.into_iter().for_each(|entry| log.push(entry));
         let mut recovery = Vec::new();
         if !log.contains(applied) {
-            // The state was made durable before the log that led to it (or came as a snapshot): what it
-            // holds is committed, and the log starts over from there.
+            // The state machine was checkpointed before the log entries that it applied were durable, or it
+            // came from a snapshot. All that it has applied is committed, so the log restarts after that.
             log.reset(applied, Membership::default());
             recovery.push(WriteOp::Reset { id: applied });
         }
@@ -171,8 +171,8 @@ impl Log {
         self.forget_restored();
     }
 
-    /// Returns the largest index at or before `index` whose round is at most `round`: where two logs that
-    /// disagree can next agree. It is never before the base.
+    /// Returns the last entry at or before `index` whose round is at most `round`, or the base if there is
+    /// none. When two logs conflict, that is the next entry to compare.
     pub fn last_at_or_below(&self, index: Index, round: u64) -> LogId {
         let mut at = index.min(self.last().index).max(self.base.index);
         while let Some(ballot) = self.ballot(at) {

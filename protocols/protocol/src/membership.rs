@@ -3,7 +3,7 @@
 //! A [`Membership`] lists the voters and the learners. While it changes it is *joint*: the voters of the old
 //! and of the new configuration each form a quorum of their own, and nothing is decided without both (Raft
 //! §6; dissertation §4.3). One log entry enters a joint membership and another leaves it, and each takes
-//! effect when it is *appended*, committed or not; so truncating a log also takes back the membership.
+//! effect when it is *appended*, committed or not; so truncating a log can restore an earlier membership.
 //! [`Memberships`] keeps track of that.
 //!
 //! In all protocols here one change happens at a time, and begins only when an entry of the present
@@ -70,9 +70,9 @@ impl Membership {
         Membership { outgoing: Voters::default(), outgoing_write_quorum: 0, ..self.clone() }
     }
 
-    /// Returns the membership to append next in order to get to `target`: a joint one if the quorums change.
-    /// `None` if this one is joint, or `target` is joint, without voters, or no change. `enter_joint` is the
-    /// protocol's rule.
+    /// Returns the membership to append next in order to reach `target`: `target` itself if only the learners
+    /// change, otherwise the joint membership that the protocol's rule `enter_joint` builds. Returns `None`
+    /// if `self` or `target` is joint, if `target` has no voters, or if it equals `self`.
     pub fn next_towards(
         &self,
         target: &Membership,
@@ -89,7 +89,7 @@ impl Membership {
         !self.outgoing.is_empty()
     }
 
-    /// Returns true at a node that has not yet learned the group's membership.
+    /// Returns true if there are no members, as on a node that has not yet learned the group's membership.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty() && self.learners.is_empty()
     }
@@ -132,20 +132,20 @@ impl Membership {
         self.nodes().into_iter().filter(|&node| node != own && self.is_voter(node)).collect()
     }
 
-    /// Returns true if the nodes for which `holds` are a majority of each configuration.
+    /// Returns true if `holds` is true for a majority of the voters of each configuration.
     pub fn has_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         self.voters.has_quorum(&holds) && (self.outgoing.is_empty() || self.outgoing.has_quorum(&holds))
     }
 
-    /// Returns true if the nodes for which `holds` may choose a value: enough of each configuration.
+    /// Returns true if `holds` is true for enough voters of each configuration to choose a value.
     pub fn has_write_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         let enough = |voters: &Voters, write| voters.has_at_least(voters.write_quorum(write), &holds);
         enough(&self.voters, self.write_quorum)
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
-    /// Returns true if the nodes for which `holds` may elect a leader: in each configuration they intersect
-    /// every write quorum.
+    /// Returns true if `holds` is true for enough voters of each configuration to elect a leader, that is, to
+    /// intersect every write quorum.
     pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         let enough = |voters: &Voters, write| voters.has_at_least(voters.election_quorum(write), &holds);
         enough(&self.voters, self.write_quorum)
@@ -199,8 +199,8 @@ impl Decode for Membership {
     }
 }
 
-/// The memberships along a log, whose slots may be filled in any order and filled anew (Paxos). The
-/// membership in force is that of the last slot which carries one, committed or not.
+/// Tracks the memberships that the entries of a log carry. Slots may be filled in any order and overwritten
+/// (Paxos). The membership in force is that of the last slot which carries one, committed or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Memberships {
     /// The membership where the log begins.
@@ -225,8 +225,8 @@ impl Memberships {
         self.later.last_key_value().map_or(Index(0), |(index, _)| *index)
     }
 
-    /// Returns true if `node` votes in the membership at `index` or in a later one: one that may still be in
-    /// force elsewhere.
+    /// Returns true if `node` is a voter in the membership in force at `index`, or in a later one. With the
+    /// commit index as `index`, these are the memberships that other nodes may still be using.
     pub fn has_voter_since(&self, index: Index, node: NodeId) -> bool {
         let at = self.later.range(..=index).next_back().map_or(&self.base, |(_, membership)| membership);
         let mut later = self.later.range(index.next()..);

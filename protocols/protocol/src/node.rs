@@ -1,6 +1,6 @@
-//! Every core's state of its own node, whether it leads or not: the election timer, the numbers of its
-//! writes, the state it last announced to its host, and the reads and proposals it has passed on to the
-//! leader.
+//! The state that every core keeps about the local node, in any role: the election timer, the sequence
+//! numbers of its writes, the role it last announced to its host, and the reads and proposals it has passed
+//! on to the leader.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -51,8 +51,9 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a follower in `round` that has applied everything up to `commit`. `first_read_token` and
-    /// `lease` are the protocol's rules for [`FollowerReads`] and [`VoterLease`].
+    /// Creates a follower in `round` that has applied everything up to `commit`. `recovery` is written at the
+    /// first step. `first_read_token` maps a random number to the start of the [`FollowerReads`] tokens; it
+    /// is a parameter so that a test can plant a bug there.
     pub fn new(
         config: Config,
         mut random: Random,
@@ -88,12 +89,13 @@ impl Node {
         self.config.id
     }
 
-    /// Records that something happened which the protocol rules out.
+    /// Records a violation of the protocol. Only the first one is kept.
     pub fn violate(&mut self, what: &'static str) {
         self.violation.get_or_insert(Violation(what));
     }
 
-    /// Tells the host of a change of role, round or leader. During a leadership transfer no leader is known.
+    /// Tells the host if the role, round or leader has changed. During a leadership transfer it reports that
+    /// no leader is known.
     pub fn announce<M>(&mut self, role: Role, round: u64, is_transferring: bool, out: &mut Effects<M>) {
         if role == Role::Leader {
             self.taken_forwards.lead(round);
@@ -139,7 +141,7 @@ impl Node {
         self.durable >= self.meta_seq
     }
 
-    /// Returns how many writes were requested between the last durable one and `seq`.
+    /// Returns the number of writes up to and including `seq` that are not durable yet.
     pub fn writes_before(&self, seq: Seq) -> u64 {
         seq.0.saturating_sub(self.durable.0)
     }
@@ -165,8 +167,8 @@ impl Node {
         self.restart_timer(draw);
     }
 
-    /// Returns true if a follower must campaign. A campaign begins with a vote for oneself, which a promise
-    /// to a leader forbids like any other.
+    /// Returns true if a follower must campaign: its timeout has expired, and no lease promise forbids it. A
+    /// candidate votes for itself, and a promise to a leader forbids that vote like any other.
     pub fn is_election_due(&self) -> bool {
         self.elapsed >= self.timeout && !self.lease.forbids(self.id())
     }
@@ -176,8 +178,8 @@ impl Node {
         self.elapsed < self.config.election_ticks && !self.unreachable
     }
 
-    /// Returns true if a campaign of `candidate` would only disturb a leader that is heard, or is forbidden
-    /// by its lease.
+    /// Returns true if this node must refuse `candidate`: it has recently heard from another leader, or has
+    /// promised another node a lease.
     pub fn rejects_campaign(&self, candidate: NodeId) -> bool {
         self.has_recent_leader() && self.leader.is_some_and(|leader| leader != candidate)
             || self.lease.forbids(candidate)
@@ -186,11 +188,11 @@ impl Node {
     /// Brings the next campaign forward when the connection to `peer` is lost or established.
     ///
     /// If `peer` was the leader, its process may have ended. A lost connection shows that at once, silence
-    /// only after a timeout. So the node campaigns unless it hears the leader within two heartbeats. PreVote
-    /// makes that harmless where only the connection is gone, because voters that hear the leader refuse.
+    /// only after a timeout. So the node campaigns unless it hears the leader within two heartbeats. If only
+    /// this connection is broken, PreVote makes the campaign harmless: voters that hear the leader refuse.
     ///
-    /// A node that has just started does not wait for its timeout either, once it is connected. If there is a
-    /// leader, it is connected too, and is heard first.
+    /// A node that has just started also campaigns early, once it has a connection. If there is a leader,
+    /// that leader has connected too, and its heartbeat arrives before the campaign begins.
     pub fn on_connection_lost(&mut self, peer: NodeId, membership: &Membership) {
         if self.leader == Some(peer) && !self.unreachable {
             self.unreachable = true;
@@ -200,24 +202,24 @@ impl Node {
         }
     }
 
-    /// Brings the next campaign forward once the leader has been silent for the shortest election timeout:
-    /// its voters no longer refuse other candidates, so there is no reason to wait. A follower calls this on
-    /// every tick.
+    /// Brings the next campaign forward once the leader has been silent for the shortest election timeout. By
+    /// then the other voters no longer refuse candidates, so there is no reason to wait out the random part
+    /// of the timeout. A follower calls this on every tick.
     pub fn on_silence(&mut self, membership: &Membership) {
         if self.leader.is_some() && self.elapsed == self.config.election_ticks {
             self.campaign_in_turn(self.half_heartbeat(), membership);
         }
     }
 
-    /// Returns the ticks within which all voters notice an event that one of them has noticed.
+    /// Returns half a heartbeat interval, in ticks: the margin for the other voters to notice the same event.
     fn half_heartbeat(&self) -> u32 {
         self.config.heartbeat_ticks.div_ceil(2)
     }
 
-    /// Schedules a campaign in at most `after` ticks, plus a heartbeat interval for each voter whose turn
-    /// comes first. All voters notice a failure at the same moment, so they take turns instead of drawing
-    /// random timeouts. Two campaigns at once split the votes, and the second draw costs more time than
-    /// campaigning early saves.
+    /// Schedules a campaign in at most `after` ticks, plus a heartbeat interval for each voter with a lower
+    /// id, not counting the leader. All voters notice a failure at the same moment, so they take turns
+    /// instead of using random timeouts. Two campaigns at once would split the votes, and the retry would
+    /// cost more time than campaigning early saves.
     fn campaign_in_turn(&mut self, after: u32, membership: &Membership) {
         let (own, leader) = (self.id(), self.leader);
         let voters = membership.other_voters(own);
@@ -247,7 +249,8 @@ impl Node {
     }
 
     /// Handles a message about forwarded proposals. `can_take` is `None` if this node does not lead, and
-    /// false if it takes no proposals now. Returns the proposals that are to be proposed now.
+    /// `Some(false)` if it leads but accepts no proposals now. Returns the proposals that the caller must
+    /// propose now: newly forwarded ones, or this node's own that a former leader did not accept.
     pub fn receive_forwarding<S, M: From<(S, ClientMessage)>>(
         &mut self,
         stamp: S,
@@ -331,8 +334,8 @@ impl Node {
 }
 
 /// Hashes the state that determines a node's future behaviour, randomness apart, so that an exhaustive search
-/// recognises a state. Only the writes in progress and their count matter: their absolute numbers only count
-/// past writes.
+/// recognises a state. Writes are hashed relative to the last durable one, because their absolute sequence
+/// numbers only count past writes.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.commit, self.leader, self.elapsed, self.timeout, self.unreachable, &self.lease).hash(state);

@@ -7,9 +7,9 @@
 //! # Batching on completion
 //!
 //! While a message is in flight to a replicating peer, new proposals wait and go out as one message when the
-//! answer arrives; a second message is only put in flight when it is full. Measured, this beats a wide window
-//! wherever a round trip costs no more than an fsync (docs/learn/raft.md), and when the link is long the full
-//! messages widen the window by themselves.
+//! answer arrives; a second message is only put in flight when it is full. In measurements this is faster
+//! than pipelining every proposal, wherever a round trip costs no more than an fsync (docs/learn/raft.md). On
+//! a link with high latency the messages fill up, so that several are in flight anyway.
 //!
 //! # Invariants
 //!
@@ -23,8 +23,8 @@ use crate::contract::{Effect, Effects};
 use crate::ids::{Index, NodeId};
 
 /// Heartbeat intervals without an acknowledgement after which the messages in flight count as lost, if the
-/// peer is otherwise heard. It counts intervals and not heartbeats, because read rounds may send any number
-/// of heartbeats.
+/// peer still answers heartbeats. The unit is intervals and not heartbeats, because reads may cause any
+/// number of extra heartbeats.
 pub const STALLED_HEARTBEATS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -56,7 +56,7 @@ pub struct Peer<X = ()> {
     inflight: VecDeque<Index>,
     /// The peer's [`Config::priority`](crate::Config::priority), once it has reported it.
     pub priority: u8,
-    /// Whether `matched` counts towards quorums. Only Zab has peers for which it does not.
+    /// Whether `matched` counts towards quorums. False only in Zab, until the peer acknowledges NEWLEADER.
     pub counts: bool,
     /// The last commit index sent to the peer.
     told_commit: Index,
@@ -123,9 +123,10 @@ impl<X> Peer<X> {
         }
     }
 
-    /// Decides on the next message. `count` entries from `next` on fit in it, and `full` means that they fill
-    /// it. Returns the last entry to send (if it is the one before `next`, the message only carries
-    /// `commit`), and whether another message may follow; `None` if there is nothing to send now.
+    /// Decides on the next message, and records it as sent. `count` entries from `next` on fit in it, and
+    /// `full` means that they fill it. Returns the index of the last entry to send, and whether another
+    /// message may follow; `None` if there is nothing to send now. An index just before `next` means a
+    /// message without entries.
     pub fn next_append(
         &mut self,
         (count, full): (usize, bool),
@@ -169,7 +170,7 @@ impl<X> Peer<X> {
     }
 
     /// Records that the peer does not have the entry at `rejected`, and that the logs may agree at `hint`.
-    /// Returns false if that was known already.
+    /// Returns false, and changes nothing, if the rejection is stale.
     pub fn rejected(&mut self, rejected: Index, hint: Index) -> bool {
         let stale = match self.state {
             ProgressState::Replicate => rejected <= self.matched,
@@ -195,7 +196,8 @@ impl<X> Peer<X> {
         went_back
     }
 
-    /// Returns true if a probe, something in flight or a delivered snapshot is unanswered.
+    /// Returns true if the leader awaits the answer to a probe, to entries in flight or to a delivered
+    /// snapshot.
     pub fn awaits_answer(&self) -> bool {
         match self.state {
             ProgressState::Probe { paused } => paused,
@@ -211,9 +213,9 @@ impl<X> Peer<X> {
         self.awaits_answer() && self.stalled >= intervals
     }
 
-    /// Probes the peer again, because the messages in flight may be lost. A probe is repeated at the same
-    /// index, because nothing new is known. Replication restarts after the last matched entry. A snapshot may
-    /// have arrived although its acknowledgement did not, which a probe just after it will show.
+    /// Probes the peer again, because the messages in flight may be lost. A lost probe is repeated at the
+    /// same index. Replication restarts after the last matched entry. After a snapshot the probe starts just
+    /// past the snapshot's end, because only the acknowledgement may have been lost.
     pub fn probe(&mut self) {
         match self.state {
             ProgressState::Probe { .. } => self.state = ProgressState::Probe { paused: false },
@@ -239,8 +241,8 @@ impl<X> Peer<X> {
 
 /// Snapshots.
 impl<X> Peer<X> {
-    /// Asks the host for a snapshot for a peer that needs compacted entries. Does not ask for a peer that is
-    /// not heard, because a snapshot is expensive to make.
+    /// Asks the host for a snapshot for a peer that needs compacted entries. Does nothing if the peer has not
+    /// been heard from recently, because a snapshot is expensive to make.
     pub fn request_snapshot<M>(&mut self, id: NodeId, out: &mut Effects<M>) {
         if self.active && !self.awaits_snapshot() {
             self.inflight.clear();

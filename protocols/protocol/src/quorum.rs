@@ -33,12 +33,13 @@ impl Voters {
         self.0.len() / 2 + 1
     }
 
-    /// Returns true if the nodes for which `holds` are a majority.
+    /// Returns true if `holds` is true for a majority of the voters.
     pub fn has_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         self.has_at_least(self.quorum(), holds)
     }
 
-    /// Returns how many voters choose a value if `write` is configured (0: a majority), at most all of them.
+    /// Returns how many voters must accept a value: `write`, but at most all of them, or a majority if it is
+    /// 0.
     pub fn write_quorum(&self, write: u32) -> usize {
         match write {
             0 => self.quorum(),
@@ -56,7 +57,7 @@ impl Voters {
         }
     }
 
-    /// Returns true if `holds` for at least `count` voters.
+    /// Returns true if `holds` is true for at least `count` voters.
     pub fn has_at_least(&self, count: usize, holds: impl Fn(NodeId) -> bool) -> bool {
         self.0.iter().filter(|&&node| holds(node)).count() >= count
     }

@@ -36,8 +36,7 @@ impl Random {
         self.below(100) < percent
     }
 
-    /// Returns an independent generator for a part of the work, so that parts do not affect each other's
-    /// numbers.
+    /// Returns an independent generator, so that the numbers drawn by one user do not shift those of another.
     pub fn fork(&mut self) -> Random {
         Random(self.next_u64())
     }

@@ -60,8 +60,8 @@ impl LeaderReads {
         has_room
     }
 
-    /// Begins a round with everything up to `commit` committed. Returns false if no reads wait or a round is
-    /// in flight.
+    /// Begins a round of heartbeats for the waiting reads, with `commit` as their read index. Returns false
+    /// if no reads wait or a round is in flight.
     pub fn begin(&mut self, commit: Index) -> bool {
         let begins = !self.waiting.is_empty() && self.in_flight.is_none();
         if begins {
@@ -82,7 +82,7 @@ impl LeaderReads {
         self.in_flight.take().map(|round| (round.index, round.reads))
     }
 
-    /// Drops all reads. Those of `own` fail; other nodes will retry theirs.
+    /// Drops all reads. The reads of node `own` fail at once; those of other nodes time out there.
     pub fn fail_all<M>(&mut self, own: NodeId, out: &mut Effects<M>) {
         let in_flight = self.in_flight.take().map(|round| round.reads).unwrap_or_default();
         let all = in_flight.into_iter().chain(core::mem::take(&mut self.waiting));

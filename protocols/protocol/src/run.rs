@@ -1,9 +1,9 @@
-//! A dense run of entries that knows the size of any range of them.
+//! A sequence of log entries without gaps, which gives the size in bytes of any range in constant time.
 //!
 //! # Invariant
 //!
-//! `ends[i]` is the size of everything that was ever pushed up to the entry at position i and not truncated
-//! again, so that the size of any range is a subtraction.
+//! `ends[i]` is the total size of the entries up to and including position i, purged entries included. So the
+//! size of any range is a subtraction.
 
 use alloc::collections::VecDeque;
 

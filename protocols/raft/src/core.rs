@@ -17,7 +17,7 @@ use crate::rules::{Paper, Rules};
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum RoleState {
     Follower,
-    /// Asks whether it could win an election, without having begun a term.
+    /// In PreVote: the node asks whether it could win an election, without having begun a term.
     PreCandidate {
         granted: BTreeSet<NodeId>,
     },
@@ -158,7 +158,8 @@ impl<R: Rules> Raft<R> {
         !self.log.has_lost_entries() || !R::counts_lost_entries()
     }
 
-    /// Returns the entry that candidates' logs are compared with.
+    /// Returns the entry that candidates' logs are compared with: the last one held, even if the disk lost
+    /// it.
     pub(crate) fn last_known_id(&self) -> LogId {
         if R::counts_lost_entries() { self.log.last_known_id() } else { self.log.last() }
     }
@@ -205,8 +206,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Enters the later term of a message, unless the message is a PreVote or comes from a candidate while a
-    /// leader is heard. Returns false if the message is to be ignored.
+    /// Enters the later term of a message. A PreVote and its grant leave the term unchanged, and so does a
+    /// vote request while this node hears a leader. Returns false if the message is to be ignored.
     fn enter_later_term(&mut self, term: Term, from: NodeId, body: &Body, out: Out) -> bool {
         match body {
             // These messages are about a term that has not begun.

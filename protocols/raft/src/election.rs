@@ -50,15 +50,15 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Returns true if this node may begin a term: it has every entry that it ever held, and its vote counts,
-    /// or did in a membership that may still be in force elsewhere. "A server that is not part of its own
-    /// latest configuration should still start new elections, as it might still be needed until the C_new
-    /// entry is committed" (dissertation §4.2.2): it may be the only one whose log is long enough.
+    /// Returns true if this node may begin a term: its disk has lost no entries, and it is a voter in a
+    /// membership that other nodes may still be using. "A server that is not part of its own latest
+    /// configuration should still start new elections, as it might still be needed until the C_new entry is
+    /// committed" (dissertation §4.2.2): it may be the only one whose log is long enough.
     pub(crate) fn may_campaign(&self) -> bool {
         self.log.members().has_voter_since(self.node.commit, self.node.id()) && self.has_complete_log()
     }
 
-    /// Asks whether a campaign could be won.
+    /// Begins a PreVote: asks the voters whether this node could win an election.
     fn pre_campaign(&mut self, out: Out) {
         self.follow(None, out);
         if !self.may_campaign() {
@@ -93,7 +93,7 @@ impl<R: Rules> Raft<R> {
             return;
         }
         let granted = term > self.term && R::is_up_to_date(last, self.last_known_id());
-        // A grant names the term asked about, a refusal our own.
+        // A grant carries the term that the candidate asked about; a refusal carries this node's own term.
         let term = if granted { term } else { self.term };
         let message = Message { term, body: Body::PreVoteReply { granted } };
         out.push(Effect::Send { to: from, message, after: self.node.meta_seq });
@@ -153,8 +153,8 @@ impl<R: Rules> Raft<R> {
         assert!(term > self.term, "a term is entered once");
         self.term = term;
         self.vote = None;
-        // A term has one leader, so `matched` stays valid however often that leader is lost and heard again.
-        // Of the next leader's log only the committed entries are known.
+        // `matched` is reset only here: a term has one leader, so it stays valid however often contact with
+        // that leader is lost. Only the committed entries are known to agree with the new leader's log.
         self.matched = self.node.commit;
         self.node.write_meta(self.promised(), Ballot::default(), out);
         self.follow(leader, out);

@@ -41,13 +41,13 @@
 //! * **PreVote** (dissertation §9.6): a node that cannot win does not disturb the leader.
 //! * **CheckQuorum** (dissertation §6.2): a leader that hears from no quorum within an election timeout steps
 //!   down, and a voter that hears from a leader ignores candidates.
-//! * **Reads by quorum round** (dissertation §6.4), also through followers, many reads to a round.
+//! * **Reads by quorum round** (ReadIndex, dissertation §6.4), also at followers; many reads share one round.
 //! * **Parallel fsync** (dissertation §10.2.1): a leader sends entries before they are on its own disk; its
 //!   own match counts only once they are.
 //! * **Joint membership**, learners, leadership transfer, priority, reads by lease: modules `membership`,
 //!   `transfer`, `reads`.
-//! * **Damaged logs**: entries that the disk has lost still count in votes.
-//! * **Forwarding**: a follower forwards its clients' proposals, each of which counts once.
+//! * **Damaged logs**: a node whose disk has lost entries votes as if it still had them.
+//! * **Forwarding**: a follower forwards its clients' proposals, each of which is proposed at most once.
 //!
 //! A leader's bookkeeping is shared with the other protocols: [`quorate_protocol::leadership`].
 //!
@@ -56,7 +56,7 @@
 //! 1. The term never decreases, and at most one vote is given in each.
 //! 2. `base <= commit <= last`; an entry at or before `commit` never changes.
 //! 3. A leader never truncates its log.
-//! 4. A follower's `matched` is how far its log has been compared with the *current* leader's; its commit
+//! 4. A follower's `matched` is how far its log is known to agree with the *current* leader's; its commit
 //!    index never passes it.
 //! 5. An append is acknowledged only after everything written so far is durable.
 #![no_std]

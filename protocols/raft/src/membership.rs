@@ -50,7 +50,7 @@ impl<R: Rules> Raft<R> {
             self.send(id, Body::Heartbeat { commit, round }, self.node.meta_seq, out);
         }
         match remains {
-            // A read may have waited for a member that has left.
+            // Pending reads may have been waiting only for a removed member, so check the quorum again.
             true => self.confirm_read_round(out),
             false => self.follow(None, out),
         }

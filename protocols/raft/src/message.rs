@@ -12,7 +12,7 @@ use quorate_protocol::{ClientMessage, Entry, Index, LogId, Membership, layout};
 pub struct Term(pub u64);
 
 impl Term {
-    /// Returns the next term; `None` after the greatest one, which only a lying node can have sent.
+    /// Returns the next term; `None` after `u64::MAX`, which only a faulty node can have sent.
     pub fn next(self) -> Option<Term> {
         self.0.checked_add(1).map(Term)
     }
@@ -68,7 +68,7 @@ pub enum Body {
         lost: bool,
     },
     Heartbeat {
-        /// The commit index, as far as the follower has matched.
+        /// The leader's commit index, capped at the follower's match index.
         commit: Index,
         /// The leader's latest read round, §6.4 of the dissertation.
         round: u64,
@@ -76,8 +76,8 @@ pub enum Body {
     HeartbeatReply {
         /// The round of the heartbeat.
         round: u64,
-        /// The log has not been compared up to the heartbeat's commit index: the follower has restarted since
-        /// it acknowledged that, and must be probed.
+        /// The follower must be probed: it has restarted and no longer knows that its log agrees up to the
+        /// heartbeat's commit index, or its disk has lost entries.
         unsure: bool,
         /// The follower's [`Config::priority`](quorate_protocol::Config::priority).
         priority: u8,

@@ -2,11 +2,11 @@
 //! of messages (dissertation §6.4.1). The mechanisms are shared with the other protocols:
 //! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. Here:
 //!
-//! * [`Rules::lease_ticks`] allows for the part of a tick that neither side sees and for clocks that differ
-//!   within the configured bound. Beyond the bound the reads are stale: the simulator shows it with the bound
-//!   left out (`lease-without-drift-bound`). That is why leases are off unless configured.
-//! * A voter's promise outlives the leader's deposition by a message of a later term. Only a campaign that
-//!   the leader itself requested is not refused, and that leader has revoked its lease.
+//! * [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant,
+//!   and by the configured bound on clock drift. If clocks drift more, reads can be stale: the simulator
+//!   shows that with the bound left out (`lease-without-drift-bound`). So leases are off unless configured.
+//! * A voter keeps its promise even after a message of a later term has deposed the leader. It accepts only a
+//!   campaign that the leader itself requested, and that leader has revoked its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 

@@ -84,8 +84,8 @@ impl<R: Rules> Raft<R> {
             peer.stalled = 0;
             return self.replicate(from, out);
         }
-        // Skip the terms that cannot agree: each rejection rules out at least one (§5.3), and always the
-        // entry rejected, or a probe that ends at the base of our log would be repeated for ever.
+        // Skip the terms that cannot agree: each rejection rules out at least one (§5.3). Always step back
+        // past the rejected entry too, or a probe at the base of our log would be repeated for ever.
         let agree = self.log.last_at_or_below(hint.index.min(prev), hint.ballot.round);
         if peer.rejected(prev, agree.index.min(hint.index).min(prev.prev())) {
             peer.stalled = 0;
@@ -132,8 +132,8 @@ impl<R: Rules> Raft<R> {
         let Some(peer) = leader.peers.get_mut(&from) else { return };
         peer.priority = priority;
         peer.round = peer.round.max(round);
-        // A follower that has restarted does not know how far its log agrees, though the leader does: a probe
-        // settles it.
+        // A follower that has restarted has forgotten how far its log agrees with the leader's, so it cannot
+        // advance its commit index. A probe tells it again.
         let restarted = unsure && peer.state == ProgressState::Replicate && peer.inflight() == 0;
         if restarted || peer.is_stalled() {
             peer.stalled = 0;
@@ -216,8 +216,9 @@ impl<R: Rules> Raft<R> {
     }
 
     /// Adds the entries that the log does not have. "If an existing entry conflicts with a new one (same
-    /// index but different terms), delete the existing entry and all that follow it" (figure 2), and only
-    /// then: an older, shorter append truncates nothing. Returns false if a committed entry was contradicted.
+    /// index but different terms), delete the existing entry and all that follow it" (figure 2). Without a
+    /// conflict nothing is truncated, so a delayed, shorter append is harmless. Returns false if an entry
+    /// conflicts with a committed one.
     fn take(&mut self, entries: Vec<Entry>, out: Out) -> bool {
         let known = |entry: &Entry| match self.log.ballot(entry.id.index) {
             Some(ballot) => ballot == entry.id.ballot,

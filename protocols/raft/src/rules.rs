@@ -41,9 +41,9 @@ pub trait Rules {
         commit.min(matched)
     }
 
-    /// Returns whether entries that the disk has lost still count in votes, and exclude their replica from
-    /// campaigns: other replicas may rely on them (Alagappan and others, "Protocol-Aware Recovery", FAST
-    /// 2018).
+    /// Returns whether a replica whose disk has lost entries votes as if it still had them, and does not
+    /// campaign. A quorum that committed those entries may have included it (Alagappan and others,
+    /// "Protocol-Aware Recovery", FAST 2018).
     fn counts_lost_entries() -> bool {
         true
     }
@@ -60,15 +60,15 @@ pub trait Rules {
         true
     }
 
-    /// Returns the first token for reads. It is `drawn` anew in each incarnation; otherwise an answer to a
-    /// request of an earlier incarnation could match a later request (etcd issue 20418).
+    /// Returns the first token for read requests: the random number `drawn` at each start. With a fixed first
+    /// token, a reply to a request from before a restart could match a new request (etcd issue 20418).
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }
 
-    /// Returns how many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out. A
-    /// voter keeps its promise for an election timeout of its own ticks, of which the first may be nearly
-    /// over, and its clock may be faster (§8; dissertation §6.4.1).
+    /// Returns the length of a lease in the leader's ticks, counted from when it sent the heartbeat. A voter
+    /// keeps its promise for `election_ticks` of its own ticks. The lease is shorter, because the first of
+    /// those ticks may be nearly over, and the voter's clock may be faster (§8; dissertation §6.4.1).
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
@@ -104,9 +104,9 @@ pub trait Rules {
         true
     }
 
-    /// Returns whether a node that refuses its vote in a later term restarts its election timer. The paper's
-    /// does not: it waits "without receiving AppendEntries RPC from current leader or granting vote to
-    /// candidate" (figure 2). Safety does not depend on it, and with PreVote a candidate that would be
+    /// Returns whether a node that refuses its vote in a later term restarts its election timer. In the paper
+    /// it does not: the timer runs "without receiving AppendEntries RPC from current leader or granting vote
+    /// to candidate" (figure 2). Safety does not depend on it, and with PreVote a candidate that would be
     /// refused does not begin a term.
     fn resets_timeout_on_refusal() -> bool {
         true

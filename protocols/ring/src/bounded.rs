@@ -3,7 +3,8 @@
 //! Source: Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded Loads" (SODA 2018).
 //!
 //! No node has more than `factor` times its fair share of the keys, rounded up: ⌈factor · m · w / Σw⌉ of m
-//! keys for a node of weight w. A key goes to the first node on its walk around the ring that has space.
+//! keys for a node of weight w. A key goes to the first node with space on its *walk*: the nodes in ring
+//! order, starting at the key's hash.
 //!
 //! # Independent of history
 //!
@@ -99,7 +100,7 @@ impl Bounded {
         self.owners.values().filter(|owner| **owner == Some(node)).count()
     }
 
-    /// Adds keys, and returns all moves, including the new keys. Existing keys stay.
+    /// Adds keys, and returns all moves, including the new keys. Keys that are already present are ignored.
     pub fn insert(&mut self, keys: impl IntoIterator<Item = Key>) -> Vec<Move> {
         let mut next = self.owners.clone();
         keys.into_iter().for_each(|key| {
@@ -127,7 +128,7 @@ impl Bounded {
         self.settle(self.owners.clone().into_keys())
     }
 
-    /// Places these keys, and returns the difference from before.
+    /// Recomputes the placement for exactly these keys, and returns the moves from the previous placement.
     fn settle(&mut self, keys: impl Iterator<Item = Key>) -> Vec<Move> {
         let keys: Vec<Key> = keys.collect();
         let placed = place(&self.ring, self.factor, &keys, |_, _| true);
@@ -153,8 +154,9 @@ struct Holder {
     held: BTreeSet<(u64, Key)>,
 }
 
-/// Places keys by deferred acceptance: keys propose to the nodes on their walks in turn; a full node keeps
-/// those that come first in its order. Keys that no node has taken are not in the result.
+/// Returns the owner of each key, by deferred acceptance: a key tries the nodes on its walk around the ring
+/// that `may_hold` it, and a full node keeps the keys that come first in its own order. A key that no node
+/// keeps is not in the result.
 pub(crate) fn place(
     ring: &Ring,
     factor: Factor,
@@ -173,8 +175,8 @@ pub(crate) fn place(
         let mut asking = Some(*key);
         while let Some(key) = asking.take() {
             let met = refused.get(&key).copied().unwrap_or(0);
-            // The total capacity covers all keys. So if every node may hold every key, the walk ends only
-            // without nodes.
+            // The total capacity covers all keys. So if every node may hold every key, a key runs out of
+            // nodes only on an empty ring.
             let Some(node) = ring.walk(key).filter(|node| may_hold(key, node.id)).nth(met) else { break };
             let Some(holder) = holders.get_mut(&node.id) else { break };
             // Each node has its own order, so that no key is displaced everywhere.

@@ -8,8 +8,8 @@
 //!
 //! # Nodes that leave
 //!
-//! Here a node that leaves is replaced, in its number, by the last one. So its keys move, and those of the
-//! last node: two shares instead of one. Nodes must join and leave in the same order on every member.
+//! Here the last node takes over the bucket number of a node that leaves. So the keys of both nodes move: two
+//! shares instead of one. Nodes must join and leave in the same order on every member.
 
 use alloc::vec::Vec;
 
@@ -77,7 +77,7 @@ impl Placement for Jump {
         self.nodes.get(jump(key, self.nodes.len() as u32) as usize).map(|node| node.id)
     }
 
-    /// The n-th choice is the result for the key, hashed n times more, among the nodes not chosen yet.
+    /// Picks each next node by rehashing the key, and applying [`jump`] to the nodes not picked yet.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node> {
         let mut left: Vec<Node> = self.nodes.clone();
         let mut key = key;

@@ -28,8 +28,8 @@
 //! 2. Only integers and IEEE 754's basic operations are used, whose results the standard defines to the last
 //!    bit. So every platform returns the same, in this version and later ones. Golden vectors in the tests
 //!    verify it.
-//! 3. A preference list has each node once, as many as requested while there are any, and two of one zone
-//!    only when every other zone with nodes left has as many already.
+//! 3. A preference list has no node twice, and has as many nodes as requested if there are enough. It takes a
+//!    further node from a zone only when every other zone with nodes left has supplied as many.
 //!
 //! # Caveats
 //!

@@ -35,7 +35,7 @@ const SEEDS: [u64; 2] = [0, 1];
 pub struct Maglev {
     size: u32,
     nodes: Vec<Node>,
-    /// Indexes of nodes; empty if none has a weight.
+    /// For each entry, an index into `nodes`; empty if all weights are 0.
     table: Vec<u32>,
 }
 
@@ -80,8 +80,8 @@ impl Maglev {
     }
 }
 
-/// Returns a table of `size` entries, a prime, for nodes with these offsets, skips and weights; empty if no
-/// node has a weight.
+/// Builds a Maglev table of `size` entries, which must be a prime. Each of `nodes` is (offset, skip, weight),
+/// and each entry is an index into `nodes`. The table is empty if all weights are 0.
 pub fn fill(size: u32, nodes: &[(u32, u32, u32)]) -> Vec<u32> {
     let heaviest = nodes.iter().map(|(_, _, weight)| *weight).max().unwrap_or(0);
     if heaviest == 0 {
@@ -138,14 +138,14 @@ impl Placement for Maglev {
     }
 
     fn owner(&self, key: Key) -> Option<NodeId> {
-        // Reduce the hash by multiplication instead of a remainder: entry k covers the k-th part of all
-        // hashes.
+        // Map the hash to an entry by multiplication instead of a remainder: each entry covers an equal,
+        // contiguous range of hashes.
         let at = (u128::from(key.0) * self.table.len() as u128) >> 64;
         self.table.get(at as usize).map(|number| self.nodes[*number as usize].id)
     }
 
-    /// Returns the owner, then the owners of the entries for the key hashed repeatedly; nodes not found after
-    /// many tries follow by id.
+    /// Returns the owner, then the nodes found by rehashing the key repeatedly. Nodes that are still missing
+    /// after many tries follow in the order of their ids.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node> {
         let mut seen = alloc::vec![false; self.nodes.len()];
         let mut tries = 32 * self.nodes.len();

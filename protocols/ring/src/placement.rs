@@ -102,10 +102,10 @@ pub trait Placement {
     /// Returns the node responsible for a key; `None` if there are no nodes.
     fn owner(&self, key: Key) -> Option<NodeId>;
 
-    /// Returns all nodes with a weight, each once, in this key's order of preference; the owner first.
+    /// Returns all nodes of non-zero weight, each once, in this key's order of preference; the owner first.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node>;
 
-    /// Returns the first `count` nodes for a key, spread over zones; fewer only if there are fewer.
+    /// Returns the first `count` nodes for a key, spread over zones, or all nodes if there are not that many.
     fn preference(&self, key: Key, count: usize) -> Vec<NodeId> {
         let zones: BTreeSet<Zone> =
             self.nodes().iter().filter(|node| node.weight > 0).map(|node| node.zone).collect();
@@ -113,7 +113,7 @@ pub trait Placement {
     }
 }
 
-/// Takes `count` nodes from a walk over nodes in this many zones.
+/// Takes `count` nodes from `walk`, one per zone in each round. `zones` is the number of zones in the walk.
 fn spread(walk: impl Iterator<Item = Node>, zones: usize, count: usize) -> Vec<NodeId> {
     let mut chosen = Vec::with_capacity(count.min(64));
     let mut seen = BTreeSet::new();

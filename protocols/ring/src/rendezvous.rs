@@ -12,8 +12,9 @@
 //!
 //! With u = score / 2^64, the node with the least -ln(u)/w wins. These are exponential variables of rate w,
 //! and each is the least with probability w / Σw. If all weights are equal, the greatest u wins, and no
-//! logarithm is needed. The logarithm is computed from additions, multiplications and a division in a fixed
-//! order: platform implementations differ in the last bit, and two members must not.
+//! logarithm is needed. The logarithm is computed here, from additions, multiplications and a division in a
+//! fixed order: the platforms' implementations differ in the last bit, and all members must get the same
+//! result.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -44,7 +45,7 @@ impl Rendezvous {
         self.even = self.nodes.windows(2).all(|pair| pair[0].weight == pair[1].weight);
     }
 
-    /// Returns the nodes with a weight, each with its score.
+    /// Returns the score for `key` of each node of non-zero weight.
     fn scores(&self, key: Key) -> impl Iterator<Item = Score> {
         self.nodes.iter().zip(&self.hashes).filter(|(node, _)| node.weight > 0).map(move |(node, hash)| {
             let raw = mix(key.0 ^ hash);

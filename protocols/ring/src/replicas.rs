@@ -24,9 +24,8 @@ pub struct Group {
     pub replicas: Vec<NodeId>,
 }
 
-/// Moves as few replicas as possible, so that every group has as many as it should, none is on a node without
-/// weight, and no node has more than `factor` times its share. Without any node with a weight, nothing
-/// changes.
+/// Moves as few replicas as possible, so that every group has as many as it wants, no replica is on a node of
+/// weight 0, and no node has more than `factor` times its share. If all weights are 0, nothing changes.
 pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
     bound(ring, groups, |replicas, weight, total| factor.capacity(replicas, weight, total));
 }
@@ -36,7 +35,7 @@ pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
 /// with few groups is much less than its share.
 pub fn equalize(ring: &Ring, groups: &mut [Group]) {
     rebalance(ring, Factor::percent(100), groups);
-    // Nodes above their share, rounded down, give replicas only to nodes below it.
+    // A second pass, with shares rounded down, moves replicas from nodes above that share to nodes below it.
     bound(ring, groups, |replicas, weight, total| (replicas as u64 * u64::from(weight) / total) as usize);
 }
 
@@ -90,8 +89,9 @@ impl Balance<'_> {
         replicas.iter().filter(|other| zone(other) == own).count()
     }
 
-    /// Chooses the node for a group's next replica: in a zone with as few of its replicas as possible, with
-    /// room if there is such a node, and of these the first on the group's walk.
+    /// Chooses the node for a group's next replica. In order of priority: its zone has the fewest of the
+    /// group's replicas; it has room, or else is least overloaded; it comes first on the ring after the
+    /// group's key.
     fn choose(&self, key: Key, replicas: &[NodeId]) -> Option<NodeId> {
         let others = self.ring.walk(key).map(|node| node.id).filter(|node| !replicas.contains(node));
         others.min_by_key(|node| {
@@ -116,7 +116,7 @@ impl Balance<'_> {
         group.replicas.sort_unstable();
     }
 
-    /// Moves replicas away from nodes that have too many, without putting more into one zone.
+    /// Moves replicas off nodes that have too many. A move never spreads a group less evenly over zones.
     fn relieve(&mut self, groups: &mut [Group]) {
         let full: Vec<NodeId> =
             self.room.iter().filter(|(_, room)| **room < 0).map(|(node, _)| *node).collect();
@@ -164,7 +164,7 @@ pub fn leaders(ring: &Ring, factor: Factor, groups: &[Group]) -> BTreeMap<Key, N
         if leaders.contains_key(&key) {
             continue;
         }
-        // All nodes of this group already lead as many groups as they may.
+        // All nodes of this group already lead as many groups as they may, so take the least loaded one.
         let candidates = ring.walk(key).map(|node| node.id).filter(|node| may_lead(key, *node));
         if let Some(node) = candidates.min_by_key(|node| loads.get(node).copied().unwrap_or(0)) {
             *loads.entry(node).or_default() += 1;

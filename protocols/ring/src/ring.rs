@@ -14,9 +14,9 @@
 //!
 //! # Lookup
 //!
-//! Tokens are sorted, and evenly spread, since they are hashes. So a table by their uppermost bits, with as
-//! many entries as tokens, gives the start of the search: one or two comparisons instead of a binary search's
-//! seventeen misses.
+//! Tokens are sorted, and evenly spread, since they are hashes. So a table indexed by their uppermost bits,
+//! with as many entries as tokens, gives the start of the search. A lookup then takes one or two comparisons,
+//! where a binary search of 100,000 tokens takes seventeen, each a likely cache miss.
 
 use alloc::vec::Vec;
 
@@ -75,8 +75,8 @@ impl Ring {
         self.nodes.binary_search_by_key(&id, |node| node.id).ok().map(|at| self.nodes[at])
     }
 
-    /// Returns the first node on a key's walk that has room. This gives bounded loads to a caller that knows
-    /// the current loads.
+    /// Returns the first node at or after the key's position for which `room` is true. A caller that knows
+    /// the current loads can bound them this way.
     pub fn first_with_room(&self, key: Key, room: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         self.walk(key).map(|node| node.id).find(|id| room(*id))
     }
@@ -94,7 +94,7 @@ impl Ring {
         Ok(())
     }
 
-    /// Rebuilds the table by uppermost bits.
+    /// Rebuilds `starts`, the table from the uppermost bits of a position to the first token to examine.
     fn index(&mut self) {
         let bits = self.tokens.len().next_power_of_two().trailing_zeros().max(1);
         self.shift = 64 - bits;
@@ -108,7 +108,7 @@ impl Ring {
         self.starts.resize(1 << bits, self.tokens.len() as u32);
     }
 
-    /// Returns the first token at or after a position; the number of tokens if there is none.
+    /// Returns the index of the first token at or after `place`; the number of tokens if there is none.
     fn seek(&self, place: u64) -> usize {
         let mut at = self.starts[(place >> self.shift) as usize] as usize;
         while self.tokens.get(at).is_some_and(|(token, _)| *token < place) {

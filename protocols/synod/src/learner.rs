@@ -9,8 +9,8 @@ use crate::quorums::Quorums;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Learner<V> {
-    /// The value proposed under each ballot, and the nodes that have accepted it. Acceptances under two
-    /// ballots do not add up, even of the same value: each could be undone.
+    /// The value proposed under each ballot, and the nodes that have accepted it. Acceptances under different
+    /// ballots do not add up to a quorum, even for the same value: a later ballot could still choose another.
     accepted: BTreeMap<Ballot, (V, BTreeSet<NodeId>)>,
     chosen: Option<V>,
 }

@@ -10,8 +10,8 @@
 //!
 //! # Durability
 //!
-//! An acceptor's whole state must be durable, and the last round that a proposer has begun. Messages that
-//! must not be sent before that is on disk are wrapped in [`AfterSave`].
+//! An acceptor's whole state must be durable, and so must the last round that a proposer has begun. Messages
+//! that must not be sent before that state is on disk are wrapped in [`AfterSave`].
 //!
 //! | role | durable | volatile |
 //! |---|---|---|

@@ -6,10 +6,11 @@
 use quorate_protocol::{Membership, NodeId};
 
 pub trait Quorums {
-    /// Returns true if the nodes for which `holds` may begin a ballot: they intersect every write quorum.
+    /// Returns true if `holds` is true for enough nodes to complete phase 1: they intersect every write
+    /// quorum.
     fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool;
 
-    /// Returns true if the nodes for which `holds` may choose a value.
+    /// Returns true if `holds` is true for enough nodes to choose a value.
     fn has_write_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool;
 }
 

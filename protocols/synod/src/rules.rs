@@ -23,7 +23,7 @@ pub trait Rules {
         other.0 > known.0
     }
 
-    /// Returns whether a proposer must take over reported values.
+    /// Returns whether a proposer must propose a value that the promises report, if any, instead of its own.
     fn is_bound_by_reports() -> bool {
         true
     }

@@ -66,8 +66,9 @@ impl<R: Rules> Zab<R> {
         if session != peer.extra.number || matched > last {
             return;
         }
-        // An acknowledgement of entries after NEWLEADER does not show that ACK-LD is on its way. If ACK-LD is
-        // lost, the peer would never count.
+        // The peer counts towards quorums only once it has acknowledged NEWLEADER (ACK-LD). If ACK-LD is
+        // lost, acknowledgements of later entries must not reset `stalled`, or NEWLEADER would never be
+        // resent.
         if peer.counts || matched <= peer.extra.goal {
             peer.stalled = 0;
         }

@@ -31,8 +31,8 @@ pub(crate) enum RoleState {
     Leading(Box<Leader>),
 }
 
-/// One Zab replica. See the crate's documentation for its invariants. [`Node::leader`] is the leader of an
-/// established epoch.
+/// One Zab replica. See the crate's documentation for its invariants. [`Node::leader`] is set only once the
+/// leader's epoch is established.
 #[derive(Clone, Debug)]
 pub struct Zab<R: Rules = Paper> {
     pub(crate) node: Node,
@@ -42,7 +42,7 @@ pub struct Zab<R: Rules = Paper> {
     /// currentEpoch and its leader.
     pub(crate) joined: Ballot,
     pub(crate) log: Log,
-    /// The greatest round of elections seen.
+    /// The greatest election round seen in phase 0. It is independent of epochs, and not persisted.
     pub(crate) round: u64,
     rules: PhantomData<R>,
 }
@@ -172,7 +172,8 @@ impl<R: Rules> Zab<R> {
         !self.log.has_lost_entries() || !R::counts_lost_entries()
     }
 
-    /// Returns the entry that candidates' logs are compared with.
+    /// Returns the entry that candidates' logs are compared with: the last one held, even if the disk lost
+    /// it.
     fn last_known_id(&self) -> LogId {
         if R::counts_lost_entries() { self.log.last_known_id() } else { self.log.last() }
     }
@@ -266,14 +267,15 @@ impl<R: Rules> Zab<R> {
         out.push(Effect::Send { to, message: Message { epoch: self.promised.round, body }, after });
     }
 
-    /// Makes accepted and current epoch durable.
+    /// Requests a write of acceptedEpoch and currentEpoch.
     pub(crate) fn write_meta(&mut self, out: Out) {
         self.node.write_meta(self.promised, self.joined, out);
     }
 
     pub(crate) fn commit_to(&mut self, index: Index, out: Out) {
         if index > self.node.commit {
-            // The host learns of the leader before it applies anything under it.
+            // Announce the leader first, so that the host knows it before applying the entries that it
+            // commits.
             self.node.commit = index;
             self.announce(out);
             out.push(Effect::Commit(index));

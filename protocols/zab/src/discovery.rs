@@ -1,16 +1,16 @@
 //! Phase 1: a quorum accepts a new epoch, and none of its members has a better history than the leader.
 //!
-//! The elected node collects the epochs that its followers have accepted (CEPOCH), picks one above all of a
-//! quorum's, accepts it itself, durably, and asks the others to (NEWEPOCH). Their acknowledgements (ACK-E)
-//! promise to follow no earlier leader, and report their histories. The paper's leader then takes over the
-//! best of these histories; this one, like ZooKeeper's, gives up if any is better than its own: the election
-//! made that unlikely.
+//! The elected node collects the epochs that a quorum of followers has accepted (CEPOCH) and picks a greater
+//! one. It accepts that epoch itself, durably, and asks the others to accept it (NEWEPOCH). Their
+//! acknowledgements (ACK-E) promise to follow no earlier leader, and report their histories. The paper's
+//! leader then adopts the best of these histories. This leader, like ZooKeeper's, gives up instead if every
+//! quorum has a better history than its own, which the election makes unlikely.
 //!
 //! Two nodes that are elected at once may pick the same epoch. A follower accepts it from one of them only,
 //! and records which; so at most one of them gets a quorum, and ⟨epoch, node⟩ identifies one attempt of one
 //! leader.
 //!
-//! Followers that arrive when the epoch is already established do the same with the present leader.
+//! A follower that arrives when the epoch is already established exchanges the same messages with the leader.
 
 use alloc::collections::BTreeMap;
 
@@ -98,8 +98,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Records the epoch that a follower has accepted. Once it has the epochs of a quorum, picks a greater
-    /// one.
+    /// Records the epoch that a follower has accepted. Once the epochs of a quorum are known, picks a greater
+    /// one and sends NEWEPOCH.
     fn hear(&mut self, from: NodeId, accepted: u64, out: Out) {
         let id = self.node.id();
         let RoleState::Discovering(discovery) = &mut self.state else { return };
@@ -140,7 +140,8 @@ impl<R: Rules> Zab<R> {
                 let better = &discovery.better;
                 match self.log.membership().has_quorum(|node| !better.contains_key(&node)) {
                     true => self.lead_if_acknowledged(out),
-                    // Every quorum contains a better history.
+                    // Every quorum contains a follower with a better history than this node's, so it must not
+                    // lead.
                     false => self.leave(out),
                 }
             }
@@ -157,13 +158,15 @@ impl<R: Rules> Zab<R> {
         let accepted = |node| node == id || discovery.acknowledged.contains_key(&node);
         if discovery.picked && self.node.is_meta_durable() && self.log.membership().has_quorum(accepted) {
             let mut ends = discovery.acknowledged.clone();
-            // Better histories have entries that no quorum has.
+            // Followers with a better history are synchronised too. A quorum lacks their extra entries, so
+            // these are not committed and may be truncated.
             ends.extend(discovery.better.iter().map(|(node, history)| (*node, history.last)));
             self.lead(ends, out);
         }
     }
 
-    /// Handles the reply that another node has accepted this epoch from another leader, or a later epoch.
+    /// Handles the reply that `from` has accepted a later epoch, or this epoch from another leader: this node
+    /// steps down.
     pub(crate) fn stale(&mut self, from: NodeId, accepted: Ballot, out: Out) {
         let leads = match &self.state {
             RoleState::Leading(leader) => leader.peers.contains_key(&from),

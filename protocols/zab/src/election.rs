@@ -1,15 +1,17 @@
 //! Phase 0: fast leader election (Medeiros §3.4).
 //!
 //! A node that has not heard a leader for its timeout looks for one: it votes for itself and notifies all
-//! voters. A node that hears no leader either joins the election, and a node that sees a better history (by
-//! currentEpoch, then last zxid, then node) changes its vote and notifies all voters. The node on which a
-//! quorum agrees is elected. Three things differ from ZooKeeper's: a node that is drawn into an election
-//! keeps the vote it received if its own history is no better, instead of voting for itself, so that most
-//! elections have one candidate; the election ends as soon as a quorum agrees; and followers stay silent: the
-//! elected node answers itself.
+//! voters. A notified node joins the election unless it hears a leader. A node that sees a vote for a better
+//! history (by currentEpoch, then last zxid, then node id) changes its vote and notifies all voters. The node
+//! on which a quorum agrees is elected. Three things differ from ZooKeeper's election:
 //!
-//! All this is an oracle. It may elect two nodes, or one whose history is not the best; the next phases find
-//! out.
+//! * A node that joins adopts the vote it received if its own history is no better, instead of voting for
+//!   itself, so that most elections have one candidate.
+//! * The election ends as soon as a quorum agrees.
+//! * Followers do not answer a node that looks for the leader; the elected node answers it itself.
+//!
+//! The election is only a hint (the paper's leader oracle). It may elect two nodes, or one whose history is
+//! not the best; the next phases detect that.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -22,11 +24,11 @@ use crate::rules::Rules;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Looking {
-    /// This node's vote; none if it lacks entries and has seen no node that has them.
+    /// This node's vote; `None` if it may not campaign itself and has seen no candidate that it can vote for.
     pub vote: Option<Vote>,
     /// The other nodes' votes in this round.
     pub votes: BTreeMap<NodeId, NodeId>,
-    /// The leader requested this election, and is not followed again meanwhile.
+    /// The leader requested this election for a leadership transfer. Its messages are ignored meanwhile.
     pub transfer: bool,
     /// Ticks since the vote was last sent.
     pub sent: u32,
@@ -64,8 +66,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns true if this node may lead: it has every entry that it ever held, and its vote counts, or did
-    /// in a membership that may still be in force elsewhere.
+    /// Returns true if this node may lead: its disk has lost no entries, and it is a voter in a membership
+    /// that other nodes may still be using.
     pub(crate) fn may_campaign(&self) -> bool {
         self.log.members().has_voter_since(self.node.commit, self.node.id()) && self.has_complete_log()
     }
@@ -122,8 +124,8 @@ impl<R: Rules> Zab<R> {
     ) {
         if transfer && vote.node == from && self.yields_to(from, vote.history) {
             self.leave(out);
-            // A target that has restarted counts rounds from the beginning: it learns the current round from
-            // this node's vote.
+            // A transfer target that has restarted counts election rounds from 0 again. If its round is
+            // behind, this node votes for it at once, so that it learns the current round from the vote.
             let vote = (round < self.round).then_some(vote);
             self.round = self.round.max(round);
             self.state = RoleState::Looking(Looking { vote, transfer: true, ..Looking::default() });
@@ -149,9 +151,9 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns true if this follower takes no part in an election of `asker`. That includes a follower of an
-    /// elected node that has not been heard since, unless a later round has begun: if followers reported that
-    /// node, they would keep each other believing in one that has crashed.
+    /// Returns true if this follower ignores a vote from `asker`, normally because it has recently heard from
+    /// its leader. If it only took part in electing that leader and has not heard from it since, it does join
+    /// a later round: otherwise the followers could keep each other waiting for a node that has crashed.
     fn ignores_election(&self, asker: NodeId, round: u64, vote: Vote) -> bool {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {
@@ -162,8 +164,9 @@ impl<R: Rules> Zab<R> {
         self.node.has_recent_leader() && !(unheard && round > self.round)
     }
 
-    /// Returns true if this node leaves its leader, though the leader is heard, because the leader transfers
-    /// its leadership to `from`.
+    /// Returns true if this node abandons a live leader, or its own leadership, for `from`, which campaigns
+    /// as the target of a leadership transfer. The `history` of `from` must be at least as good as this
+    /// node's.
     fn yields_to(&self, from: NodeId, history: History) -> bool {
         let knows = R::may_lead(history, self.history());
         match &self.state {
@@ -220,7 +223,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Follows or becomes the node on which a quorum agrees, if any.
+    /// If a quorum votes for one node, follows that node, or begins phase 1 if it is this node.
     pub(crate) fn elect(&mut self, out: Out) {
         let own = self.node.id();
         let RoleState::Looking(looking) = &self.state else { return };
@@ -236,8 +239,8 @@ impl<R: Rules> Zab<R> {
             |candidate: &&NodeId| self.log.membership().has_quorum(|node| votes_for(node, **candidate));
         let Some(&node) = candidates.iter().find(agreed) else { return };
         if node != own {
-            // The elected node's history matters only for this node's answers, so the history in the vote
-            // suffices.
+            // This history is only passed on in notifications, so the one in this node's own vote is good
+            // enough.
             let history = looking.vote.map(|vote| vote.history).unwrap_or_default();
             return self.follow_elected(Vote { node, history }, out);
         }

@@ -1,10 +1,10 @@
 //! A follower's view of its leader and of the session, and the messages that arrived early.
 //!
-//! A session's messages are taken in their order, but hosts need not deliver them in order. Early messages
-//! are held back until their turn: as many as a leader has in flight at most, and no more bytes than it may
-//! have uncommitted; if there is no room, those furthest from their turn are dropped. The dense indexes order
-//! the entries, and the only other message whose place matters is NEWLEADER, of which a session has one; a
-//! commit index is a fact of the epoch, valid in whatever order it arrives.
+//! A session's messages must be processed in order, but hosts need not deliver them in order. So early
+//! messages are held back, up to `max_inflight` messages and `max_uncommitted_bytes`; beyond that, the ones
+//! with the highest indexes are dropped. Entries are ordered by their index. The only other message whose
+//! position matters is NEWLEADER, of which a session has one. A commit index holds for the whole epoch, in
+//! whatever order it arrives.
 //!
 //! Early messages and heartbeats, which carry the progress of the session, reveal that something is missing.
 //! Only if nothing arrives in order for a heartbeat interval does the follower ask to be synchronised again.
@@ -19,7 +19,7 @@ use quorate_protocol::{Config, Entry, Index, LogId, NodeId};
 
 use crate::message::Vote;
 
-/// The value of `asked` if nothing was ever asked for.
+/// The value of [`Following::asked`] before the first request to the leader.
 const NEVER: u32 = u32::MAX / 2;
 
 #[derive(Clone, Debug, Hash)]
@@ -33,9 +33,9 @@ pub(crate) struct Following {
     pub accepted: bool,
     /// The log is a prefix of the leader's history.
     pub synced: bool,
-    /// The last session whose beginning has arrived; 0 before the first.
+    /// The last session whose first message (`Sync` or `Snapshot`) was processed; 0 before the first.
     pub session: u64,
-    /// NEWLEADER was taken in that session.
+    /// NEWLEADER was processed in `session`.
     pub led: bool,
     /// The last session of which any message has arrived: `session` or a later one.
     pub heard: u64,
@@ -47,8 +47,9 @@ pub(crate) struct Following {
     pub early: Early,
     /// The leader's commit index, as last received.
     pub commit: Index,
-    /// Ticks since the last request to the leader, the last message that arrived in order, or the moment when
-    /// a message was first missing.
+    /// Ticks since the latest of: a request to the leader, a message that arrived in order, and the moment
+    /// when a message was first found missing. The follower asks again when this reaches a heartbeat
+    /// interval.
     pub asked: u32,
 }
 
@@ -71,7 +72,7 @@ impl Following {
         }
     }
 
-    /// Returns the state for the same leader in another epoch, in which the earlier sessions have ended.
+    /// Returns a fresh state, without a session, for following the same leader in a new epoch.
     pub fn in_new_epoch(&self) -> Self {
         Following::new(self.leader, self.vote, self.transfer)
     }
@@ -87,15 +88,16 @@ impl Following {
         }
     }
 
-    /// Returns true if a message of the session has not arrived, where this node's log ends with `last`.
+    /// Returns true if there is no session, or a message of the latest session has not arrived. `last` is the
+    /// last index of this node's log.
     pub fn is_missing_any(&self, last: Index) -> bool {
         let behind = self.sent > last || (self.sent_led && !self.led);
         self.session == 0 || self.session < self.heard || behind
     }
 
     /// Records what a message reveals: the leader has sent entries up to `sent` in `session`, and NEWLEADER
-    /// too if `led`. Returns false if a later session is known. A missing message may be on its way, so it
-    /// gets a heartbeat interval from when it is first missing.
+    /// too if `led`. Returns false if a later session is known. When a message is first found missing,
+    /// `asked` restarts, so that the message has a heartbeat interval to arrive.
     pub fn observe(&mut self, session: u64, sent: Index, led: bool, last: Index) -> bool {
         let was_complete = !self.is_missing_any(last);
         let newer = session > self.heard;
@@ -117,7 +119,7 @@ impl Following {
 /// Messages of a session that arrived before their turn.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Early {
-    /// Entries by the index they follow.
+    /// The entries of each held-back proposal, keyed by the index just before its first entry.
     proposals: BTreeMap<Index, Vec<Entry>>,
     bytes: usize,
     pub led: Option<LogId>,
@@ -136,7 +138,7 @@ impl Early {
         }
     }
 
-    /// Takes the first held-back entries, if they are next in a log that ends with `last`.
+    /// Removes and returns the first held-back proposal, unless it would leave a gap after index `last`.
     pub fn take_next(&mut self, last: Index) -> Option<(Index, Vec<Entry>)> {
         self.proposals.first_key_value().filter(|(prev, _)| **prev <= last)?;
         let first = self.proposals.pop_first();

@@ -1,4 +1,5 @@
-//! Zab's own state of a leadership and of its peers: the establishment of the epoch, and sessions.
+//! The state that a Zab leader keeps besides the shared `Leadership`: whether its epoch is established, and
+//! the session with each peer.
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -16,25 +17,26 @@ pub(crate) struct Leader {
     pub initial: Index,
     /// A quorum has acknowledged NEWLEADER.
     pub established: bool,
-    /// The write that holds the leader's currentEpoch, and with it its history.
+    /// The write of the leader's currentEpoch. Once it is durable, so is the history, which was written
+    /// before.
     joins: Seq,
     pub has_joined: bool,
     /// Sessions begun in this epoch.
     pub sessions: u64,
 }
 
-/// Zab's own state of a peer. [`Peer::counts`] is true once it has acknowledged NEWLEADER.
+/// A Zab leader's session with one peer. [`Peer::counts`] is true once the peer has acknowledged NEWLEADER.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Session {
     /// The session's number; 0 if there is no session, and the peer must ask to be synchronised.
     pub number: u64,
-    /// The last index of the history when the session began: NEWLEADER follows that.
+    /// The last index of the leader's log when the session began. NEWLEADER is sent after that entry.
     pub goal: Index,
     /// NEWLEADER was sent in this session.
     pub led: bool,
 }
 
-/// Leaves out the number of the write, which is meaningful only relative to the node's.
+/// Hashes all fields except `joins`: the absolute number of a write only counts past writes.
 impl Hash for Leader {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.base, self.initial, self.established, self.has_joined, self.sessions).hash(state);
@@ -61,7 +63,7 @@ pub(crate) fn new_peer() -> Peer<Session> {
     peer
 }
 
-/// Begins a session after an entry that the peer may have.
+/// Resets the peer for session `number`, whose entries follow `prev`. NEWLEADER is due after index `goal`.
 pub(crate) fn begin_session(peer: &mut Peer<Session>, number: u64, prev: Index, goal: Index) {
     let mut new = Peer::new(prev.next());
     (new.counts, new.active, new.round, new.priority) = (false, peer.active, peer.round, peer.priority);
@@ -69,7 +71,7 @@ pub(crate) fn begin_session(peer: &mut Peer<Session>, number: u64, prev: Index, 
     *peer = new;
 }
 
-/// Ends the peer's session. Its acknowledgements still count, until it reports otherwise.
+/// Ends the peer's session. The entries that it has acknowledged still count, until a new session begins.
 pub(crate) fn end_session(peer: &mut Peer<Session>) {
     peer.extra.number = 0;
     peer.stalled = 0;

@@ -11,11 +11,11 @@
 //! # Sessions
 //!
 //! Zab's broadcast does not check the preceding entry: it requires channels that lose, repeat and reorder
-//! nothing. Hosts need not provide such channels here. A leader numbers its synchronisations with each
-//! follower; what it then sends belongs to that session, and within it the dense indexes number the entries.
-//! A follower takes only what comes next in its session, and holds back early messages (module `following`).
-//! If something stays missing, it asks to be synchronised again, which begins a new session from where its
-//! log ends. A heartbeat carries the progress of the session, so that a loss at its end is found too.
+//! nothing. Here *sessions* provide that on top of any transport. Each synchronisation of a follower begins a
+//! session with a new number. What the leader then sends belongs to that session, ordered by log index. A
+//! follower takes only what comes next in its session, and holds back early messages (module `following`). If
+//! a message stays missing, it asks to be synchronised again, which begins a new session from where its log
+//! ends. A heartbeat says how far the leader has sent, so that the loss of the last message is noticed too.
 //!
 //! A leader's bookkeeping is shared with the other protocols: [`quorate_protocol::leadership`].
 //!
@@ -23,8 +23,8 @@
 //!
 //! 1. The accepted epoch never decreases, one leader is accepted in each, and currentEpoch <= acceptedEpoch.
 //! 2. `base <= commit <= last`; an entry at or before `commit` never changes.
-//! 3. currentEpoch becomes e only when the log is the history of e's leader up to NEWLEADER: its write
-//!    follows those of the entries.
+//! 3. currentEpoch becomes e only when the log is the history of e's leader up to NEWLEADER: currentEpoch is
+//!    written after the entries.
 //! 4. Having begun a session with the leader of an epoch, a follower's log is a prefix of that leader's
 //!    history, and it is not truncated again in that epoch.
 //! 5. A leader never truncates its log, and proposes nothing before its epoch is established: its own and a

@@ -2,13 +2,14 @@
 //!
 //! A change of voters takes two entries: one that makes the membership joint, and, once that is committed,
 //! one that leaves the joint membership. Each is in force from the moment it is appended, on every node that
-//! appends it: a candidate counts the quorums of the last membership in its own history, and where that is
-//! not the group's, every quorum it can get contains a better history. (ZooKeeper's own reconfiguration, of
-//! 2012, makes the new configuration's quorum acknowledge the old one's history; joint memberships are what
-//! all three protocols here share.) A change of learners, which the papers call observers, takes one entry. A
-//! leader that inherits a joint membership leaves it as soon as an entry of its own is committed, and a
-//! leader that the new membership excludes leads until that is committed, not counting itself, and then steps
-//! down.
+//! appends it. A candidate counts quorums in the last membership of its own history. If that membership is
+//! outdated, each of its quorums contains a node with a better history, so the candidate cannot lead.
+//! (ZooKeeper's own reconfiguration, of 2012, makes the new configuration's quorum acknowledge the old one's
+//! history; joint memberships are what all three protocols here share.)
+//!
+//! A change of learners, which the papers call observers, takes one entry. A leader that inherits a joint
+//! membership leaves it as soon as an entry of its own is committed. A leader that the new membership
+//! excludes leads until that membership is committed, not counting itself, and then steps down.
 
 use quorate_protocol::{EntryKind, Membership};
 
@@ -49,7 +50,7 @@ impl<R: Rules> Zab<R> {
             self.send(id, Body::Commit { session, commit }, self.node.meta_seq, out);
         }
         match remains {
-            // A read may have waited for a member that has left.
+            // Pending reads may have been waiting only for a removed member, so check the quorum again.
             true => self.confirm_read_round(out),
             false => self.leave(out),
         }

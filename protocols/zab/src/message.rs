@@ -85,7 +85,7 @@ pub enum Body {
         session: u64,
         last: LogId,
     },
-    /// ACK-LD: the follower has taken over the history and the epoch, durably.
+    /// ACK-LD: the follower has durably adopted the leader's history and epoch.
     AckLeader {
         session: u64,
         matched: Index,
@@ -95,7 +95,7 @@ pub enum Body {
         session: u64,
         commit: Index,
     },
-    /// PROPOSE; before NEWLEADER: more of the DIFF.
+    /// PROPOSE. Before NEWLEADER it carries the entries that the follower lacks (DIFF).
     Propose {
         session: u64,
         /// The entries follow this index.
@@ -134,7 +134,7 @@ pub enum Body {
         /// The follower's [`Config::priority`](quorate_protocol::Config::priority).
         priority: u8,
     },
-    /// The message's epoch is over, or was accepted from another leader.
+    /// A refusal: the sender has accepted a later epoch, or the same epoch from another leader.
     Stale {
         accepted: Ballot,
     },

@@ -2,16 +2,16 @@
 //! mechanisms are shared with the other protocols: [`quorate_protocol::reads`] and
 //! [`quorate_protocol::lease`]. Here:
 //!
-//! * The paper's reads are local and may be stale. A round of heartbeats that began after the read arrived is
-//!   answered by a quorum of voters that have accepted the epoch, and no later one: an epoch established
-//!   before that would have had one of them in its quorum.
+//! * The paper's reads are local and may be stale. Here a read waits for a round of heartbeats that began
+//!   after the read arrived. A quorum answers that it has accepted no later epoch. Every later epoch needs
+//!   one of those voters, so none was established before the read arrived.
 //! * A voter that answers a heartbeat promises to accept no other node's epoch, and to elect no other node,
-//!   for an election timeout. [`Rules::lease_ticks`] allows for the part of a tick that neither side sees and
-//!   for clocks that differ within the configured bound. Beyond the bound the reads are stale. That is why
-//!   leases are off unless configured.
-//! * Two things are not refused: an election that the leader itself requested, because that leader has
-//!   revoked its lease; and an epoch that a quorum has accepted already, because that quorum was then free to
-//!   accept it.
+//!   for an election timeout. [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not
+//!   tick at the same instant, and by the configured bound on clock drift. If clocks drift more, reads can be
+//!   stale. That is why leases are off unless configured.
+//! * The promise has two exceptions: an election that the leader itself requested, because that leader has
+//!   revoked its lease; and an epoch that a quorum has accepted already, because no promise bound that quorum
+//!   any longer.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 

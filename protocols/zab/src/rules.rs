@@ -10,10 +10,10 @@ use crate::message::History;
 
 /// The provided methods are the paper's rules; overriding one makes a known-bad variant.
 pub trait Rules {
-    /// Returns whether a server may lead one that has this history: the leader's is chosen such that "either
-    /// f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for every other in its quorum (§V-A, phase 1). The
-    /// rule is checked when votes are given, where an error is harmless, and when histories are acknowledged,
-    /// where it is not.
+    /// Returns whether a node with the history `leader` may lead a node with the history `own`. The leader's
+    /// history is chosen such that "either f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for every other
+    /// in its quorum (§V-A, phase 1). The rule is checked when voting, where an error would be harmless, and
+    /// on ACK-E, where safety depends on it.
     fn may_lead(leader: History, own: History) -> bool {
         leader.rank() >= own.rank()
     }
@@ -31,8 +31,9 @@ pub trait Rules {
         known == Some(prev)
     }
 
-    /// currentEpoch is set after the history is, not before (§V-A, phase 2; ZOOKEEPER-4643): a server that
-    /// crashes in between could otherwise win the next election with a history that it does not have.
+    /// Returns whether a follower writes currentEpoch only after the leader's history (§V-A, phase 2;
+    /// ZOOKEEPER-4643). In the other order, a server that crashes in between could win the next election with
+    /// a history that it does not have.
     fn history_before_epoch() -> bool {
         true
     }
@@ -68,34 +69,34 @@ pub trait Rules {
         commit.min(matched)
     }
 
-    /// Returns whether entries that the disk has lost still count in votes, and exclude their replica from
-    /// campaigns: other replicas may rely on them (Alagappan and others, "Protocol-Aware Recovery", FAST
-    /// 2018).
+    /// Returns whether a replica whose disk has lost entries votes as if it still had them, and does not
+    /// campaign. A quorum that committed those entries may have included it (Alagappan and others,
+    /// "Protocol-Aware Recovery", FAST 2018).
     fn counts_lost_entries() -> bool {
         true
     }
 
-    /// A leader serves reads once an entry of its own epoch is committed. (It would know what is committed
-    /// when its epoch is established; the entry makes it the same in all protocols here.)
+    /// A leader serves reads once an entry of its own epoch is committed. (It already knows what is committed
+    /// when its epoch is established; it waits for the entry to behave like Raft and Paxos.)
     fn may_read(committed: u64, current: u64) -> bool {
         committed == current
     }
 
     /// A leader confirms with a quorum that it has not been deposed before it serves a read. ZooKeeper's
-    /// reads do not, and may be stale; its `sync` is what makes them this strong.
+    /// reads do not, and may be stale; a client that needs a fresh read calls its `sync` first.
     fn read_needs_quorum() -> bool {
         true
     }
 
-    /// Returns the first token for reads. It is `drawn` anew in each incarnation; otherwise an answer to a
-    /// request of an earlier incarnation could match a later request.
+    /// Returns the first token for read requests: the random number `drawn` at each start. With a fixed first
+    /// token, a reply to a request from before a restart could match a new request.
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }
 
-    /// Returns how many of its ticks a leader's lease lasts, from the tick in which the heartbeat went out. A
-    /// voter keeps its promise for an election timeout of its own ticks, of which the first may be nearly
-    /// over, and its clock may be faster.
+    /// Returns the length of a lease in the leader's ticks, counted from when it sent the heartbeat. A voter
+    /// keeps its promise for `election_ticks` of its own ticks. The lease is shorter, because the first of
+    /// those ticks may be nearly over, and the voter's clock may be faster.
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }

@@ -1,5 +1,5 @@
-//! Phase 2: a quorum takes over the leader's history, which commits it. Also sessions, which begin the same
-//! way for followers that arrive later or have missed something.
+//! Phase 2: a quorum adopts the leader's history, which commits that history. A follower that arrives later,
+//! or has missed a message, begins a new session in the same way.
 //!
 //! The leader finds where the follower's history diverges from its own. From the follower's last entry it
 //! derives the latest entry at which they can agree. If the follower does not have that entry it names an
@@ -41,8 +41,8 @@ impl<R: Rules> Zab<R> {
         ends.into_iter().for_each(|(node, end)| self.synchronise(node, end, 0, out));
     }
 
-    /// Begins a session with a follower whose log may agree with ours up to `end`, unless one has begun since
-    /// the follower asked. `heard` is the last session it had heard of.
+    /// Begins a session with a follower whose log may agree with the leader's up to `end`. `heard` is the
+    /// last session that the follower knew of when it asked; if a later one has begun since, nothing is done.
     pub(crate) fn synchronise(&mut self, to: NodeId, end: LogId, heard: u64, out: Out) {
         let last = self.log.last().index;
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -104,7 +104,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Sends NEWLEADER, once everything up to the goal was sent.
+    /// Sends NEWLEADER, once per session, when all entries up to the session's `goal` have been sent.
     pub(crate) fn send_new_leader(&mut self, to: NodeId, out: Out) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };
@@ -189,8 +189,8 @@ impl<R: Rules> Zab<R> {
         self.state = RoleState::Following(Following::new(leader, vote, transfer));
     }
 
-    /// Records that `from` has sent a message that only the leader of an epoch that a quorum has accepted
-    /// sends. Returns true if `from` is this node's leader, in an epoch that this node has accepted.
+    /// Handles the epoch of a leader's message, which `from` sends only once a quorum has accepted that
+    /// epoch. Returns true if `from` is this node's leader, in an epoch that this node has accepted.
     pub(crate) fn heard_leader(&mut self, from: NodeId, epoch: u64, established: bool, out: Out) -> bool {
         let accepted = self.promised;
         let same = epoch == accepted.round;
@@ -283,7 +283,8 @@ impl<R: Rules> Zab<R> {
             return self.acknowledge_epoch(end, out);
         }
         if !synced && prev.index < self.node.commit {
-            // This message answers a request from before a restart, when this node had committed less.
+            // The leader answers a request from before a restart, when this node had committed less.
+            // Truncating to `prev` would drop committed entries, so ask again.
             return self.ask(out);
         }
         if !synced && prev.index < self.log.last().index {
@@ -322,7 +323,8 @@ impl<R: Rules> Zab<R> {
                 false => self.acknowledge_epoch(self.log.last(), out),
             };
         }
-        // Where the log has another entry at that place, or none, nothing after it can be committed.
+        // The log does not have the snapshot's last entry, so none of its later entries can be committed, and
+        // the whole log is dropped.
         self.enter_session(session);
         if !R::history_before_epoch() {
             self.join(out);
