@@ -1,8 +1,8 @@
 //! Users and tokens in a cluster of three.
 
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::Cluster;
 use quorate_harness::raw::{self, Raw};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use crate::common::setup;
 
@@ -43,9 +43,11 @@ async fn every_member_knows_the_users() {
         }
     }
 
-    // One member misses the rest, which is no longer in the log when it comes back.
-    cluster.kill(2);
+    // One member misses so many writes that it needs a snapshot when it comes back.
     let token = token(&members[0]).await;
+    cluster.kill(2);
+    // The killed member may have been the leader.
+    wait_until!(members[0].with_token(&token).call(put()).await.is_ok(), TIMEOUT, "no put succeeds");
     for _ in 0..200 {
         members[0].with_token(&token).call(put()).await.expect("a put");
     }

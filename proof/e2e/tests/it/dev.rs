@@ -6,6 +6,7 @@ use std::process::Stdio;
 
 use crate::common::{Process, free_ports, ok, quorate, refused, run};
 use quorate_harness::process::output;
+use quorate_harness::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 /// Starts a cluster whose temporary directories are made below `temporary`.
@@ -192,8 +193,11 @@ fn the_others_go_on_when_a_node_is_removed() {
         remove(name, &all);
         cluster.prints(&format!("{name} was removed from the cluster"));
         let left = left.map(|step| format!("127.0.0.1:{}", port + step)).join(",");
-        ok(&["put", "after", name, "--endpoints", &left]);
-        ok(&["put", "after", name, "--keyspace", "a", "--endpoints", &left]);
+        // The removed member may have been the leader.
+        for keyspace in [&[][..], &["--keyspace", "a"]] {
+            let put = [&["put", "after", name, "--endpoints", &left][..], keyspace].concat();
+            wait_until!(run(&put).status.success(), TIMEOUT, "{put:?}: {}", cluster.everything());
+        }
     }
     cluster.stop(Signal::INT);
 

@@ -1,7 +1,7 @@
-//! Automatic maintenance: history compacted after its retention, growth refused at the quota and allowed
-//! again once there is room. Also the declarations of operators: alarms and downgrades.
+//! Automatic maintenance: history is compacted after its retention, and writes are refused at the quota until
+//! there is room again. Also alarms and downgrades that an operator requests.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use etcd_client::{Client, DeleteOptions, GetOptions};
 use pb::AlarmType;
@@ -70,10 +70,15 @@ async fn the_quota_is_kept_within_a_tenth() {
         let mut client = cluster.client(writer % 3).await;
         writers.push(tokio::spawn(async move {
             let mut stored = 0;
-            while client.put(format!("{writer}/{stored}"), vec![b'x'; VALUE], None).await.is_ok() {
-                stored += 1;
+            let begun = Instant::now();
+            loop {
+                match client.put(format!("{writer}/{stored}"), vec![b'x'; VALUE], None).await {
+                    Ok(_) => stored += 1,
+                    Err(error) if error.to_string().contains("database space exceeded") => break stored,
+                    // An election fails the puts that are in flight.
+                    Err(error) => assert!(begun.elapsed() < TIMEOUT, "{error}"),
+                }
             }
-            stored
         }));
     }
     let mut stored = 0;
