@@ -1,5 +1,5 @@
-//! Three members as processes, every call of the API that exists so far through the `etcd-client` crate, at
-//! the leader and at followers alike.
+//! Makes the calls of etcd's API through the `etcd-client` crate, at the leader and at both followers of a
+//! cluster of processes.
 
 use std::time::{Duration, Instant};
 
@@ -55,6 +55,7 @@ pub async fn every_call_on_data(clients: &mut [Client]) {
         watches(clients, at).await;
         leases(clients, at).await;
     }
+    tokio::join!(lease_expiry(clients, 0), lease_expiry(clients, 1), lease_expiry(clients, 2));
     compaction(clients).await;
 }
 
@@ -174,8 +175,8 @@ async fn watches(clients: &mut [Client], at: usize) {
     let key = |name: &str| format!("{prefix}{name}").into_bytes();
     let put = clients[0].put(key("old"), "1", None).await.expect("put");
     let start = put.header().expect("header").revision();
-    // A watch "from now" begins at what its member has applied: a linearizable read makes that no less than
-    // the put.
+    // A watch without a start revision begins after the last revision that its member has applied. A
+    // linearizable read ensures that the member has applied the put.
     clients[at].get(key("old"), None).await.expect("get");
     let options = || WatchOptions::new().with_prefix().with_prev_key();
     let mut live = clients[at].watch(prefix.as_str(), Some(options())).await.expect("watch");
@@ -186,11 +187,13 @@ async fn watches(clients: &mut [Client], at: usize) {
     for watch in [&mut live, &mut past, &mut deletes] {
         assert!(watch.message().await.expect("no error").expect("a message").created());
     }
+    // This comes before the puts, because a watcher that catches up may get several revisions in one
+    // response.
+    let old = (EventType::Put, key("old"), b"1".to_vec(), None);
+    assert_eq!(events(&mut past).await, [old]);
     for (writer, client) in clients.iter_mut().enumerate() {
         client.put(key("live"), format!("by {writer}"), None).await.expect("put");
     }
-    let old = (EventType::Put, key("old"), b"1".to_vec(), None);
-    assert_eq!(events(&mut past).await, [old]);
     let mut previous = None;
     for writer in 0..clients.len() {
         let value = format!("by {writer}").into_bytes();
@@ -237,7 +240,6 @@ async fn leases(clients: &mut [Client], at: usize) {
     let key = format!("lease/{at}");
     let with = |id| Some(PutOptions::new().with_lease(id));
     clients[next].put(key.as_str(), "held", with(id)).await.expect("put");
-    clients[next].put(format!("{key}/short"), "held", with(chosen.id())).await.expect("put");
     refused(clients[at].put("x", "x", with(98_765)).await, Code::NotFound, NO_LEASE);
     for client in clients.iter_mut() {
         let options = LeaseTimeToLiveOptions::new().with_keys();
@@ -249,27 +251,43 @@ async fn leases(clients: &mut [Client], at: usize) {
         let all = client.leases().await.expect("leases");
         assert!(all.leases().iter().any(|lease| lease.id() == id));
     }
-    // The lease is kept alive at one member for longer than it was granted, and then no longer renewed.
-    let (mut keeper, mut answers) = clients[at].lease_keep_alive(chosen.id()).await.expect("keep-alive");
-    for _ in 0..6 {
-        keeper.keep_alive().await.expect("asked");
-        let answer = answers.message().await.expect("no error").expect("an answer");
-        assert_eq!((answer.id(), answer.ttl()), (chosen.id(), 2));
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
-    assert_eq!(clients[next].get(format!("{key}/short"), None).await.expect("get").count(), 1);
-    let begun = Instant::now();
-    while clients[next].get(format!("{key}/short"), None).await.expect("get").count() == 1 {
-        assert!(begun.elapsed() < Duration::from_secs(20), "the lease never expires");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(begun.elapsed() > Duration::from_millis(1200), "expired early: {:?}", begun.elapsed());
-    keeper.keep_alive().await.expect("asked");
-    assert_eq!(answers.message().await.expect("no error").expect("an answer").ttl(), 0);
 
     clients[next].lease_revoke(id).await.expect("revoke");
     refused(clients[at].lease_revoke(id).await, Code::NotFound, NO_LEASE);
     assert_eq!(clients[at].get(key, None).await.expect("get").count(), 0);
+}
+
+/// Renews a lease at one member for longer than its time to live, and then lets it expire. The next member
+/// observes its key.
+async fn lease_expiry(clients: &[Client], at: usize) {
+    // Long enough for the lease to survive a process that stalls for a few seconds.
+    const TTL_SECONDS: i64 = 5;
+    let ttl = Duration::from_secs(TTL_SECONDS as u64);
+    let mut holder = clients[at].clone();
+    let mut observer = clients[(at + 1) % clients.len()].clone();
+    let key = format!("lease/{at}/short");
+    let id = holder.lease_grant(TTL_SECONDS, None).await.expect("grant").id();
+    let granted = Instant::now();
+    observer.put(key.as_str(), "held", Some(PutOptions::new().with_lease(id))).await.expect("put");
+    let (mut keeper, mut answers) = holder.lease_keep_alive(id).await.expect("keep-alive");
+    let renewed = loop {
+        let sent = Instant::now();
+        keeper.keep_alive().await.expect("asked");
+        let answer = answers.message().await.expect("no error").expect("an answer");
+        assert_eq!((answer.id(), answer.ttl()), (id, TTL_SECONDS));
+        if sent > granted + ttl + Duration::from_millis(500) {
+            break sent;
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    };
+    assert_eq!(observer.get(key.as_str(), None).await.expect("get").count(), 1);
+    while observer.get(key.as_str(), None).await.expect("get").count() == 1 {
+        assert!(renewed.elapsed() < Duration::from_secs(20), "the lease never expires");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(renewed.elapsed() > ttl - Duration::from_millis(200), "expired early: {:?}", renewed.elapsed());
+    keeper.keep_alive().await.expect("asked");
+    assert_eq!(answers.message().await.expect("no error").expect("an answer").ttl(), 0);
 }
 
 async fn maintenance(cluster: &Cluster, client: &mut Client) {
