@@ -1,7 +1,7 @@
 //! `--force-new-cluster`: one member continues with its data, without the others.
 
 use etcd_client::{GetOptions, PutOptions};
-use quorate_harness::{Cluster, raw};
+use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 
 use crate::common::{copy, setup, start};
 
@@ -44,11 +44,12 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
     // A former member learns that it was removed, and does not disturb the new cluster.
     cluster.launch(0);
     assert_eq!(cluster.member_mut(0).ends().code(), Some(0), "{}", cluster.post_mortem());
-    assert!(cluster.log(0).contains("removed"), "{}", cluster.post_mortem());
+    wait_until!(cluster.log(0).contains("removed"), TIMEOUT, "{}", cluster.post_mortem());
     cluster.client(2).await.put("last", "1", None).await.expect("put");
 }
 
-/// The state is durable before the log is changed, so it may be found with the old log.
+/// The flag rewrites the state first and the log afterwards, so a crash can leave the new state with the old
+/// log.
 async fn a_crash_between_the_state_and_the_log_is_harmless(protocol: &str) {
     let setup = setup(3).protocol(protocol);
     let mut cluster = Cluster::start(setup);

@@ -74,8 +74,9 @@ async fn garbage_on_both_ports() {
     let log = cluster.log(0);
     assert!(log.contains("a connection on the peer port ends"), "nobody was told: {log}");
     assert!(!log.contains("panicked"), "{log}");
-    // A stray browser is told apart from a peer.
+    // The client port still answers plain HTTP.
     let mut socket = connect(cluster.client_port(0));
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     socket.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("written");
     let mut page = String::new();
     let _ = socket.read_to_string(&mut page);
@@ -119,7 +120,7 @@ async fn connections_that_dawdle() {
 #[tokio::test(flavor = "multi_thread")]
 async fn neighbours_of_another_cluster() {
     let mut cluster = Cluster::prepare(setup(2));
-    // The second member has been told of a third.
+    // Only the second member's `--initial-cluster` lists a third member, so the cluster ids differ.
     let mut words = cluster.words(1);
     let third = format!(",m2=http://127.0.0.1:{}", ports::free_pairs(1) + 1);
     let list = words.iter_mut().find(|word| word.starts_with("--initial-cluster=")).expect("a flag");
@@ -132,10 +133,9 @@ async fn neighbours_of_another_cluster() {
     loop {
         let (one, two) = (cluster.member_mut(0), &mut other);
         let ended = [one.ended(), two.ended()];
-        if let Some(end) = ended.iter().flatten().next() {
-            assert_eq!(end.code(), Some(1));
-            let said = if ended[0].is_some() { one.said() } else { two.said() };
-            assert!(said.contains("the members in --initial-cluster belong to cluster"), "{said}");
+        if ended.iter().any(Option::is_some) {
+            let exited = if ended[0].is_some() { one } else { two };
+            exited.ends_with(1, &["the members in --initial-cluster belong to cluster"]);
             break;
         }
         if [one.said(), two.said()].iter().all(|said| said.contains("initial-cluster")) {

@@ -1,10 +1,10 @@
 //! Data directories that are full, unreadable, in use, or belong to another member or program.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_harness::tmpfs::Tmpfs;
-use quorate_harness::{Cluster, Process, cluster, ports};
+use quorate_harness::{Cluster, Process, TIMEOUT, cluster, ports, wait_until};
 
 use super::unharmed;
 use crate::common::{copy, quorate, setup, start};
@@ -35,10 +35,9 @@ async fn a_full_disk() {
     assert!(acknowledged > 20, "{acknowledged} fitted");
     let status = cluster.member_mut(0).ends();
     assert_eq!(status.code(), Some(1), "{}", cluster.log(0));
-    let said = cluster.log(0);
     let place = directory.to_str().expect("text");
-    let clear = said.lines().any(|line| line.contains(place) && line.contains("cannot go on"));
-    assert!(clear, "what is wrong where? {said}");
+    let is_clear = |line: &str| line.contains(place) && line.contains("cannot go on");
+    wait_until!(cluster.log(0).lines().any(is_clear), TIMEOUT, "what is wrong where? {}", cluster.log(0));
 
     small.resize(128 << 20);
     cluster.restart(0);
@@ -92,7 +91,7 @@ async fn directories_that_cannot_be_used() {
     does_not_start(&instead(&words, "data-dir", at), &[at]);
     does_not_start(&instead(&words, "data-dir", &format!("{at}/below")), &[at]);
 
-    // The directory of an etcd, which would seem to be empty.
+    // An etcd's data directory has none of our files, but must not be taken for an empty one.
     let of_etcd = cluster.home().join("default.etcd");
     std::fs::create_dir_all(of_etcd.join("member/snap")).expect("a directory");
     let at = of_etcd.to_str().expect("text");
@@ -128,36 +127,29 @@ fn damage(directory: &Path, words: &[String]) {
         let head = broken.len().min(4096);
         broken[..head].iter_mut().enumerate().for_each(|(at, byte)| *byte = at as u8 ^ 0x5a);
         std::fs::write(&hit, &broken).expect("written");
-        let said = starts_or_refuses(&instead(words, "data-dir", &place));
-        match said {
-            Some(said) => {
-                refusals += 1;
-                assert!(said.contains(&place), "{}: where? {said}", hit.display());
-                assert!(std::fs::read(&hit).expect("readable") == broken, "{}: touched", hit.display());
-            }
-            // One of two superblocks, or a segment made in advance.
-            None => println!("{} is not needed to start", hit.display()),
+        if is_start_refused(&instead(words, "data-dir", &place), &place) {
+            refusals += 1;
+            assert!(std::fs::read(&hit).expect("readable") == broken, "{}: touched", hit.display());
+        } else {
+            // The file is one of the two superblocks, or a preallocated log segment.
+            println!("{} is not needed to start", hit.display());
         }
     }
     assert!(refusals >= 2, "the log and the state are needed: {files:?}");
 }
 
-/// Returns the member's message if it refuses to start, or `None` if it serves.
-fn starts_or_refuses(words: &[String]) -> Option<String> {
+/// Returns true if the member refuses to start, and false if it serves. A refusal must name `directory`.
+fn is_start_refused(words: &[String], directory: &str) -> bool {
     let mut process = Process::start(quorate().args(words));
-    let begun = Instant::now();
-    loop {
-        if let Some(status) = process.ended() {
-            assert_eq!(status.code(), Some(1), "{}", process.everything());
-            // Its last output may not have arrived yet.
-            std::thread::sleep(Duration::from_millis(100));
-            return Some(process.said());
-        }
-        if process.said().contains("ready to serve") {
-            return None;
-        }
-        let late = begun.elapsed() > Duration::from_secs(10);
-        assert!(!late, "neither refused nor ready: {}", process.everything());
-        std::thread::sleep(Duration::from_millis(20));
+    wait_until!(
+        process.ended().is_some() || process.said().contains("ready to serve"),
+        TIMEOUT,
+        "neither refused nor ready: {}",
+        process.everything()
+    );
+    let has_ended = process.ended().is_some();
+    if has_ended {
+        process.ends_with(1, &[directory]);
     }
+    has_ended
 }
