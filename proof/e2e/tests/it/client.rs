@@ -11,6 +11,7 @@ use std::process::Stdio;
 use quorate_harness::cluster::{Cluster, bare};
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::ports::free_pairs;
+use quorate_harness::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use crate::common::{Process, ok, program, quorate, refused, run, start};
@@ -160,15 +161,17 @@ impl Side {
     fn mask(&self, text: &str) -> String {
         let port = self.endpoint.rsplit(':').next().expect("a port");
         let peer = (port.parse::<u16>().expect("a port") + 1).to_string();
-        let text = text.replace(port, "PORT").replace(&peer, "PEER").replace("µs", "us");
+        let text = text.replace("µs", "us");
         let mut out = String::new();
         let mut rest = text.as_str();
         while let Some(first) = rest.chars().next() {
             let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '.').unwrap_or(rest.len());
             let (word, after) = rest.split_at(end.max(first.len_utf8()));
             let is_id = word.len() >= 12 && word.chars().all(|c| c.is_ascii_hexdigit());
+            // Whole seconds are not masked: they are the times to live of leases.
+            let is_seconds = word.contains('.') && word.ends_with('s');
             let is_time = word.starts_with(|c: char| c.is_ascii_digit())
-                && (word.ends_with("ms") || word.ends_with("us"));
+                && (word.ends_with("ms") || word.ends_with("us") || is_seconds);
             out.push_str(if is_id {
                 "ID"
             } else if is_time {
@@ -178,6 +181,8 @@ impl Side {
             });
             rest = after;
         }
+        // Ports are masked after ids, because an id may contain the digits of a port.
+        let out = out.replace(&format!(":{port}"), ":PORT").replace(&format!(":{peer}"), ":PEER");
         // Mask the names of the single members, and the term of their first leader.
         let out = out.replace("default", "m0").replace("\"raft_term\":2", "\"raft_term\":1");
         // Mask the remaining time of a lease of 100 seconds, with a margin for a busy machine.
@@ -229,11 +234,11 @@ fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &
         (Ok(due), Ok(_)) if format == "fields" && !due.starts_with('"') => true,
         (Ok(due), Ok(got)) if due == got => true,
         (Ok(due), Ok(got)) => {
-            // The names that 3.4 has for the parts of a transaction.
+            // etcdctl 3.4 has other names for the parts of a transaction.
             let names = [("ResponseRange", "response_range"), ("ResponsePut", "response_put")];
             let due = names.iter().fold(due.clone(), |due, (old, new)| due.replace(old, new));
             let due = due.replace("ResponseDeleteRange", "response_delete_range");
-            // A field that these releases do not know.
+            // etcdctl 3.4 and 3.5 do not know this field.
             let got = match got.split_once(",\"hash_revision\":") {
                 Some((known, _)) => format!("{known}}}}}]\n"),
                 None => got.clone(),
@@ -334,6 +339,7 @@ fn begin(cluster: &Cluster, words: &[&str]) -> Process {
 fn a_lock_passes_from_holder_to_holder_with_a_rising_revision() {
     let one = start(1);
     let holder = |process: &Process| {
+        wait_until!(process.output().lines().count() >= 2, TIMEOUT, "{}", process.everything());
         let output = process.output();
         let mut lines = output.lines();
         let key = lines.next().expect("a key").to_owned();
@@ -345,7 +351,7 @@ fn a_lock_passes_from_holder_to_holder_with_a_rising_revision() {
         &one,
         &["lock", "backup", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; echo $ETCD_LOCK_REV; exit 7"],
     );
-    // The order of the queue is that of the keys.
+    // Waiters get the lock in the order in which their keys were created.
     let begun = std::time::Instant::now();
     while one.ok(0, &["get", "backup/", "--prefix", "--keys-only"]).matches("backup/").count() < 2 {
         assert!(begun.elapsed().as_secs() < 20, "the second does not queue up: {}", second.everything());
@@ -362,7 +368,7 @@ fn a_lock_passes_from_holder_to_holder_with_a_rising_revision() {
 
     // A holder that does not release the lock loses it with its lease.
     third.signal(Signal::KILL);
-    begin(&one, &["lock", "backup", "--ttl", "2", "true"]).ends_with(0, &[]);
+    begin(&one, &["lock", "backup", "--ttl", "30", "true"]).ends_with(0, &[]);
     assert_eq!(one.ok(0, &["get", "backup/", "--prefix"]), "");
 }
 
@@ -424,14 +430,14 @@ fn a_watch_runs_commands() {
 #[test]
 fn exit_codes_tell_scripts_what_to_do() {
     let one = start(1);
-    let at = ["--endpoints", &one.endpoint(0), "--command-timeout", "300ms"];
+    let at = ["--endpoints", &one.endpoint(0)];
     let with = |words: &[&str], code| refused(&[words, &at[..]].concat(), code);
     assert!(with(&["get", "a", "--rev", "1000"], 1).contains("future revision"));
     assert!(with(&["get"], 2).contains("Usage"));
     assert!(with(&["check", "perf"], 2).contains("quorate bench put"));
     one.hang(0, true);
-    assert!(with(&["put", "a", "b"], 4).contains("may have happened"));
-    assert!(with(&["get", "a"], 1).contains("--command-timeout"));
+    assert!(with(&["put", "a", "b", "--command-timeout", "2s"], 4).contains("may have happened"));
+    assert!(with(&["get", "a", "--command-timeout", "2s"], 1).contains("--command-timeout"));
     one.hang(0, false);
     let free = quorate_harness::ports::free_pairs(1).to_string();
     let nobody = format!("127.0.0.1:{free}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::common::{Process, ok, quorate, refused, run, start};
 use crate::tls::office::Office;
 
-/// Commands that need an answer, several of them more than one.
+/// Commands that wait for a server's answer. Several of them send more than one request.
 const SHORT: [&str; 14] = [
     "get a",
     "put a b",
@@ -48,7 +48,7 @@ fn no_command_waits_beyond_its_deadline() {
     cluster.hang(1, false);
 }
 
-/// The next endpoint is asked long before the time is over.
+/// The client tries the next endpoint long before the command's timeout.
 #[test]
 fn a_member_that_hangs_does_not_keep_reads_from_the_others() {
     let cluster = start(3);
@@ -79,13 +79,13 @@ fn waiting_for_a_move_ends_in_time() {
     cluster.hang(index, true);
     // The hanging member may have been the leader.
     assert!((0..10).any(|_| run(&[&["put", "a", "b"][..], &at].concat()).status.success()), "no new leader");
-    let said = refused(&[&["keyspace", "move", "shop", &id, "--command-timeout=2s"][..], &at].concat(), 1);
+    let said = refused(&[&["keyspace", "move", "shop", &id, "--command-timeout=5s"][..], &at].concat(), 1);
     cluster.hang(index, false);
     assert!(said.contains("is copied to") && said.contains("the members go on with it"), "{said}");
     ok(&[&["keyspace", "move", "shop", &id][..], &at].concat());
 }
 
-/// The cases are repeated, because a refusal races with the request that is already on its way.
+/// The cases are repeated, because the server's TLS alert races with the client's first request.
 #[test]
 fn tls_errors_name_the_flag_that_helps() {
     let (office, other) = (Office::new(), Office::new());

@@ -1,18 +1,21 @@
-//! A member's answers at each consistency while there is a majority, and without one: the choice of the CAP
-//! theorem.
+//! Which consistency levels a member serves while it has a majority, and which without one (the trade-off of
+//! the CAP theorem).
 
 use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::raw;
+use quorate_harness::{TIMEOUT, raw};
 use tonic::{Code, Response, Status};
 
 use crate::common::{ok, refused, start};
 
-async fn read(endpoint: &str, consistency: &str) -> Result<Response<pb::RangeResponse>, Status> {
-    let raw =
-        raw::at(endpoint).with("quorate-consistency", consistency).with_timeout(Duration::from_millis(500));
+async fn read(
+    endpoint: &str,
+    consistency: &str,
+    timeout: Duration,
+) -> Result<Response<pb::RangeResponse>, Status> {
+    let raw = raw::at(endpoint).with("quorate-consistency", consistency).with_timeout(timeout);
     let request = raw::range("k", "");
     let answer = raw.call_at("/etcdserverpb.KV/Range", request.encode_to_vec().into()).await?;
     Ok(answer.map(|message| Message::decode(message).expect("an answer")))
@@ -21,7 +24,8 @@ async fn read(endpoint: &str, consistency: &str) -> Result<Response<pb::RangeRes
 /// Returns the consistency that the answer names, and the milliseconds since the state was last known to be
 /// current.
 async fn served(endpoint: &str, consistency: &str) -> (String, Option<u64>) {
-    let answer = read(endpoint, consistency).await.unwrap_or_else(|error| panic!("{consistency}: {error}"));
+    let answer = read(endpoint, consistency, TIMEOUT).await;
+    let answer = answer.unwrap_or_else(|error| panic!("{consistency}: {error}"));
     assert_eq!(answer.get_ref().kvs[0].value, "v".as_bytes(), "{consistency}");
     let text = |name| Some(answer.metadata().get(name)?.to_str().expect("text").to_owned());
     (
@@ -45,13 +49,14 @@ async fn a_minority_answers_what_it_can() {
     [1, 2].into_iter().for_each(|at| cluster.kill(at));
     let begun = Instant::now();
     for level in ["linearizable", "lease", "bounded=0", "session=1000"] {
-        let error = read(&endpoint, level).await.expect_err(level);
+        let error = read(&endpoint, level, Duration::from_millis(500)).await.expect_err(level);
         // The client's own deadline may expire first.
         let is_late = matches!(error.code(), Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable);
         assert!(is_late, "{level}: {error}");
     }
+    let without_majority = begun.elapsed();
     let (_, lag) = served(&endpoint, "bounded=60000").await;
-    assert!(Duration::from_millis(lag.expect("it was current once")) >= begun.elapsed(), "{lag:?}");
+    assert!(Duration::from_millis(lag.expect("it was current once")) >= without_majority, "{lag:?}");
     served(&endpoint, "session=2").await;
     served(&endpoint, "any").await;
     let get = |level| ["get", "k", "--consistency", level, "--endpoints", &endpoint].map(str::to_owned);
