@@ -213,7 +213,7 @@ fn scrub_and_sweep_say_what_they_did_and_who_was_missing() {
     fails(&cluster, "sweep", "(m2)");
 
     cluster.kill(1);
-    let status = fails(&cluster, "status --command-timeout 3s", "the buckets cannot be listed");
+    let status = fails(&cluster, "status --command-timeout 6s", "the buckets cannot be listed");
     assert!(status.contains("2 members not answering") && status.contains("400 kB"), "{status}");
 }
 

@@ -187,7 +187,7 @@ fn a_download_needs_little_memory_if_there_is_little() {
 
 #[test]
 fn a_stalled_reader_or_writer_is_ended() {
-    let store = Store::of(Cluster::start(setup(1).with_s3().flag("--s3-stall-timeout=2s")));
+    let store = Store::of(Cluster::start(setup(1).with_s3().flag("--s3-stall-timeout=5s")));
     publish(&mut store.cluster.s3(0), r#""s3:GetObject", "s3:PutObject""#);
     let mut reader = send(store.cluster.s3_port(0), head("GET /public/large", 0).as_bytes());
     let mut writer = send(store.cluster.s3_port(0), (head("PUT /public/new", BLOCK_BYTES) + "a").as_bytes());

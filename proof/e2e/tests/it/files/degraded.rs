@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use super::space::{RESERVE_BYTES, used_bytes};
 use super::store::{BUCKET, Store, content, scaled, small_blobs};
 
-/// Starts three members, of which the last has a disk below its reserve. Drop the disk first.
+/// Starts three members, of which the last has less free space than its reserve. Drop the disk first.
 fn with_a_full_member() -> Option<(Store, Tmpfs)> {
     let mut cluster = Cluster::prepare(Store::setup(3, "raft").flag("--strict-reconfig-check=false"));
     let disk = Tmpfs::mount(&cluster.data_dir(2), 256 << 20)?;
@@ -89,20 +89,26 @@ fn a_member_that_hangs_is_left_out_and_catches_up() {
     assert_eq!(roaming.retry(|client| client.list_all(BUCKET, Default::default())).len(), 2 * count);
 }
 
-/// Each attempt would stop the group's writes for an election timeout.
+/// Each leadership transfer to that member would stop the group's writes for an election timeout.
 #[test]
 fn no_leadership_is_given_back_to_a_member_that_hangs() {
     let store = Store::start("raft");
     let names = ["one", "two", "three", "four", "five"];
     names.iter().for_each(|name| store.create_bucket(name));
-    let transfer = format!("the leadership goes to member {}", store.cluster.id(2, 0));
+    let id = store.cluster.id(2, 0);
+    let transfer = format!("the leadership goes to member {id}");
     store.cluster.hang(2, true);
-    let has_noticed = |at| store.cluster.log(at).contains("is connected but does not answer");
+    // On a busy machine the log may have earlier suspicions, also of other members.
+    let has_noticed = |at| {
+        let log = store.cluster.log(at);
+        let suspected = log.rfind(&format!("member {id} is connected but does not answer"));
+        suspected > log.rfind(&format!("member {id} answers requests for blocks again"))
+    };
     wait_until!(has_noticed(0) && has_noticed(1), TIMEOUT, "no suspicion");
     std::thread::sleep(Duration::from_secs(1));
     let transfers = || (0..2).map(|at| store.cluster.log(at).matches(&transfer).count()).sum::<usize>();
     let (before, begun, mut client) = (transfers(), Instant::now(), store.cluster.s3(0));
-    // Longer than the balancer ever pauses.
+    // This is longer than the longest interval between two runs of the balancer.
     while begun.elapsed() < Duration::from_secs(6) {
         names.iter().for_each(|name| wait_until!(client.put(name, "k", b"").is_ok(), TIMEOUT, "{name}"));
         std::thread::sleep(Duration::from_millis(200));
@@ -112,7 +118,8 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     wait_until!(transfers() > before, TIMEOUT, "it gets no leadership back");
 }
 
-/// Without that election, a request that comes before the connections time out would have to wait for one.
+/// A quiescent group sends no heartbeats. It must still replace a leader that hangs before the connections
+/// time out, or the next request would have to wait for an election.
 #[test]
 fn resting_buckets_elect_another_leader_when_theirs_hangs() {
     let store = Store::start("raft");

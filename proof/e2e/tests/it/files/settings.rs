@@ -48,7 +48,7 @@ fn objects_travel_over_tls_into_folders_of_their_own() {
     store.cluster.s3(0).list(BUCKET, List::default()).expect_err("nothing is served in the clear");
 }
 
-/// A member that has never run could be of any release, so the level waits for it.
+/// A member that has never run could be of any release, so the cluster's level cannot rise yet.
 #[test]
 fn buckets_are_refused_until_the_level_has_risen() {
     let mut store = Store { cluster: Cluster::prepare(Store::setup(3, "raft")) };
@@ -67,7 +67,7 @@ fn buckets_are_refused_until_the_level_has_risen() {
     store.verify(2, BUCKET, &[].into());
 }
 
-/// The library that reads requests panics at this value, and a panic elsewhere ends the member.
+/// The library that parses S3 requests panics at this value. A panic that is not caught would end the member.
 #[test]
 fn metadata_that_look_encoded_are_stored_and_end_no_member() {
     let store = Store::of(Cluster::start(Store::setup(1, "raft")));

@@ -16,7 +16,7 @@ use crate::common::setup;
 
 pub const BUCKET: &str = "bucket";
 
-/// The largest object that is kept in its record.
+/// The size of the largest object that is stored inline, in its metadata record and not in blocks.
 pub const INLINE_BYTES: usize = 8 << 10;
 pub const BLOCK_BYTES: usize = 1 << 20;
 
@@ -88,8 +88,8 @@ impl Store {
         Store::of(Cluster::start(Store::setup(3, protocol)))
     }
 
-    /// Returns the setup of a cluster with S3. Raft stands for the harness's default, so that its variable
-    /// for the protocol applies.
+    /// Returns the setup of a cluster with S3. For `raft` it sets no protocol, so that
+    /// `QUORATE_TEST_PROTOCOL` can choose another.
     pub fn setup(members: usize, protocol: &str) -> Setup {
         let setup = setup(members).with_s3();
         if protocol == "raft" { setup } else { setup.protocol(protocol) }
@@ -210,7 +210,7 @@ impl Store {
                 scope.spawn(move || work(number, roaming, is_enough))
             };
             let workers: Vec<_> = (0..threads).map(spawn).collect();
-            // Returns false once the work is done.
+            // Waits for at least this time, and until requests succeed. Returns false once the work is done.
             let let_work = |least_ms: u64| {
                 let (end, before) =
                     (Instant::now() + Duration::from_millis(least_ms), successes.load(Ordering::SeqCst));
