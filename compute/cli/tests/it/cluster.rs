@@ -232,7 +232,8 @@ fn says(logs: &Path, name: &str, text: &str) -> bool {
     fs::read_to_string(logs.join(name).with_extension("log")).unwrap().contains(text)
 }
 
-/// A command for the tasks of a stage that passes its lines on once the test allows it.
+/// A shell command that holds the tasks of a stage until the test opens the gate, and then copies its input
+/// to its output.
 pub struct Gate(TempDir);
 
 impl Gate {

@@ -55,7 +55,8 @@ impl Scene {
         json!({ "files": self.texts.path().join("*"), "commands": commands }).to_string()
     }
 
-    /// Starts the job. In the stage with the gate, the first tasks need not wait.
+    /// Starts the job, and waits until a task of `stage` is held at its gate. The first `free` tasks of a
+    /// later stage pass that gate.
     fn begin(&mut self, stage: usize, free: usize) {
         let (first, later) = (self.first.command(0), self.later.command(free));
         let mut commands = [&*first, "cat", "cat"];
@@ -76,7 +77,7 @@ impl Scene {
         }
     }
 
-    /// Returns the executor that runs a stage's task with this number.
+    /// Returns the executor of a stage's task. Tasks are numbered from 1, in the order in which they began.
     fn victim(&mut self, stage: usize, task: usize) -> &mut Process {
         let id = if stage == 0 { &self.first } else { &self.later }.executor(task);
         self.cluster.executors.iter_mut().find(|executor| executor.id() == id).unwrap()
